@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::api::header::RequestHeader;
+use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::api::produce::{ProduceRequest, ProduceResponse};
 use milena_protocol::api::share_fetch::ShareFetchRequest;
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use milena_admin::groups::lag::{MAX_MARKER_LAG, PartitionLag};
 use milena_client::admin::TopicPartition;
-use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 use tokio::time::timeout;

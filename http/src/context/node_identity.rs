@@ -17,8 +17,9 @@ use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_client::producer::{AppendAtError, Delivered, Delivery, NewRecord};
 use milena_protocol::api::ApiKey;
-use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
+use milena_protocol::api::fetch::FetchResponse;
 use milena_protocol::api::metadata::MetadataRequest;
+use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_protocol::message::Message;
 

@@ -10,7 +10,8 @@ use crate::error_code::ErrorCode;
 use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Uuid};
 use crate::message;
 
-message! {
+/// Declares the request, with further fields for each partition.
+macro_rules! fetch_request { ($($fields:tt)*) => { message! {
     /// Fetches records from given offsets on.
     pub struct FetchRequest: 4..=18, flexible 12 {
         /// The cluster id, validated between controllers. Null skips the validation.
@@ -39,26 +40,11 @@ message! {
         rack_id: Text [11..],
     }
 
-    pub struct FetchReplicaState {
-        /// The broker id of the follower; −1 for a consumer, −2 for a tool that reads up to the log
-        /// end.
-        replica_id: NodeId [15.., default NodeId::NONE],
-        /// Its broker epoch, or −1 if unknown.
-        replica_epoch: BrokerEpoch [15.., default BrokerEpoch(-1)],
-    }
-
     /// A topic to read.
     pub struct FetchTopic {
         topic: Text [0..=12],
         topic_id: Uuid [13..],
         partitions: Vec<FetchPartition> [0..],
-    }
-
-    /// A topic that leaves the session.
-    pub struct FetchForgottenTopic {
-        topic: Text [7..=12],
-        topic_id: Uuid [13..],
-        partitions: Vec<PartitionIndex> [7..],
     }
 
     /// A partition to read.
@@ -77,25 +63,27 @@ message! {
         replica_directory_id: Uuid [17.., tag 0],
         /// The high watermark that the replica knows; the largest integer if it sends none.
         high_watermark: Offset [18.., tag 1, default Offset(i64::MAX)],
-        /// Milena's own field. Apache Kafka and earlier releases skip it.
-        replica_log: FetchReplicaLog [12.., tag 10000],
+        $($fields)*
+    }
+} } }
+pub(super) use fetch_request;
+
+fetch_request! {}
+
+message! {
+    pub struct FetchReplicaState {
+        /// The broker id of the follower; −1 for a consumer, −2 for a tool that reads up to the log
+        /// end.
+        replica_id: NodeId [15.., default NodeId::NONE],
+        /// Its broker epoch, or −1 if unknown.
+        replica_epoch: BrokerEpoch [15.., default BrokerEpoch(-1)],
     }
 
-    /// What a leader that has lost records needs to know about a follower's log.
-    pub struct FetchReplicaLog {
-        /// The newest epoch whose leader's log the follower's was a prefix of; −1 if unknown, and
-        /// the largest integer if the fetcher sends none.
-        followed_epoch: LeaderEpoch [12.., default LeaderEpoch(i32::MAX)],
-        /// The last epochs of its log; empty once it has followed the current leader.
-        epochs: Vec<FetchEpochStart> [12..],
-        /// The end of the lost offsets that it skips if it leads next, or −1.
-        reserved_end: Offset [12.., tag 0, default Offset::NONE],
-    }
-
-    /// An epoch and the offset of its first record.
-    pub struct FetchEpochStart {
-        epoch: LeaderEpoch [12..],
-        start_offset: Offset [12..],
+    /// A topic that leaves the session.
+    pub struct FetchForgottenTopic {
+        topic: Text [7..=12],
+        topic_id: Uuid [13..],
+        partitions: Vec<PartitionIndex> [7..],
     }
 
     /// Record batches, or why there are none.
@@ -174,13 +162,6 @@ message! {
     pub struct FetchAbortedTransaction {
         producer_id: ProducerId [4..],
         first_offset: Offset [4..],
-    }
-}
-
-impl FetchReplicaLog {
-    /// The followed epoch, if the fetcher has sent one.
-    pub fn reported_epoch(&self) -> Option<LeaderEpoch> {
-        Some(self.followed_epoch).filter(|epoch| epoch.0 != i32::MAX)
     }
 }
 

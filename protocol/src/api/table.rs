@@ -27,7 +27,7 @@ impl Api {
 /// All of Kafka's APIs, in the order of their keys.
 pub const ALL: &[Api] = &[
     Api::of::<super::produce::ProduceRequest>(),
-    Api::of::<super::fetch::FetchRequest>(),
+    Api::of::<super::node_fetch::FetchRequest>(),
     Api::of::<super::list_offsets::ListOffsetsRequest>(),
     Api::of::<super::metadata::MetadataRequest>(),
     Api::of::<super::offset_commit::OffsetCommitRequest>(),

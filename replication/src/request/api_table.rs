@@ -27,7 +27,7 @@ macro_rules! with_api_rows {
         // minimum as a broker that is too new (KAFKA-18659).
         produce::ProduceRequest 3..=13 (advertised from 0), Broker,
             [Write Topic, Write TransactionalId] => start_produce;
-        fetch::FetchRequest 4..=18, BrokerOrController, [Read Topic, ClusterAction Cluster]
+        node_fetch::FetchRequest 4..=18, BrokerOrController, [Read Topic, ClusterAction Cluster]
             => start_fetch;
         list_offsets::ListOffsetsRequest 1..=11, Broker, [Describe Topic]
             => respond_later(list_offsets::handle);

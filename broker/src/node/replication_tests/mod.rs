@@ -8,7 +8,7 @@ mod throttle;
 use std::time::Duration;
 
 use cluster::*;
-use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{
     LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,

@@ -3,7 +3,8 @@
 use std::future::Future;
 
 use milena_client::connection::Connection;
-use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
+use milena_protocol::api::fetch::FetchResponse;
+use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::ids::NodeId;
 
 use crate::peers::BrokerConnector;

@@ -2,9 +2,9 @@
 //! partitions that changed.
 
 use milena_cluster::replica::comparison::EpochStart;
-use milena_protocol::api::fetch::{
-    FetchEpochStart, FetchForgottenTopic, FetchPartition, FetchReplicaLog, FetchRequest,
-    FetchResponse, FetchTopic,
+use milena_protocol::api::fetch::{FetchForgottenTopic, FetchResponse};
+use milena_protocol::api::node_fetch::{
+    FetchEpochStart, FetchPartition, FetchReplicaLog, FetchRequest, FetchTopic,
 };
 use milena_protocol::ids::{PartitionIndex, Uuid};
 

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
-use milena_protocol::api::fetch::{
-    FetchPartitionResponse, FetchReplicaState, FetchRequest, FetchResponse,
-};
+use milena_protocol::api::fetch::{FetchPartitionResponse, FetchReplicaState, FetchResponse};
+use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use tokio::task::JoinSet;
