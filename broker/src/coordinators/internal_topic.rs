@@ -7,7 +7,6 @@ use milena_cluster::coordinator::placement::coordinator_topic_id;
 use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::Compression;
 
 use super::resources::CoordinatorResources;
@@ -52,41 +51,15 @@ impl InternalTopic {
         if let Some(count) = self.count(resources) {
             return Ok(count);
         }
-        let topic = self.on_live_brokers(&resources.metadata.image());
+        let topic = self.new_topic(&resources.metadata.image());
         self.create(resources, topic).await
     }
 
-    /// As [`Self::ensure`], but brokers that are down get replicas too if the live ones are too
-    /// few. Otherwise a topic that is created during a restart would keep too few replicas.
-    ///
-    /// # Errors
-    /// As [`Self::ensure`].
-    pub async fn ensure_with_all_replicas(
-        &self,
-        resources: &CoordinatorResources,
-    ) -> Result<usize, ErrorCode> {
-        if let Some(count) = self.count(resources) {
-            return Ok(count);
-        }
-        let image = resources.metadata.image_owned();
-        let mut topic = self.on_live_brokers(&image);
-        if topic.replication_factor < self.replication_factor {
-            let mut brokers: Vec<_> = image.brokers().collect();
-            brokers.retain(|broker| broker.takes_new_replicas());
-            brokers.sort_by_key(|broker| broker.fenced);
-            brokers.truncate(self.replication_factor.unsigned_abs().into());
-            let replicas: Vec<_> = brokers.iter().map(|broker| broker.id).collect();
-            let assign = |index| (PartitionIndex(index), replicas.clone());
-            topic.assignments = (0..self.partitions).map(assign).collect();
-            (topic.partitions, topic.replication_factor) = (-1, -1);
-        }
-        self.create(resources, topic).await
-    }
-
-    fn on_live_brokers(&self, image: &MetadataImage) -> NewTopic {
+    fn new_topic(&self, image: &MetadataImage) -> NewTopic {
         // Groups must also work in a cluster with fewer brokers than the default replication
-        // factor.
-        let brokers = image.brokers().filter(|broker| Self::may_be_on(broker)).count();
+        // factor. Those that are down count, or a topic that is created during a restart would keep
+        // too few replicas. The controller uses them only if the live ones are too few.
+        let brokers = image.brokers().filter(|broker| broker.takes_new_replicas()).count();
         let brokers = i16::try_from(brokers.max(1)).unwrap_or(i16::MAX);
         NewTopic {
             name: Text::from_static(self.name),

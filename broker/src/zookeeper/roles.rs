@@ -202,7 +202,7 @@ impl ZooKeeperService {
             compression: Compression::None,
             commit_timeout: MAX_RETRY_PAUSE,
         };
-        let created = topic.ensure_with_all_replicas(&self.resources).await;
+        let created = topic.ensure(&self.resources).await;
         created.map(drop).map_err(|_| format!("cannot create the topic {ZOOKEEPER_TOPIC}"))
     }
 

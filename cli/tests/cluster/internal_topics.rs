@@ -54,3 +54,19 @@ fn groups_outlive_the_first_node() {
     cluster.node(1).kill();
     until("the group's offset", || cluster.up().any(|node| committed(node) == Some(7)));
 }
+
+#[test]
+fn a_topic_that_is_created_during_a_restart_gets_all_its_replicas() {
+    let mut cluster = Cluster::start(3, &["offsets.topic.num.partitions=6"]);
+    cluster.until_live(&[1, 2, 3]);
+    cluster.node(3).stop();
+    cluster.until_live(&[1, 2]);
+    let mut connection = cluster.connect();
+    group_client::find(&mut connection, GROUP, 0);
+    let mut partitions = || topic(&mut connection, "__consumer_offsets").partitions;
+    assert!(partitions().iter().all(|it| it.replica_nodes.len() == 3));
+    let leaders: BTreeSet<i32> = partitions().iter().map(|it| it.leader_id.0).collect();
+    assert_eq!(leaders, BTreeSet::from([1, 2]));
+    cluster.node(3).start();
+    until("three in-sync replicas", || partitions().iter().all(|it| it.isr_nodes.len() == 3));
+}
