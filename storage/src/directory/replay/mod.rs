@@ -68,6 +68,8 @@ pub(super) fn replay(
     if has_journal {
         let content = journal::read(root, JournalProgress::read(root, own.directory_id))?;
         collect_journal(&content, &mut logs);
+        // The copy only serves an operator, so a full disk must not stop the start.
+        let _ = content.quarantine(disk, root);
         replayed.has_damaged_journal = content.is_damaged;
     }
     let mut damaged_chunks = Vec::new();

@@ -2,7 +2,7 @@
 //!
 //! Between two copies of a header block it has two halves, which successive generations use in
 //! turn. A group of entries begins at a new block, so a torn write never damages an earlier one.
-//! Each group is written twice, because a damaged last group could not be told from a torn one.
+//! Each group is written twice, so that one damaged block loses nothing.
 //! Earlier releases wrote one header and one copy of each group.
 
 use std::borrow::Cow;
@@ -12,9 +12,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use super::copies::combine_copies;
+use super::old_sectors::{
+    self, ENTRY_HEAD_BYTES, ENTRY_NAME, FILLER, Fingerprint, SECTOR_BYTES, SectorChecksums,
+};
 use super::progress::JournalProgress;
 use crate::disk::aligned::{BLOCK_BYTES, copy_aligned};
 use crate::disk::file_window::{FileWindow, ReadSource};
+use crate::disk::paths::unused_name;
 use crate::disk::{Disk, OpenMode};
 use crate::environment::file_witness::FileWitness;
 use crate::environment::health::as_data_loss;
@@ -24,6 +28,11 @@ const NAME: &str = "sync-journal";
 const MAGIC: &[u8; 4] = b"MSJ1";
 /// A group's checksum and length.
 const GROUP_HEAD_BYTES: usize = 8;
+/// Where a header block has the fingerprints of the first sectors of the two halves.
+const HEADER_FINGERPRINTS_POSITION: u64 = 32;
+/// Where a group has the fingerprints: of the next group's first sector, then of its own others.
+const GROUP_FINGERPRINTS_POSITION: usize = GROUP_HEAD_BYTES + ENTRY_HEAD_BYTES;
+const FINGERPRINT_BYTES: usize = size_of::<Fingerprint>();
 /// The size of the writes that create the file: small enough for other syncs to pass between them.
 const FILL_BYTES: usize = 256 << 10;
 /// The size that no group reaches, in bytes. The next valid one is searched for as far.
@@ -81,6 +90,9 @@ pub(super) struct JournalFile {
     generation: u64,
     /// The used bytes of the generation's half.
     position: u64,
+    sectors: SectorChecksums,
+    /// One copy of the group that is being written.
+    group: Vec<u8>,
     scratch: Vec<u8>,
 }
 
@@ -94,12 +106,14 @@ impl JournalFile {
         let header = Header { id, half_bytes: bytes as u64 / 2, first_generation: 0 };
         disk.allocate(&file, 0, (2 * BLOCK_BYTES + bytes) as u64)?;
         let mut scratch = Vec::new();
-        let zeros = copy_aligned(&mut scratch, &[&vec![0; FILL_BYTES]]);
+        let filler = copy_aligned(&mut scratch, &[&vec![FILLER; FILL_BYTES]]);
         for start in (0..bytes).step_by(FILL_BYTES) {
-            let zeros = zeros.split_at(FILL_BYTES.min(bytes - start)).0;
-            disk.write_at(&file, zeros, (BLOCK_BYTES + start) as u64)?;
+            let filler = filler.split_at(FILL_BYTES.min(bytes - start)).0;
+            disk.write_at(&file, filler, (BLOCK_BYTES + start) as u64)?;
         }
-        let mut journal = Self { file, header, generation: 0, position: 0, scratch };
+        let (sectors, group) = (SectorChecksums::unused(BLOCK_BYTES + bytes), Vec::new());
+        let mut journal =
+            Self { file, header, generation: 0, position: 0, sectors, group, scratch };
         journal.retire_previous(disk)?;
         FileWitness::JOURNAL.write(disk, root, id)?;
         Ok(journal)
@@ -127,7 +141,7 @@ impl JournalFile {
 
     /// Whether the current generation has room for a group of these entries.
     pub(super) fn fits(&self, entries: &[u8]) -> bool {
-        let bytes = group_bytes(entries);
+        let bytes = group_bytes(with_fingerprints(entries).1);
         bytes < GROUP_LIMIT_BYTES && self.position + 2 * bytes <= self.header.half_bytes
     }
 
@@ -145,7 +159,14 @@ impl JournalFile {
     /// Records durably that only the current generation is needed. Blocks.
     pub(super) fn retire_previous(&mut self, disk: &dyn Disk) -> io::Result<()> {
         let header = Header { first_generation: self.generation, ..self.header };
-        let block = copy_aligned(&mut self.scratch, &[&header.encode()]);
+        let mut starts = [self.generation, self.generation + 1]
+            .map(|generation| self.sectors.fingerprint(generation, header.start_of(generation)));
+        if self.position > 0 {
+            // It is not the old sector any more.
+            starts[0] = starts[0].map(|byte| !byte);
+        }
+        starts.rotate_left((self.generation % 2) as usize);
+        let block = copy_aligned(&mut self.scratch, &[&header.encode(), starts.as_flattened()]);
         disk.write_at(&self.file, block, 0)?;
         disk.write_at(&self.file, block, header.copy_position())?;
         disk.sync_data(&self.file).map_err(as_data_loss)?;
@@ -155,23 +176,67 @@ impl JournalFile {
 
     /// Appends a group that [fits](Self::fits), durably. Blocks.
     pub(super) fn append(&mut self, disk: &dyn Disk, entries: &[u8]) -> io::Result<()> {
-        let bytes = group_bytes(entries);
+        let len = self.encode_group(entries);
+        let (bytes, padded) = (self.group.len() as u64, self.group.split_at(GROUP_HEAD_BYTES).1);
         let [first, second] = [self.position, self.position + bytes].map(|position| {
-            let checksum = self.header.checksum(self.generation, position, entries);
-            [checksum, entries.len() as u32].map(u32::to_be_bytes)
+            let checksum = self.header.checksum(self.generation, position, padded.split_at(len).0);
+            [checksum, len as u32].map(u32::to_be_bytes)
         });
-        let padding = [0; BLOCK_BYTES].split_at(bytes as usize - GROUP_HEAD_BYTES - entries.len());
-        let parts = [first.as_flattened(), entries, padding.0, second.as_flattened(), entries];
+        let parts = [first.as_flattened(), padded, second.as_flattened(), padded];
         let copies = copy_aligned(&mut self.scratch, &parts);
-        disk.write_at(&self.file, copies, self.header.start_of(self.generation) + self.position)?;
+        let start = self.header.start_of(self.generation) + self.position;
+        disk.write_at(&self.file, copies, start)?;
+        self.sectors.note_write(start, copies);
         self.position += 2 * bytes;
         disk.sync_data(&self.file).map_err(as_data_loss)
     }
+
+    /// Fills `group` except for its head, and returns the length of its entries.
+    fn encode_group(&mut self, entries: &[u8]) -> usize {
+        let (count, len) = with_fingerprints(entries);
+        let start = self.header.start_of(self.generation) + self.position;
+        let (group, bytes) = (&mut self.group, group_bytes(len));
+        let later_sectors =
+            || (1..count).map(|index| (index, start + (index * SECTOR_BYTES) as u64));
+        group.clear();
+        group.extend([0; GROUP_HEAD_BYTES]);
+        old_sectors::entry_address(self.position + 2 * bytes).encode(group);
+        group.extend(((count * FINGERPRINT_BYTES) as u32).to_be_bytes());
+        group.extend(self.sectors.fingerprint(self.generation, start + 2 * bytes));
+        group.extend(
+            later_sectors().flat_map(|(_, at)| self.sectors.fingerprint(self.generation, at)),
+        );
+        group.extend_from_slice(entries);
+        group.resize(group.len().next_multiple_of(SECTOR_BYTES), 0);
+        group.extend_from_slice([FILLER; BLOCK_BYTES].split_at(bytes as usize - group.len()).0);
+        // A sector that the write does not change proves nothing. Backwards, because spoiling its
+        // fingerprint changes an earlier sector.
+        for (index, position) in later_sectors().rev() {
+            if group
+                .chunks(SECTOR_BYTES)
+                .nth(index)
+                .is_some_and(|it| self.sectors.holds(position, it))
+                && let Some(byte) =
+                    group.get_mut(GROUP_FINGERPRINTS_POSITION + index * FINGERPRINT_BYTES)
+            {
+                *byte = !*byte;
+            }
+        }
+        len
+    }
 }
 
-/// The size of one copy of a group.
-fn group_bytes(entries: &[u8]) -> u64 {
-    (GROUP_HEAD_BYTES + entries.len()).next_multiple_of(BLOCK_BYTES) as u64
+/// Returns the number of sectors that a group uses, and the length of its entries with the one that
+/// has as many fingerprints.
+fn with_fingerprints(entries: &[u8]) -> (usize, usize) {
+    let count =
+        (GROUP_FINGERPRINTS_POSITION + entries.len()).div_ceil(SECTOR_BYTES - FINGERPRINT_BYTES);
+    (count, ENTRY_HEAD_BYTES + count * FINGERPRINT_BYTES + entries.len())
+}
+
+/// The size of one copy of a group whose entries have `len` bytes.
+fn group_bytes(len: usize) -> u64 {
+    (GROUP_HEAD_BYTES + len).next_multiple_of(BLOCK_BYTES) as u64
 }
 
 /// Adds an entry to a group.
@@ -182,7 +247,11 @@ pub(super) fn encode_entry(entries: &mut Vec<u8>, address: &SegmentAddress<'_>, 
 }
 
 /// Splits [`JournalContent::entries`].
-pub(crate) fn decode_entries(mut rest: &[u8]) -> impl Iterator<Item = (SegmentAddress<'_>, &[u8])> {
+pub(crate) fn decode_entries(entries: &[u8]) -> impl Iterator<Item = (SegmentAddress<'_>, &[u8])> {
+    split_entries(entries).filter(|(address, _)| address.directory != ENTRY_NAME)
+}
+
+fn split_entries(mut rest: &[u8]) -> impl Iterator<Item = (SegmentAddress<'_>, &[u8])> {
     std::iter::from_fn(move || {
         let (address, after) = SegmentAddress::decode(rest)?;
         let (len, after) = after.split_first_chunk()?;
@@ -212,6 +281,20 @@ pub(crate) struct JournalContent {
     pub(crate) is_damaged: bool,
     /// Whether its witness names it. Otherwise logs may have changed since it was written.
     pub(crate) is_current: bool,
+    /// The bytes in the place of last writes that are neither valid nor provably interrupted.
+    destroyed: Vec<u8>,
+}
+
+impl JournalContent {
+    /// Keeps the remains of destroyed writes in a file, if there are any.
+    pub(crate) fn quarantine(&self, disk: &dyn Disk, root: &Path) -> io::Result<()> {
+        if self.destroyed.is_empty() {
+            return Ok(());
+        }
+        let path = unused_name(&root.join(NAME), ".quarantined");
+        let file = disk.open(&path, OpenMode::CreateNew)?;
+        disk.write_at(&file, &self.destroyed, 0).inspect_err(|_| drop(disk.remove_file(&path)))
+    }
 }
 
 /// Reads all intact entries. One block that the disk cannot read counts as damaged. More are an
@@ -248,15 +331,19 @@ fn read_content(
     let Some(header) = header_at(0)?.or(copy) else {
         return Ok(JournalContent { is_damaged: has_witness, ..JournalContent::default() });
     };
-    let mut entries = Vec::new();
+    let (mut entries, mut destroyed) = (Vec::new(), Vec::new());
     let is_foreign = FileWitness::JOURNAL.contradicts(root, Some(header.id))?;
     let mut is_damaged = is_foreign;
     let mut missing =
         progress.filter(|it| it.id == header.id && it.generation >= header.first_generation);
     for number in [header.first_generation, header.first_generation.wrapping_add(1)] {
         let available = header.half_bytes.min(len.saturating_sub(header.start_of(number)));
-        let groups =
-            Generation { file: &mut *file, header, number, available }.read(&mut entries)?;
+        let mut generation = Generation { file: &mut *file, header, number, available };
+        let groups = generation.read(&mut entries)?;
+        // The witness is written once the file is filled.
+        if has_witness && header.copy_position() == last_block {
+            destroyed.extend_from_slice(generation.destroyed_write(groups.last())?);
+        }
         let is_complete = match header.copy_position() == last_block {
             true => has_a_copy_of_each(&groups),
             false => groups.iter().all(|group| group.gap_before == 0),
@@ -269,8 +356,9 @@ fn read_content(
     let is_current = has_witness && !is_foreign && missing.is_none();
     Ok(JournalContent {
         entries,
-        is_damaged: is_damaged || has_witness && missing.is_some(),
+        is_damaged: is_damaged || has_witness && missing.is_some() || !destroyed.is_empty(),
         is_current,
+        destroyed,
     })
 }
 
@@ -280,6 +368,8 @@ struct FoundGroup {
     gap_before: u64,
     copy_bytes: u64,
     copies: usize,
+    /// The position of the next group, and the fingerprint of the sector that was there.
+    next: Option<(u64, Fingerprint)>,
 }
 
 /// Whether every gap is exactly the missing copy of a neighbour. Each group is synced before the
@@ -316,7 +406,7 @@ impl Generation<'_> {
                 position += BLOCK_BYTES as u64;
                 continue;
             };
-            let (gap_before, copy_bytes) = (position - end, group_bytes(found));
+            let (gap_before, copy_bytes) = (position - end, group_bytes(found.len()));
             match groups.last_mut() {
                 Some(last) if gap_before == 0 && entries.get(last_start..) == Some(found) => {
                     last.copies += 1;
@@ -324,13 +414,51 @@ impl Generation<'_> {
                 _ => {
                     last_start = entries.len();
                     entries.extend_from_slice(found);
-                    groups.push(FoundGroup { gap_before, copy_bytes, copies: 1 });
+                    let first =
+                        split_entries(found).next().filter(|it| it.0.directory == ENTRY_NAME);
+                    let next =
+                        first.and_then(|(at, list)| Some((at.position, *list.first_chunk()?)));
+                    groups.push(FoundGroup { gap_before, copy_bytes, copies: 1, next });
                 }
             }
             position += copy_bytes;
             end = position;
         }
         Ok(groups)
+    }
+
+    /// Returns the bytes after the last valid group, or none if no write has completed there.
+    fn destroyed_write(&mut self, last: Option<&FoundGroup>) -> io::Result<&[u8]> {
+        let (position, old) = match last.and_then(|group| group.next) {
+            Some((position, old)) => (position, [old; 2]),
+            None => (0, [self.old_start(0)?, self.old_start(self.header.copy_position())?]),
+        };
+        let start = self.header.start_of(self.number) + position;
+        let left = self.available.saturating_sub(position).min(2 * GROUP_LIMIT_BYTES) as usize;
+        let is_unfinished = left == 0
+            || old.contains(&old_sectors::read_fingerprint(self.file, self.number, start)?)
+            || self.has_old_sector(position)?;
+        self.file.bytes(start, if is_unfinished { 0 } else { left })
+    }
+
+    /// The fingerprint that a header block has for the first sector.
+    fn old_start(&mut self, block: u64) -> io::Result<Fingerprint> {
+        let field = HEADER_FINGERPRINTS_POSITION + self.number % 2 * FINGERPRINT_BYTES as u64;
+        Ok(self.file.bytes(block + field, FINGERPRINT_BYTES)?.try_into().unwrap_or_default())
+    }
+
+    /// Whether the invalid group at `position` has a sector that it was to replace.
+    fn has_old_sector(&mut self, position: u64) -> io::Result<bool> {
+        let Some((_, len)) = self.head_at(position)? else { return Ok(false) };
+        let first = split_entries(self.entries_at(position, len)?).next();
+        let list: Vec<Fingerprint> = first.map_or(Vec::new(), |it| it.1.as_chunks().0.to_vec());
+        let sectors = (self.header.start_of(self.number) + position..).step_by(SECTOR_BYTES);
+        for (old, sector) in list.into_iter().zip(sectors).skip(1) {
+            if old_sectors::read_fingerprint(self.file, self.number, sector)? == old {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the entries of the group at `position`, if it is valid.
@@ -345,7 +473,7 @@ impl Generation<'_> {
     fn combine_at(&mut self, position: u64, first: u64) -> io::Result<Option<Vec<u8>>> {
         let Some((checksum, len)) = self.head_at(position)? else { return Ok(None) };
         let (header, number) = (self.header, self.number);
-        let second = first + (GROUP_HEAD_BYTES + len).next_multiple_of(BLOCK_BYTES) as u64;
+        let second = first + group_bytes(len);
         let has_copies = header.copy_position() < self.file.size();
         if !has_copies || ![first, second].contains(&position) {
             return Ok(None);

@@ -10,11 +10,13 @@
 //! | `copies` | restores a group from two damaged copies |
 //! | `file` | the file, and what a later process reads from it |
 //! | `group_commit` | collects the callers' bytes, and frees the file's space |
+//! | `old_sectors` | tells an interrupted write from a destroyed one |
 //! | `progress` | a record outside the file of how far it was written |
 
 mod copies;
 pub(crate) mod file;
 mod group_commit;
+mod old_sectors;
 pub(crate) mod progress;
 
 pub(crate) use group_commit::{GroupOutcome, JournaledSegment, SyncJournal};

@@ -5,6 +5,7 @@ mod damage;
 mod failed_syncs;
 mod fixture;
 mod journal;
+mod last_write;
 mod model;
 mod planted_bugs;
 mod salvage;

@@ -11,6 +11,8 @@ use milena_protocol::record::run::Batches;
 use milena_seeds::Rng;
 
 const SECTOR_BYTES: usize = 512;
+/// Zeros, and the filler of the sync journal.
+const UNUSED_SECTORS: [[u8; SECTOR_BYTES]; 2] = [[0; SECTOR_BYTES], [0xe5; SECTOR_BYTES]];
 
 /// One of a file's batches or bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,7 +191,7 @@ fn batches(bytes: &[u8]) -> Vec<Range<usize>> {
 
 fn used_byte(bytes: &[u8], which: Which) -> Option<usize> {
     let sectors = bytes.chunks(SECTOR_BYTES).zip((0..).step_by(SECTOR_BYTES));
-    let sectors = sectors.filter(|(sector, _)| **sector != [0; SECTOR_BYTES]);
+    let sectors = sectors.filter(|(sector, _)| !UNUSED_SECTORS.iter().any(|it| it == sector));
     let used = sectors.flat_map(|(sector, start)| (start..).zip(sector)).filter(|it| *it.1 != 0);
     which.of(&used.map(|(position, _)| position).collect::<Vec<usize>>())
 }
