@@ -12,6 +12,14 @@ use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::environment::marks::{LogMark, MarkStore, PageCache};
 
+/// Whether Apache Kafka or an earlier release was the last to use the directory.
+pub(super) fn follows_other_program(
+    previous: Option<&LossWitness>,
+    checkpoints: &CheckpointStore,
+) -> bool {
+    checkpoints.outdates_marks || previous.is_some_and(LossWitness::is_of_earlier_release)
+}
+
 /// Reads the written marks of the previous process. If the machine has restarted since, they are as
 /// old as the kernel's last write-back.
 pub(super) fn previous_written_marks(
@@ -19,7 +27,7 @@ pub(super) fn previous_written_marks(
     previous: Option<&LossWitness>,
     checkpoints: &CheckpointStore,
 ) -> HashMap<TopicIdPartition, LogMark> {
-    let valid = previous.filter(|it| !checkpoints.outdates_marks && !it.is_of_earlier_release());
+    let valid = previous.filter(|_| !follows_other_program(previous, checkpoints));
     let read =
         |it: &LossWitness| MarkStore::read_written(root, (it.directory_id, &it.mount.boot_id));
     valid.map(read).unwrap_or_default()
@@ -35,7 +43,7 @@ pub(super) fn open_marks(
     (previous, own): (Option<&LossWitness>, &LossWitness),
     checkpoints: &CheckpointStore,
 ) -> io::Result<MarkStore> {
-    if checkpoints.outdates_marks || previous.is_some_and(LossWitness::is_of_earlier_release) {
+    if follows_other_program(previous, checkpoints) {
         MarkStore::discard(disk, root)?;
     }
     if checkpoints.outdates_marks {

@@ -50,6 +50,7 @@ use crate::environment::marks::LogMark;
 use crate::environment::write_options::WriteOptions;
 use crate::error::{OpenDirectoryError, StorageError};
 
+mod adoption;
 pub mod future_logs;
 pub(crate) mod identity;
 mod late_delivery;
@@ -185,6 +186,9 @@ impl LogDirectory {
         // Find the reserve before anything is written, because the disk may be full.
         let reserve = EmergencyReserve::find(path, space, &*disk);
         let mut ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
+        if marks::follows_other_program(previous.as_ref(), &ledger) {
+            adoption::adopt(&*disk, path, &ledger).map_err(at(path))?;
+        }
         let last = previous.clone();
         let before_reboot = last.as_ref().filter(|it| it.is_of_other_boot(&witness));
         let marks_before_reboot = marks::previous_written_marks(path, before_reboot, &ledger);

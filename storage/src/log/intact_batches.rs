@@ -29,13 +29,22 @@ fn rules_of(segment: &Segment, end: Offset) -> BatchRules {
 pub(crate) fn scan_segment(
     environment: &DirectoryEnvironment,
     segment: &Segment,
-    (size, end): (u64, Offset),
+    bounds: (u64, Offset),
     visit: &mut dyn FnMut(u64, &Batch<'_>),
 ) -> Result<ScanResult, StorageError> {
+    environment.check_io("scan a segment", begin_scan(environment, segment, bounds)?.run(visit))
+}
+
+/// Starts the scan of [`scan_segment`].
+pub(crate) fn begin_scan(
+    environment: &DirectoryEnvironment,
+    segment: &Segment,
+    (size, end): (u64, Offset),
+) -> Result<FileScan, StorageError> {
     environment.write_buffer.write_segment(segment.file_id)?;
     let path = segment.path(SegmentFileKind::Log);
     let scan = FileScan::open(&path, size, rules_of(segment, end), ReadSource::Cache);
-    environment.check_io("scan a segment", scan.and_then(|scan| scan.run(visit)))
+    Ok(environment.check_io("scan a segment", scan)?.with_index(segment.offset_index.load_full()))
 }
 
 /// Visits the batches with offsets in `wanted`, and the damage among them, in a segment whose

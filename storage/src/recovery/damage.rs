@@ -26,6 +26,7 @@ use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::log::derived::epochs_check::ProvenEpochs;
 use crate::log::intact_batches;
 use crate::segment::batch_check::{BatchPrefix, DamagedRange};
+use crate::segment::file_scan::boundaries::Boundaries;
 use crate::segment::gap_witness::GapWitnesses;
 use crate::segment::{Segment, SegmentFileKind};
 
@@ -57,6 +58,8 @@ pub(super) struct ScanPoint<'a> {
     /// The segment's whole file.
     pub(super) file: &'a [u8],
     pub(super) witnesses: &'a GapWitnesses,
+    /// The offset index as the previous process has left it.
+    pub(super) stored_index: &'a [u8],
     /// The base offset of the next segment.
     pub(super) next_segment: Option<Offset>,
     /// The first header of the next segment.
@@ -255,9 +258,9 @@ impl ProvenEnd<'_> {
             Some(ranges) => ranges,
             None => {
                 let bounds = (size as u64, next_segment.unwrap_or(Offset(i64::MAX)));
-                let scan =
-                    intact_batches::scan_segment(environment, segment, bounds, &mut |_, _| ());
-                ranges.insert(scan?.damage)
+                let scan = intact_batches::begin_scan(environment, segment, bounds)?;
+                let scanned = scan.with_boundaries(self.boundaries(point)).run(&mut |_, _| ());
+                ranges.insert(environment.check_io("scan a segment", scanned)?.damage)
             }
         };
         let range = ranges.iter().find(|range| range.bytes.end > position as u64);
@@ -270,6 +273,16 @@ impl ProvenEnd<'_> {
         let is_damage = is_proven && (resumed.is_some() || damage.offsets.end <= self.offset)
             || !has_unwritten_sector(file, position..damage.end_position);
         Ok(is_damage.then_some(damage))
+    }
+
+    /// The positions between batches that the previous process has recorded, and the point itself.
+    fn boundaries(&self, point: ScanPoint<'_>) -> Boundaries {
+        let (mut boundaries, segment) = (Boundaries::default(), point.segment.base_offset);
+        boundaries.add(point.position as u64, point.offset);
+        boundaries.add_index(segment, point.stored_index);
+        let marks = [self.marks.written, self.marks.durable].into_iter().flatten();
+        marks.filter(|it| it.segment == segment).for_each(|it| boundaries.add(it.position, it.end));
+        boundaries
     }
 
     /// The damage from a point to the highest mark, if a repair can restore all of it.

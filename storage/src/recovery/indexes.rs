@@ -12,31 +12,34 @@ use crate::environment::DirectoryEnvironment;
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
-/// Loads the part of a segment's indexes that precedes the scan.
+/// Loads the part of a segment's indexes that precedes the scan. Returns the whole offset index,
+/// unless nothing is left to scan.
 pub(super) fn load_indexes(
     disk: &dyn Disk,
     segment: &Segment,
     from: u64,
     offset: Offset,
     is_whole: bool,
-) -> io::Result<()> {
+) -> io::Result<Vec<u8>> {
     let read = |kind: SegmentFileKind| match std::fs::read(segment.path(kind)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         read => read,
     };
     let below = segment.relative(offset);
-    if is_whole {
+    let offsets = if is_whole {
         // Nothing will be read, and all that the index file has is below the end.
         let len = std::fs::metadata(segment.path(SegmentFileKind::OffsetIndex))
             .map_or(0, |file| file.len());
         let index = OffsetIndex::with_file(OffsetIndex::entries_in(len));
         segment.offset_index.store(Arc::new(index));
+        Vec::new()
     } else {
         let bytes = read(SegmentFileKind::OffsetIndex)?;
         let entries = OffsetIndex::valid_prefix(&bytes, from);
         shorten(disk, segment, SegmentFileKind::OffsetIndex, bytes.len(), entries * 8)?;
         segment.offset_index.store(Arc::new(OffsetIndex::with_file(entries)));
-    }
+        bytes
+    };
     let bytes = read(SegmentFileKind::TimeIndex)?;
     let (entries, last) = TimeIndex::valid_prefix(&bytes, below);
     shorten(disk, segment, SegmentFileKind::TimeIndex, bytes.len(), entries * 12)?;
@@ -47,7 +50,7 @@ pub(super) fn load_indexes(
         let offset = if from == 0 { Offset(i64::MIN) } else { offset };
         *segment.transactions.lock() = Some(TransactionIndex::decode(&transactions, offset));
     }
-    Ok(())
+    Ok(offsets)
 }
 
 /// Truncates an index file, so that no stale entries follow those written after its valid part.

@@ -143,7 +143,7 @@ impl LogRecovery<'_> {
         let is_whole = from == segment.size();
         let disk = &*self.environment.disk;
         let indexes = load_indexes(disk, segment, from, *next_offset, is_whole && from > 0);
-        self.environment.check_io("read an index", indexes)?;
+        let stored_index = self.environment.check_io("read an index", indexes)?;
         if is_whole {
             return Ok(from);
         }
@@ -157,6 +157,7 @@ impl LogRecovery<'_> {
         let mut point = ScanPoint {
             segment,
             witnesses: &witnesses,
+            stored_index: &stored_index,
             file: map.bytes(0..map.published()).unwrap_or_default(),
             next_segment: next.map(|next| next.base_offset),
             next_header: next.and_then(first_header),

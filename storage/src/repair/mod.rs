@@ -9,6 +9,7 @@
 //! | `lost_markers` | the transaction markers among records that are given up |
 //! | `lost_offsets` | covering the offsets of a lost end, so that they are not reused |
 //! | `merge` | rebuilding a compacted log from several replicas that may all be damaged |
+//! | `offset_comparison` | confirming the offsets of adopted batches with the other replicas |
 //! | `rewrite` | the files of one repaired segment, and how they are swapped in |
 //! | `rules` | the rules on which its safety rests |
 //! | `scrub`, `offline_check` | finding damage in an open log, and in a closed one |
@@ -22,6 +23,7 @@ mod lost_markers;
 mod lost_offsets;
 mod merge;
 pub(crate) mod offline_check;
+pub(crate) mod offset_comparison;
 mod rewrite;
 mod rules;
 pub(crate) mod scrub;

@@ -90,6 +90,9 @@ impl LogVerifier {
             }
             let rules = BatchRules { offsets: base..next.unwrap_or(Offset(i64::MAX)), epochs };
             let mut scan = FileScan::open(&path, size, rules, ReadSource::Disk)?;
+            if next.is_none() {
+                scan = scan.with_unknown_end();
+            }
             while let bytes @ 1.. = scan.step(&mut |_, _| log.batches += 1)? {
                 progress(bytes);
             }

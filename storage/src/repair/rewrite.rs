@@ -27,6 +27,7 @@ use crate::log::admission;
 use crate::log::state::LogState;
 use crate::segment::batch_check::DamagedRange;
 use crate::segment::file_scan::FileScan;
+use crate::segment::file_scan::boundaries::Boundaries;
 use crate::segment::gap_witness::{GapWitness, GapWitnesses};
 use crate::segment::holes::{self, REPAIR_SUFFIX};
 use crate::segment::manifest::ManifestEntry;
@@ -163,14 +164,17 @@ impl SegmentRewrite {
         let segment = Segment::new(environment, state.number, directory, base, size);
         let interval = state.config.load().index_interval_bytes as usize;
         let (mut largest, mut indexed, mut intact_bytes) = (TimestampOffset::NONE, 0, 0);
-        let (mut derived, mut last_offset) = (Vec::new(), None);
+        let (mut derived, mut last_offset, mut end) = (Vec::new(), None, 0);
         let mut visit = |position: u64, batch: &Batch<'_>| {
             if inserted.contains(&position) {
                 intact_bytes += batch.total_bytes() as u64;
             }
             last_offset = Some(batch.last_offset());
             largest.observe(batch.max_timestamp(), batch.last_offset());
-            if position as usize - indexed > interval {
+            // The entry is the next scan's evidence of where the damage ends.
+            let follows_damage = position > end;
+            end = position + batch.total_bytes() as u64;
+            if position as usize - indexed > interval || follows_damage {
                 indexed = position as usize;
                 segment.index(batch.last_offset(), indexed, largest);
             }
@@ -179,7 +183,8 @@ impl SegmentRewrite {
         let (path, rules) = (self.path(SegmentFileKind::Log), state.batch_rules(&self.source));
         let kept = self.kept_witnesses()?;
         let scanned = FileScan::open(&path, size, rules, ReadSource::Cache).and_then(|scan| {
-            let mut scan = scan.with_witnesses(kept.clone());
+            let mut scan =
+                scan.with_witnesses(kept.clone()).with_boundaries(self.kept_boundaries());
             while scan.step(&mut visit)? > 0 {}
             Ok(scan.take_missing_witnesses())
         });
@@ -206,15 +211,30 @@ impl SegmentRewrite {
         Ok(())
     }
 
+    /// The position of a byte of the source in the new file, unless it is replaced.
+    fn moved(&self, position: u64) -> Option<u64> {
+        let Range { start, end } = self.replaced;
+        let after = position.checked_sub(end).map(|at| start + self.inserted_bytes + at);
+        if position < start { Some(position) } else { after }
+    }
+
+    /// The ends of the damaged ranges that are copied.
+    fn kept_boundaries(&self) -> Boundaries {
+        let mut boundaries = Boundaries::default();
+        for range in self.source.integrity.damage.lock().iter() {
+            if let Some(position) = self.moved(range.bytes.end) {
+                boundaries.add(position, range.offsets.end);
+            }
+        }
+        boundaries
+    }
+
     /// The witnesses of the batches that are copied, which may have damage of their own.
     fn kept_witnesses(&self) -> Result<GapWitnesses, StorageError> {
-        let (known, Range { start, end }) =
-            (self.source.gap_witnesses(&self.state.environment)?, self.replaced.clone());
-        let kept = known.iter().filter(|it| it.position < self.source.size()).filter_map(|it| {
-            let moved = it.position.checked_sub(end).map(|at| start + self.inserted_bytes + at);
-            let position = if it.position < start { it.position } else { moved? };
-            Some(GapWitness { position, ..it })
-        });
+        let known = self.source.gap_witnesses(&self.state.environment)?;
+        let kept = known.iter().filter(|it| it.position < self.source.size());
+        let kept =
+            kept.filter_map(|it| Some(GapWitness { position: self.moved(it.position)?, ..it }));
         Ok(GapWitnesses::from_sorted(self.source.base_offset, kept))
     }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::{Offset, Timestamp};
 
 use super::indexed_offsets::find_moved_batch;
+use super::offset_comparison::mark_unconfirmed;
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::file_window::ReadSource;
@@ -62,6 +63,7 @@ impl SegmentScrub {
         state.environment.write_buffer.write_segment(segment.file_id)?;
         let scan = FileScan::open(&segment.path(SegmentFileKind::Log), size, rules, source);
         let scan = state.environment.check_io("open a segment", scan)?;
+        let scan = scan.with_index(segment.offset_index.load_full());
         let (state, segment) = (Arc::clone(state), Arc::clone(segment));
         Ok(Self { state, segment, scan, is_sealed, truncation_count })
     }
@@ -107,6 +109,9 @@ impl SegmentScrub {
             return Vec::new();
         }
         damage.extend(end_gap.filter(|gap| is_sealed && state.is_hole(&segment, &gap.offsets)));
+        if !missing_witnesses.is_empty() && state.may_be_compacted() {
+            mark_unconfirmed(&*state.environment.disk, &state.directory);
+        }
         if damage.is_empty() {
             segment.add_gap_witnesses(&state.environment, &missing_witnesses);
         }

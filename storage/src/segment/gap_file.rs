@@ -167,15 +167,37 @@ impl Segment {
         environment: &DirectoryEnvironment,
         added: &[GapWitness],
     ) {
+        if !added.is_empty() {
+            self.rewrite_gap_witnesses(environment, |known| known.with(added));
+        }
+    }
+
+    /// As [`add_gap_witnesses`](Self::add_gap_witnesses), but `correct` overrules the known one.
+    pub(crate) fn correct_gap_witness(
+        &self,
+        environment: &DirectoryEnvironment,
+        correct: GapWitness,
+    ) {
+        self.rewrite_gap_witnesses(environment, |known| {
+            let others = known.iter().filter(|it| it.position != correct.position);
+            GapWitnesses::from_sorted(self.base_offset, others).with(&[correct])
+        });
+    }
+
+    fn rewrite_gap_witnesses(
+        &self,
+        environment: &DirectoryEnvironment,
+        change: impl FnOnce(GapWitnesses) -> GapWitnesses,
+    ) {
         let path = self.path(SegmentFileKind::Gaps);
-        if added.is_empty() || path.is_dir() {
+        if path.is_dir() {
             return;
         }
         let mut state = self.gaps.state.lock();
         state.close(environment);
         *state = GapFileState::default();
         let written = self.read_gap_witnesses().and_then(|known| {
-            let (all, survives) = (known.with(added), DurabilityLevel::PowerLoss);
+            let (all, survives) = (change(known), DurabilityLevel::PowerLoss);
             checkpoint::replace_atomically(&*environment.disk, &path, all.bytes(), survives)
         });
         let _ = environment.check_io("write gap witnesses", written);

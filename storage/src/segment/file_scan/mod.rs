@@ -3,16 +3,20 @@
 //! After a damaged batch the scan searches for the next intact one, so that a range covers no more
 //! than it must.
 
+pub(crate) mod boundaries;
 mod search;
 
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
 
+use self::boundaries::Boundaries;
 use crate::disk::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
+use crate::index::OffsetIndex;
 use crate::segment::SegmentFileKind;
 use crate::segment::batch_check::{
     BatchCursor, BatchPrefix, BatchRules, DamageKind, DamagedRange, PREFIX_BYTES,
@@ -36,6 +40,11 @@ pub(crate) struct FileScan {
     open: Option<OpenRange>,
     /// The bytes of the last damaged batch, according to its length; empty if that is unusable.
     claimed: Range<u64>,
+    boundaries: Boundaries,
+    /// The offset index, until a search adds its entries and those of its file to `boundaries`.
+    unread_index: Option<Arc<OffsetIndex>>,
+    /// The end offset from which zeros after a batch are allocated space.
+    allocated_from: Offset,
     found: Vec<DamagedRange>,
     witnesses: GapWitnesses,
     /// The last intact batch.
@@ -79,6 +88,9 @@ impl FileScan {
             cursor: rules.start(),
             open: None,
             claimed: 0..0,
+            boundaries: Boundaries::default(),
+            unread_index: Some(Arc::default()),
+            allocated_from: rules.offsets.end,
             found: Vec::new(),
             witnesses: GapWitnesses::read(&witnesses, rules.offsets.start)?,
             previous: None,
@@ -91,6 +103,21 @@ impl FileScan {
     /// Uses other witnesses than those beside the file.
     pub(crate) fn with_witnesses(self, witnesses: GapWitnesses) -> Self {
         Self { witnesses, ..self }
+    }
+
+    /// Also uses the entries that the offset index of an open segment has only in memory.
+    pub(crate) fn with_index(self, index: Arc<OffsetIndex>) -> Self {
+        Self { unread_index: Some(index), ..self }
+    }
+
+    /// Uses boundaries in addition to those in the offset index and the witnesses.
+    pub(crate) fn with_boundaries(self, boundaries: Boundaries) -> Self {
+        Self { boundaries, ..self }
+    }
+
+    /// Lets the log end before any zeros. Only for a scan whose batches are not served.
+    pub(crate) fn with_unknown_end(self) -> Self {
+        Self { allocated_from: self.rules.offsets.start, ..self }
     }
 
     /// Scans about one window and passes the intact batches with their positions to `visit`.

@@ -1,16 +1,16 @@
 //! Searches for the first intact batch after damage.
 //!
-//! A record's value may hold valid batches, which must not become part of the log. Three things
-//! tell them from the log's own:
+//! A record's value may hold valid batches, which must not become part of the log. The scan
+//! resumes only on evidence:
 //!
 //! * If the damaged batch's length or its records lead to another header, nothing before that
 //!   counts, unless the batch's checksum shows that it ends there.
-//! * Otherwise the intact batches from a candidate on must fit between their neighbours: damage on
-//!   either side of them has the size and the offsets of at least one batch.
-//! * What follows them must not be the rest of a record and of its batch.
+//! * Otherwise intact batches must run from a candidate exactly to a recorded position: an entry of
+//!   the offset index, a gap witness, a mark or the end of the file. Those that do not are part of
+//!   the damage.
 //!
-//! A value that passes all three is the same on the disk as batches of the log. Only the copy of
-//! another replica exposes it, which a repair uses.
+//! A forged batch that ends with the last byte of the batch around it, and has offsets of that
+//! batch, is the same on the disk as one of the log. The repair from another replica replaces it.
 
 use std::io;
 
@@ -21,7 +21,9 @@ use milena_protocol::record::batch::{
 use milena_protocol::record::record::Records;
 
 use super::{FileScan, LARGE_BATCH_BYTES};
-use crate::segment::batch_check::{BatchCursor, BatchPrefix, PREFIX_BYTES};
+use crate::environment::health::is_exhaustion;
+use crate::segment::SegmentFileKind;
+use crate::segment::batch_check::{BatchPrefix, PREFIX_BYTES};
 use crate::segment::gap_witness::GapWitness;
 
 /// Bytes that a search examines at a time.
@@ -56,7 +58,7 @@ impl FileScan {
             // The damaged batch would have had no offset.
             Some(start + len)
         } else {
-            self.end_of_nested(start, base_offset)?
+            self.end_of_unconfirmed(start)?
         };
         match nested_end {
             Some(end) => self.position = end,
@@ -104,48 +106,42 @@ impl FileScan {
         Ok(head.get(CRC_POSITION..) == Some(&crc32c(covered).to_be_bytes()))
     }
 
-    /// Returns the end of the intact batches from `start` on, if they are within a record.
-    fn end_of_nested(&mut self, start: u64, base_offset: Offset) -> io::Result<Option<u64>> {
+    /// Returns the end of the intact batches from `start` on, unless they are proven to be real.
+    fn end_of_unconfirmed(&mut self, start: u64) -> io::Result<Option<u64>> {
+        self.read_index()?;
         let (mut end, mut cursor) = (start, self.cursor);
-        while let Ok((len, next)) = self.check_at(end, cursor, &mut |_| ())? {
-            (end, cursor) = (end + len, next);
-            if end >= self.size || end - start > LARGE_BATCH_BYTES as u64 {
-                return Ok(None);
-            }
-        }
-        let fits = base_offset > self.cursor.next_offset
-            && match self.find_intact(end + 1)? {
-                Some((position, base)) => {
-                    position - end >= HEADER_BYTES as u64 && base > cursor.next_offset
-                }
-                None => {
-                    self.size - end >= PREFIX_BYTES as u64 || self.is_cut_header(end, cursor)?
-                }
+        while !self.is_recorded(end, cursor.next_offset) {
+            let Ok((len, next)) = self.check_at(end, cursor, &mut |_| ())? else {
+                let is_last = cursor.next_offset >= self.allocated_from
+                    && self.window.bytes(end, PREFIX_BYTES)? == [0; PREFIX_BYTES];
+                let is_near = start - self.claimed.start <= LARGE_BATCH_BYTES as u64;
+                let is_confirmed = is_last || is_near && self.is_end_of_claimed(start)?;
+                return Ok((!is_confirmed).then_some(end));
             };
-        Ok((!fits || self.is_rest_of_batch(end)?).then_some(end))
+            (end, cursor) = (end + len, next);
+        }
+        Ok(None)
     }
 
-    /// Whether the bytes from `start` to the next batch are a record's headers and whole records.
-    fn is_rest_of_batch(&mut self, start: u64) -> io::Result<bool> {
-        let limit = self.size.min(start + LARGE_BATCH_BYTES as u64);
-        let Some((headers, mut position)) = self.varint_at(start)? else { return Ok(false) };
-        for _key_or_value in 0..2 * headers {
-            match self.varint_at(position)? {
-                Some((len @ -1.., next)) if next <= limit => position = next + len.max(0) as u64,
-                _ => return Ok(false),
-            }
+    fn is_recorded(&self, position: u64, end_offset: Offset) -> bool {
+        position == self.size
+            || self.boundaries.confirm(position, end_offset)
+            || self.witnesses.at(position).is_some_and(|it| end_offset <= it.base_offset)
+    }
+
+    /// An index file that is missing or unreadable confirms nothing.
+    fn read_index(&mut self) -> io::Result<()> {
+        let Some(index) = &self.unread_index else { return Ok(()) };
+        let path = self.path.with_extension(SegmentFileKind::OffsetIndex.extension());
+        let stored = match std::fs::read(path) {
+            Err(error) if is_exhaustion(&error) => return Err(error),
+            read => read.unwrap_or_default(),
+        };
+        for entries in [stored, index.encode_recent()] {
+            self.boundaries.add_index(self.rules.offsets.start, &entries);
         }
-        while headers >= 0 && position <= limit {
-            // One byte for no headers is also how a damaged batch begins.
-            if position > start + 1 && self.is_boundary(position)? {
-                return Ok(true);
-            }
-            match self.varint_at(position)? {
-                Some((len @ MIN_RECORD_BYTES.., next)) => position = next + len as u64,
-                _ => break,
-            }
-        }
-        Ok(false)
+        self.unread_index = None;
+        Ok(())
     }
 
     /// The zigzag varint of up to five bytes at a position, and its end.
@@ -155,32 +151,6 @@ impl FileScan {
         let groups = bytes.iter().take(last + 1).rev();
         let bits = groups.fold(0, |bits, byte| bits << 7 | i64::from(byte & 0x7f));
         Ok(Some(((bits >> 1) ^ -(bits & 1), position + last as u64 + 1)))
-    }
-
-    /// Whether the last bytes of the file are the start of the next batch, rather than the zero
-    /// that ends a record without headers.
-    fn is_cut_header(&mut self, position: u64, cursor: BatchCursor) -> io::Result<bool> {
-        let expected = cursor.next_offset.0.to_be_bytes();
-        let bytes = self.window.bytes(position, expected.len())?;
-        Ok(bytes.len() > 1 && expected.starts_with(bytes))
-    }
-
-    /// The position and base offset of the first batch with a matching checksum from `from` on.
-    fn find_intact(&mut self, mut from: u64) -> io::Result<Option<(u64, Offset)>> {
-        while from < self.size {
-            let Some((position, base_offset)) = self.find_header(from)? else {
-                from += SEARCH_BYTES as u64;
-                continue;
-            };
-            if let Some(len) = self.readable_length_at(position)? {
-                let batch = Batch::parse(self.window.bytes(position, len)?);
-                if batch.is_ok_and(|(batch, _)| batch.verify_crc().is_ok()) {
-                    return Ok(Some((position, base_offset)));
-                }
-            }
-            from = position + 1;
-        }
-        Ok(None)
     }
 
     /// The first possible header within [`SEARCH_BYTES`], with its base offset.

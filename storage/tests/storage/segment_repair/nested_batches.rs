@@ -5,6 +5,7 @@ use std::path::Path;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
+use milena_storage::LogRepair;
 
 use super::fixture::{Replica, config, flip, positions};
 use crate::support::keyed::batches;
@@ -92,10 +93,11 @@ fn a_batch_that_the_rest_of_a_record_follows_is_not_the_logs_own() {
 }
 
 #[test]
-fn a_repair_replaces_a_batch_that_only_the_other_replica_exposes() {
+fn a_batch_that_leads_to_no_recorded_position_is_part_of_the_damage() {
     let source = with_fitting_batch(&[0xff; 9]);
     let replica = destroy_second_header(with_fitting_batch(&[0xff; 9]), 64);
-    assert_eq!(replica.scrub()[0].offsets, Offset(2)..Offset(3), "the scan is not deceived");
+    assert_eq!(replica.scrub()[0].offsets, Offset(2)..Offset(6));
+    assert!(replica.read_from(Offset(3)).0.is_empty());
     assert_eq!(replica.repair_from(&source), Ok(()));
     assert_eq!(batches(&replica.log), batches(&source.log));
 }
@@ -139,4 +141,42 @@ fn a_batch_that_ends_the_damaged_one_does_not_take_its_offset() {
     drop(replica.scrub());
     assert_eq!(replica.repair_from(&source), Ok(()));
     assert!(batches(&replica.log) == batches(&source.log));
+}
+
+#[test]
+fn a_start_takes_no_batch_from_the_last_value_of_a_log() {
+    let mut inner = batch(&[b"inner".to_vec()]);
+    patch::place(&mut inner, Offset(2), LeaderEpoch(0));
+    let mut replica = Replica::new(config());
+    append(&mut replica.log, &[vec![1; 9]]).unwrap();
+    append(&mut replica.log, &[vec![2; 9], inner]).unwrap();
+    replica.log.update_high_watermark(Offset(3));
+    let replica = destroy_second_header(replica, 64);
+    let found = Vec::from_iter(replica.scrub().into_iter().map(|it| it.offsets));
+    assert_eq!(found, [Offset(1)..Offset(3)]);
+}
+
+#[test]
+fn indexed_batches_between_destroyed_ones_stay_through_repairs_and_restarts() {
+    let mut replica = Replica::new(config());
+    (0..20).for_each(|number| _ = append(&mut replica.log, &[vec![number; 9]]).unwrap());
+    replica.settle();
+    let (path, starts) = (replica.segments().remove(0), positions(&replica.segments()[0]));
+    let mut bytes = std::fs::read(&path).unwrap();
+    [1, 7, 13].into_iter().for_each(|n| bytes[starts[n]..][..64].fill(0xa5));
+    // Without this checkpoint the start rebuilds the index.
+    let checkpoint = replica.root.path().join("milena-tail-checkpoint");
+    replica = replica.restart(|_| {
+        std::fs::write(&path, bytes).unwrap();
+        std::fs::remove_file(checkpoint).unwrap();
+    });
+    for left in [&[1, 7, 13][..], &[7, 13], &[13]] {
+        let damage = replica.scrub();
+        let found = Vec::from_iter(damage.iter().map(|it| it.offsets.clone()));
+        assert_eq!(found, Vec::from_iter(left.iter().map(|it| Offset(*it)..Offset(it + 1))));
+        let mut repair = LogRepair::begin(&replica.log.reader(), &damage[0]).unwrap();
+        repair.skip(&damage[0].offsets).unwrap();
+        repair.commit().unwrap();
+        replica = replica.restart(|_| ());
+    }
 }
