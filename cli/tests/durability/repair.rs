@@ -313,3 +313,41 @@ fn a_skip_needs_the_permission_to_delete_records() {
     let error = String::from_utf8(run_milena(&cluster, &skip).stderr).unwrap();
     assert!(error.contains("you are not authorized to delete records of orders"), "{error}");
 }
+
+/// Starts a cluster on logs from which Apache Kafka has compacted offset 3 away. On node 1, the
+/// batch at offset 2 has moved there.
+fn adopted_with_moved_batch(nodes: usize) -> Cluster {
+    let (mut cluster, _) = filled(nodes, &[]);
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    for node in &cluster.nodes {
+        let (root, path) = (node.directory(), segments(node).remove(0));
+        let bytes = std::fs::read(&path).unwrap();
+        let mut batches: Vec<_> = Batches::new(&bytes).map(|it| it.bytes().to_vec()).collect();
+        batches.remove(3);
+        batches[2][7] ^= u8::from(node.id == 1);
+        std::fs::write(&path, batches.concat()).unwrap();
+        std::fs::remove_file(path.with_extension("index")).unwrap();
+        std::fs::remove_file(path.with_file_name("leader-epoch-checkpoint.deleted")).unwrap();
+        for name in ["recovery-point-offset-checkpoint", "cleaner-offset-checkpoint"] {
+            std::fs::write(root.join(name), "0\n1\norders 0 10\n").unwrap();
+        }
+    }
+    cluster.start_all();
+    cluster
+}
+
+#[test]
+fn a_batch_that_has_moved_before_its_adoption_returns_to_where_the_others_have_it() {
+    let mut cluster = adopted_with_moved_batch(3);
+    until("the end of the comparisons", || {
+        cluster.up().all(|node| !node.directory().join("orders-0/unconfirmed-offsets").exists())
+    });
+    let expected: Vec<_> = (0..RECORDS).filter(|offset| *offset != 3).collect();
+    (1..=3).for_each(|id| assert_eq!(consume(cluster.node(id)), expected, "node {id}"));
+    until_healthy(&cluster);
+}
+
+#[test]
+fn two_replicas_that_disagree_on_an_adopted_batch_report_it() {
+    until_reported(&adopted_with_moved_batch(2), "another replica has them at offset");
+}

@@ -1,16 +1,18 @@
 //! Reads all logs of a node at a limited rate, so that damage is found while other replicas still
 //! have a copy. `log_repair` repairs what it finds in partitions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
-use milena_protocol::ids::Offset;
-use milena_storage::{DamagedRange, LogReader, SegmentScrub, StorageError};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_storage::{DamagedRange, LogReader, OffsetComparison, SegmentScrub, StorageError};
 use tokio::time::{Instant, sleep};
 
 use super::context::MaintenanceContext;
+use super::log_repair::adopted_offsets::compare_offsets;
 use crate::system::blocking;
 
 const LOGGER: &str = "milena_broker::background::scrubber";
@@ -21,6 +23,10 @@ const FIRST_PASS_DELAY: Duration = Duration::from_secs(30);
 const SETTINGS_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The minimum cost of a step, so that many small files are throttled too.
 const MIN_STEP_BYTES: u64 = 128 << 10;
+/// The multiple of the configured rate at which adopted logs are first read.
+const ADOPTION_SPEEDUP: u64 = 16;
+/// The tries to confirm adopted logs after a start. The pause before each doubles from a second.
+const ADOPTION_ROUNDS: u32 = 12;
 
 /// Starts a pass every `milena.log.scrub.interval.ms`, until the runtime shuts down. Each pass
 /// starts with `scrub_metadata`.
@@ -32,9 +38,57 @@ pub async fn scrub_logs<F: Future<Output = ()>>(
     if turmoil::in_simulation() {
         return;
     }
+    tokio::join!(adopt_logs(&context), run_passes(&context, scrub_metadata));
+}
+
+/// Gives the compacted logs of Apache Kafka or an earlier release their gap witnesses without
+/// waiting for a pass, and compares their offsets. Later passes compare what is left.
+async fn adopt_logs(context: &MaintenanceContext) {
+    let mut scanned = BTreeSet::new();
+    for round in 0..ADOPTION_ROUNDS {
+        sleep(Duration::from_secs(1 << round)).await;
+        for (topic_id, index) in unconfirmed_logs(context).await {
+            if let Ok(partition) = context.replicas.hosting(&topic_id, index)
+                && scanned.insert((topic_id, index))
+            {
+                // The next pass logs an error.
+                let _ = scan_log(context, partition.reader(), ADOPTION_SPEEDUP).await;
+            }
+        }
+        confirm_logs(context).await;
+    }
+}
+
+/// The logs whose offsets are yet to be compared, unless the scrubber is disabled.
+async fn unconfirmed_logs(context: &MaintenanceContext) -> Vec<(Uuid, PartitionIndex)> {
+    if settings(context).1 == 0 {
+        return Vec::new();
+    }
+    let partitions = context.replicas.all();
+    let due = blocking::spawn(move || {
+        let due = partitions.into_iter().filter(|it| OffsetComparison::is_due(it.reader()));
+        due.map(|it| (it.topic_id(), it.index())).collect::<Vec<_>>()
+    });
+    due.await.unwrap_or_default()
+}
+
+async fn confirm_logs(context: &MaintenanceContext) {
+    for (topic_id, index) in unconfirmed_logs(context).await {
+        let Ok(partition) = context.replicas.hosting(&topic_id, index) else { continue };
+        let pause = |bytes| pause(context, bytes, ADOPTION_SPEEDUP);
+        if let Err(error) = compare_offsets(context, &partition, pause).await {
+            tracing::debug!(target: LOGGER, %partition, %error, "cannot confirm the offsets yet");
+        }
+    }
+}
+
+async fn run_passes<F: Future<Output = ()>>(
+    context: &MaintenanceContext,
+    scrub_metadata: impl Fn() -> F,
+) {
     let (mut since, mut longest_wait) = (Instant::now(), FIRST_PASS_DELAY);
     loop {
-        let (interval, bytes_per_second) = settings(&context);
+        let (interval, bytes_per_second) = settings(context);
         let left = interval.min(longest_wait).saturating_sub(since.elapsed());
         if bytes_per_second == 0 {
             sleep(SETTINGS_CHECK_INTERVAL).await;
@@ -43,7 +97,8 @@ pub async fn scrub_logs<F: Future<Output = ()>>(
         } else {
             (since, longest_wait) = (Instant::now(), Duration::MAX);
             scrub_metadata().await;
-            run_pass(&context).await;
+            run_pass(context).await;
+            confirm_logs(context).await;
         }
     }
 }
@@ -85,6 +140,14 @@ pub async fn scrub_log(
     context: &MaintenanceContext,
     log: &LogReader,
 ) -> Result<Vec<DamagedRange>, StorageError> {
+    scan_log(context, log, 1).await
+}
+
+async fn scan_log(
+    context: &MaintenanceContext,
+    log: &LogReader,
+    speedup: u64,
+) -> Result<Vec<DamagedRange>, StorageError> {
     let (mut from, end) = (Offset::ZERO, log.offsets().log_end_offset);
     let (mut damage, mut current) = (Vec::new(), None::<SegmentScrub>);
     while from < end && settings(context).1 > 0 {
@@ -107,7 +170,7 @@ pub async fn scrub_log(
                 damage.append(&mut found);
             }
         }
-        throttle(context, bytes).await;
+        pause(context, bytes, speedup).await;
     }
     Ok(damage)
 }
@@ -120,8 +183,12 @@ enum ScrubStep {
 
 /// Counts scrubbed bytes, and pauses for as long as the configured rate requires.
 pub async fn throttle(context: &MaintenanceContext, bytes: u64) {
+    pause(context, bytes, 1).await;
+}
+
+async fn pause(context: &MaintenanceContext, bytes: u64, speedup: u64) {
     context.metrics.observed.damage.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
-    let bytes_per_second = settings(context).1;
+    let bytes_per_second = settings(context).1.saturating_mul(speedup);
     if bytes > 0 && bytes_per_second > 0 {
         let seconds = bytes.max(MIN_STEP_BYTES) as f64 / bytes_per_second as f64;
         sleep(Duration::from_secs_f64(seconds).min(SETTINGS_CHECK_INTERVAL)).await;

@@ -8,7 +8,7 @@ use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX
 use milena_cluster::replica::follower::LogPosition;
 use milena_cluster::replica::incomplete::{FormerEnd, OwnLog};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use milena_storage::{IncompleteLog, Log};
+use milena_storage::{IncompleteLog, Log, StorageError};
 
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole, position};
@@ -233,6 +233,12 @@ impl Partition {
             )
         });
         start.into_iter().chain(end).chain(tail).for_each(|loss| self.write_report(log, &loss));
+    }
+
+    /// Reports damage that no repair can undo, until an operator deletes the report. Blocks.
+    pub(crate) fn report_damage(&self, description: &str) -> Result<(), StorageError> {
+        tracing::error!(partition = %self, "{description}");
+        self.state.lock(Work::Describe).log.report_loss(description)
     }
 
     fn write_report(&self, log: &Log, loss: &str) {

@@ -1,6 +1,7 @@
 //! Repairs the logs in which a reader or the scrubber has found damage, on leaders and followers
 //! alike, and reports the damage until it is gone. The task sleeps while there is none.
 
+pub(super) mod adopted_offsets;
 mod sources;
 
 use std::collections::BTreeMap;

@@ -39,7 +39,7 @@ pub(super) enum RepairOutcome {
 }
 
 /// Why a replica did not complete a repair.
-enum SourceFailure {
+pub(super) enum SourceFailure {
     Unavailable(String),
     NoCopy(String),
     CompactedDifferently,
@@ -186,7 +186,7 @@ impl<'a> RepairSources<'a> {
     }
 
     /// Returns the other replicas, in-sync replicas first.
-    fn replicas(&self) -> Vec<NodeId> {
+    pub(super) fn replicas(&self) -> Vec<NodeId> {
         let image = self.context.replicas.image();
         let Some(partition) = image.partition(self.partition.topic_id(), self.partition.index())
         else {
@@ -246,7 +246,11 @@ impl<'a> RepairSources<'a> {
         Ok((repair, None))
     }
 
-    async fn fetch(&mut self, replica: NodeId, offset: Offset) -> Result<Bytes, SourceFailure> {
+    pub(super) async fn fetch(
+        &mut self,
+        replica: NodeId,
+        offset: Offset,
+    ) -> Result<Bytes, SourceFailure> {
         let connection = match self.connections.remove(&replica) {
             Some(connection) => connection,
             None => self.dial(replica).await,
@@ -344,7 +348,7 @@ async fn commit(repair: LogRepair, source: String) -> Result<RepairOutcome, Repa
 }
 
 /// Runs a step of a repair on a thread that may block.
-async fn on_disk<T: Send + 'static>(
+pub(super) async fn on_disk<T: Send + 'static>(
     step: impl FnOnce() -> Result<T, RepairError> + Send + 'static,
 ) -> Result<T, RepairError> {
     let stopped = RepairError::Rejected("the repair was interrupted");
