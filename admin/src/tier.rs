@@ -116,6 +116,9 @@ pub struct StoreRequests {
 pub struct TierProblems {
     /// Why the cluster's metadata or group offsets cannot be saved, in sentences.
     pub backup: BTreeSet<String>,
+    /// Whether `backup` or `uploads` has a failure to save something, and not only delays.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_backup_broken: bool,
     /// Why uploads fail or are late, by partition.
     pub uploads: BTreeMap<String, String>,
     /// The damaged or missing object that a read or an audit has last found, by partition.
@@ -179,6 +182,7 @@ impl TierReport {
         self.requests.list += other.requests.list;
         self.requests.failed += other.requests.failed;
         self.problems.backup.extend(other.problems.backup);
+        self.problems.is_backup_broken |= other.problems.is_backup_broken;
         self.problems.uploads.extend(other.problems.uploads);
         self.problems.damage.extend(other.problems.damage);
         self.problems.unreadable.extend(other.problems.unreadable);

@@ -85,6 +85,15 @@ pub(super) const AWAITED_BUCKET: FindingKind = FindingKind {
     command: Some("milena tier status"),
 };
 
+pub(super) const BROKEN_BACKUP: FindingKind = FindingKind {
+    id: "nodes that report a broken backup",
+    one: "1 node reports that the backup is broken",
+    many: "nodes report that the backup is broken",
+    advice: "New records or the cluster's state do not reach the bucket. Check the store and its \
+             credentials.",
+    command: Some("milena tier status"),
+};
+
 pub(super) const FAILING_UPLOADS: FindingKind = FindingKind {
     id: "partitions whose uploads fail",
     one: "1 partition is not being uploaded to the bucket",

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
-    AWAITED_BUCKET, BUCKET_CONFLICTS, DAMAGED_OBJECTS, FAILING_BACKUP, FAILING_UPLOADS,
-    UNREADABLE_OBJECTS, UNTIERED_TOPICS,
+    AWAITED_BUCKET, BROKEN_BACKUP, BUCKET_CONFLICTS, DAMAGED_OBJECTS, FAILING_BACKUP,
+    FAILING_UPLOADS, UNREADABLE_OBJECTS, UNTIERED_TOPICS,
 };
 use super::finding::{AffectedItems, Finding};
 use crate::tier::TierProblems;
@@ -19,6 +19,7 @@ pub(super) struct TierCheck {
     conflicts: AffectedItems,
     unavailable: AffectedItems,
     uploads: AffectedItems,
+    broken: Vec<String>,
     /// All brokers report the controller's failure.
     backup: BTreeSet<String>,
     /// Whether the caller may see the topic, by its name. All brokers report the same topics.
@@ -46,13 +47,14 @@ impl TierCheck {
                 );
             }
         }
+        self.broken.extend(problems.is_backup_broken.then(|| format!("node {node}")));
         self.backup.extend(problems.backup.iter().cloned());
         let untiered = problems.untiered_topics.iter();
         self.untiered.extend(untiered.map(|topic| (topic.clone(), may_see_topic(topic))));
     }
 
-    /// Returns the failures and the warnings. Clients do not notice a failing upload.
-    pub(super) fn findings(self) -> ([Finding; 4], [Finding; 3]) {
+    /// Returns the failures and the warnings. The latter have the reasons for a broken backup.
+    pub(super) fn findings(self) -> ([Finding; 5], [Finding; 3]) {
         let uploads = self.uploads.into_finding(&FAILING_UPLOADS);
         let backup = Finding::new(&FAILING_BACKUP, self.backup.into_iter().collect());
         let untiered: AffectedItems =
@@ -63,6 +65,7 @@ impl TierCheck {
             self.unreadable.into_finding(&UNREADABLE_OBJECTS),
             self.conflicts.into_finding(&BUCKET_CONFLICTS),
             self.unavailable.into_finding(&AWAITED_BUCKET),
+            Finding::new(&BROKEN_BACKUP, self.broken),
         ];
         (failures, warnings)
     }

@@ -89,6 +89,10 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
     let undeleted = partitions.iter().find_map(|partition| partition.delete_error.as_ref());
     let tasks =
         [BackupTask::Offsets, BackupTask::Keys, BackupTask::Checkpoints, BackupTask::ZooKeeper];
+    let mut saving = [BackupTask::Offsets, BackupTask::ZooKeeper].into_iter();
+    problems.is_backup_broken = TopicTiering::has_bucket(&image)
+        && (failure.is_some_and(|it| it.contains(BackupTask::Metadata.work()))
+            || saving.any(|task| board.failure(task).is_some()));
     let own = tasks.into_iter().filter_map(|it| board.failure(it));
     let own = own.chain(undeleted.map(|error| format!("cannot delete expired objects: {error}")));
     problems.backup.extend(own.map(|failure| format!("node {} {failure}", broker.node_id)));
@@ -113,7 +117,10 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
                 continue;
             }
             Some(error) if partition.damage.as_ref() == Some(error) => continue,
-            Some(error) if partition.is_leader => format!("{error} (upload lag {})", lag()),
+            Some(error) if partition.is_leader => {
+                problems.is_backup_broken = true;
+                format!("{error} (upload lag {})", lag())
+            }
             Some(error) => format!("a follower cannot read the bucket: {error}"),
             None if Duration::from_millis(partition.lag_ms) > late_after => {
                 format!("upload lag {}; check the upload quota and open transactions", lag())

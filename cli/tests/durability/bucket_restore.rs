@@ -200,7 +200,9 @@ fn a_new_cluster_with_the_same_id_does_not_replace_the_backup() {
     site.fill(&site.start_cluster("old", &id));
     let empty = site.start_cluster("empty", &id);
     until("it is rejected", || site.problems(&empty).contains("belongs to another cluster"));
-    assert!(site.out(&empty, "cluster health").contains("belongs to another cluster"));
+    let health = site.run(Some(&empty), "cluster health", "");
+    assert!(!health.status.success());
+    assert!(String::from_utf8_lossy(&health.stdout).contains("belongs to another cluster"));
     assert_eq!(site.saved()["topics"][0]["name"], "orders");
 }
 

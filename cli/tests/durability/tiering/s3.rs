@@ -67,6 +67,20 @@ fn archived_objects_fail_the_health_check_before_anyone_reads_them() {
 }
 
 #[test]
+fn revoked_credentials_fail_the_health_check_of_an_idle_cluster() {
+    let store = MockS3::start();
+    let tiered = start(&store);
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+    store.bucket().key_id = "other".to_owned();
+    until("a failing health check", || {
+        tiered.health_failure().is_some_and(|it| it.contains("the backup is broken"))
+    });
+    store.bucket().key_id = "first".to_owned();
+    until("a healthy cluster", || tiered.health_failure().is_none());
+}
+
+#[test]
 fn keys_are_rotated_without_a_restart() {
     let store = MockS3::start();
     let tiered = start(&store);
