@@ -9,6 +9,7 @@
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | a copy of what a cut dropped |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a command |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.until.<time>` | an unlisted last upload |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.damaged` | marks a damaged object |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
 //! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
 //! | `cluster/shares/<owner>/<coordinator>` | the start offsets of share groups |
@@ -35,6 +36,8 @@ const UNLISTED_COPY: &str = ".until.";
 const OUTDATED_MANIFEST: &str = "manifest.outdated.";
 /// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
 pub(crate) const KEPT_COPY: &str = ".kept";
+/// Ends the name of the mark that an audit has found an object damaged.
+pub(crate) const DAMAGE_MARK: &str = ".damaged";
 /// Ends the name of a copy that only the deletion of its topic deletes.
 pub(crate) const UNUSED_COPY: &str = ".unused";
 

@@ -33,8 +33,9 @@ pub use error::{StoreError, StoreErrorKind, TierError};
 pub use format::object::{MAX_OBJECT_BYTES, ObjectContent};
 pub use manifests::load_manifest;
 pub use outdated::{
-    ManifestAge, is_outdated, keep_unlisted, manifest_age, mark_outdated, outdated_manifest,
+    ManifestAge, commit_unlisted, is_outdated, keep_unlisted, manifest_age, mark_outdated,
+    outdated_manifest,
 };
 pub use presence::first_lost_object;
 pub use read::{RemoteSlice, TierReader};
-pub use writer::TierWriter;
+pub use writer::{FolderCheck, TierWriter};

@@ -3,13 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use milena_cluster::tier::{Manifest, ObjectId, TierPartition};
+use milena_cluster::tier::{
+    Change, FoundObject, Manifest, ObjectId, TierObject, TierPartition, Writer,
+};
 use milena_protocol::ids::{Offset, Timestamp};
 
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::{found_object, manifest};
 use crate::layout;
-use crate::manifests::load_manifest;
+use crate::manifests::{load_manifest, load_versioned};
 use crate::presence::object_sizes;
 use crate::store::{Condition, Store};
 
@@ -20,7 +22,7 @@ const MAX_SAMPLES: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ManifestAge {
     Current,
-    /// This object follows its end, and has no copy yet. Either its commit has failed, or a later
+    /// This object may continue it, and has no copy yet. Either its commit has failed, or a later
     /// manifest has listed it.
     InDoubt(ObjectId),
     Outdated,
@@ -70,7 +72,9 @@ pub async fn manifest_age(
             if first.is_some_and(is_news) && !is_intact(store, partition, *id).await? {
                 continue;
             }
-            appended = appended.or((first >= Some(manifest.end_offset)).then_some(*id));
+            // A trim can leave the end of an empty manifest within a batch.
+            let may_continue = |it| it >= manifest.end_offset || manifest.objects.is_empty();
+            appended = appended.or(first.is_some_and(may_continue).then_some(*id));
             first_offsets.extend(first);
             if first_offsets.len() == MAX_SAMPLES {
                 break;
@@ -100,6 +104,49 @@ async fn is_intact(
         found => found?.0,
     };
     Ok(!matches!(found_object::decode(&key, id, &bytes), Err(TierError::Damaged { .. })))
+}
+
+/// Commits the object of [`ManifestAge::InDoubt`] in the name of its writer, if it is intact and
+/// ends after `used_end`, so that its offsets are not used again. Returns whether it did.
+///
+/// Only stable records are uploaded, and a commit can take effect at any time before the next
+/// claim, so this is safe whether or not the writer has committed it. Records without a timestamp
+/// count as written at `uploaded_at`.
+///
+/// # Errors
+/// If a request fails.
+pub async fn commit_unlisted(
+    store: &dyn Store,
+    (stored, id): (&Manifest, ObjectId),
+    used_end: Offset,
+    uploaded_at: Timestamp,
+) -> Result<bool, TierError> {
+    let key = layout::object_key(stored.partition, id);
+    let bytes = match store.get(&key).await {
+        Err(error) if error.kind == StoreErrorKind::NotFound => return Ok(false),
+        found => found?.0,
+    };
+    let Ok(Some(FoundObject { entry, epochs, .. })) = found_object::decode(&key, id, &bytes) else {
+        return Ok(false);
+    };
+    // Without the producer state, its open transactions are unknown.
+    if entry.producers_bytes == 0 || entry.end_offset <= used_end.max(stored.end_offset) {
+        return Ok(false);
+    }
+    let max_timestamp = if entry.max_timestamp.0 < 0 { uploaded_at } else { entry.max_timestamp };
+    let objects = vec![TierObject { base_offset: stored.end_offset, max_timestamp, ..entry }];
+    let writer = Writer { fence: stored.fence, id: stored.writer_id };
+    let Ok(Some(next)) = stored.apply(writer, &Change::Append { objects, epochs }) else {
+        return Ok(false);
+    };
+    let current = load_versioned(store, stored.partition, Some(stored)).await?;
+    let Some((_, version)) = current.filter(|(it, _)| it == stored) else { return Ok(false) };
+    let key = layout::manifest_key(stored.partition);
+    match store.put(&key, vec![manifest::encode(&next)], Condition::Unchanged(version)).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind == StoreErrorKind::Conflict => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Copies the object of [`ManifestAge::InDoubt`] before a claim turns it into garbage, unless the

@@ -1,13 +1,15 @@
 //! Keeps a broker's part of the cluster's state saved, and notes in the bucket as of when it and
 //! the led partitions can be restored.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
-use milena_cluster::tier::{BucketOwner, Checkpoint, controller_failure};
+use milena_cluster::tier::{
+    BucketOwner, Checkpoint, SavedTopic, controller_failure, is_bucket_unused, settings_revision,
+};
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_tier::TierError;
 use milena_tier::backup::{load_cluster, save_checkpoints};
@@ -19,7 +21,7 @@ use super::offsets::{led_coordinators, save_changed};
 use crate::broker::Broker;
 use crate::telemetry::backup::BackupTask;
 
-/// The longest pause between two saves, and that until the first has succeeded.
+/// The longest pause between two saves, and that until one has succeeded.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 const FIRST_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two checks of unchanged offsets, in upload intervals.
@@ -40,10 +42,18 @@ pub async fn keep_state_saved(broker: Arc<Broker>) {
             broker.tiering.saved_offsets.lock().await.clear();
             checked_at = Instant::now();
         }
-        sleep(save_pause(interval, noted_at)).await;
+        let has_failed = board.failure(BackupTask::Offsets).is_some();
+        sleep(save_pause(interval, noted_at.filter(|_| !has_failed))).await;
         let (image, now) = (broker.metadata.image_owned(), broker.clock.now());
-        let saved = save_changed(&broker).await;
-        let mut error = saved.as_ref().err().map(|it| it.to_string());
+        let saved = match save_changed(&broker).await {
+            // This also shows an idle broker that it has lost the bucket.
+            Ok(true) if BucketOwner::of(&image).is_some() && !is_bucket_unused(&image) => {
+                are_topics_saved(&broker, &image, None).await
+            }
+            Ok(_) => Ok(false),
+            Err(error) => Err(error.to_string()),
+        };
+        let mut error = saved.clone().err();
         if BucketOwner::of(&image).is_none() && started_at.elapsed() > OWNER_TIMEOUT {
             let advice = "the active controller does not use the bucket; set milena.tier.url on \
                           every controller, and run `milena cluster features upgrade --all`";
@@ -51,7 +61,7 @@ pub async fn keep_state_saved(broker: Arc<Broker>) {
         }
         board.note(BackupTask::Offsets, error);
         // The active controller reports why the metadata is not saved.
-        if saved != Ok(true) || are_topics_saved(&broker, &image, None).await != Ok(true) {
+        if saved != Ok(true) {
             continue;
         }
         note_state_saved(&broker, now);
@@ -113,12 +123,17 @@ pub(super) async fn are_topics_saved(
     if topic.is_none() && !has_tree && image.topic(ZOOKEEPER_TOPIC).is_some() {
         return Ok(false);
     }
-    let tiered = saved.metadata.topics.iter().filter(|topic| topic.is_tiered());
-    let ids: BTreeSet<Uuid> = tiered.map(|topic| topic.id).collect();
+    // Equal settings prove nothing: a save of those in between may be on its way. But none replaces
+    // metadata of a later offset.
+    if saved.metadata_offset < settings_revision(image) {
+        return Ok(false);
+    }
+    let overrides: BTreeMap<Uuid, _> =
+        saved.metadata.topics.iter().map(|topic| (topic.id, &topic.overrides)).collect();
     let resolver = broker.resolver(image);
-    let mut wanted = TopicTiering::topics(&resolver);
-    Ok(wanted
-        .all(|it| ids.contains(&it.id()) || topic.is_some_and(|name| it.name().as_str() != name)))
+    let mut wanted = TopicTiering::topics(&resolver)
+        .filter(|it| topic.is_none_or(|name| it.name().as_str() == name));
+    Ok(wanted.all(|it| overrides.get(&it.id()) == Some(&&SavedTopic::of(it, &resolver).overrides)))
 }
 
 #[cfg(test)]

@@ -93,7 +93,12 @@ async fn save_state(
     topic: Option<&str>,
 ) -> Result<(), String> {
     let started_at = broker.clock.now();
-    if !are_topics_saved(broker, image, topic).await? {
+    let (are_saved, token) =
+        tokio::join!(are_topics_saved(broker, image, topic), broker.tiering.confirm_token());
+    let are_saved = are_saved?;
+    // Without the token, what the bucket has may be a copy's, and that may still change it.
+    token.map_err(|error| error.to_string())?;
+    if !are_saved {
         return Err("the active controller has not saved the newest topics".to_owned());
     }
     forget_lost_offsets(broker, image).await.map_err(|error| error.to_string())?;

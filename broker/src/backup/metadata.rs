@@ -11,14 +11,15 @@ use std::time::Duration;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_cluster::tier::{
-    BucketOwner, DeletedTopic, SavedCluster, SavedMetadata, is_bucket_unused,
+    BucketOwner, DeletedTopic, SavedCluster, SavedMetadata, is_bucket_unused, settings_revision,
 };
 use milena_protocol::ids::{Offset, Uuid};
 use milena_tier::TierError;
-use milena_tier::backup::{EmptyBucket, load_cluster, purge_topic, save_cluster};
+use milena_tier::backup::{EmptyBucket, create_cluster, load_cluster, purge_topic, save_cluster};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use super::switch_off::SwitchOffWatch;
 use crate::broker::Broker;
 use crate::system::blocking;
 use crate::system::entropy::new_uuid;
@@ -40,6 +41,7 @@ type Repeats = BTreeMap<Uuid, (Instant, Duration)>;
 /// What this controller has last saved.
 struct Saved {
     offset: Offset,
+    revision: Offset,
     metadata: SavedMetadata,
     /// When it was last known to be in the bucket.
     checked_at: Instant,
@@ -85,7 +87,7 @@ pub async fn keep_metadata_saved(broker: Arc<Broker>) {
             sleep(interval).await;
         }
     };
-    tokio::join!(saving, purging);
+    tokio::join!(saving, purging, SwitchOffWatch::default().run(&broker, interval));
 }
 
 pub(super) fn upload_interval(broker: &Broker) -> Duration {
@@ -106,7 +108,7 @@ async fn save(
     maintain(broker, Vec::new()).await;
     if saved.is_none() && BucketOwner::of(&image).is_some() {
         // The token takes seconds, in which the metadata to save would become outdated.
-        broker.tiering.probed_store().await?;
+        broker.tiering.take_token().await?;
     }
     let Ok(image) = controller.committed().await else { return Ok(()) };
     let Some(owner) = BucketOwner::of(&image) else { return Ok(()) };
@@ -115,7 +117,7 @@ async fn save(
     if saved.as_ref().is_some_and(|saved| saved.offset == offset) {
         return Ok(());
     }
-    let is_unused = is_bucket_unused(&image);
+    let (is_unused, revision) = (is_bucket_unused(&image), settings_revision(&image));
     let may_adopt =
         is_unused || broker.resolver(&image).broker(broker_keys::MILENA_TIER_OVERWRITE_BUCKET);
     let shared = Arc::clone(broker);
@@ -132,16 +134,21 @@ async fn save(
         saved_at: broker.clock.now(),
         metadata,
     };
-    let unchanged = saved.take().filter(|saved| saved.metadata == cluster.metadata);
+    // A flush waits for the revision, even if the settings have returned to the saved ones.
+    let unchanged =
+        saved.take().filter(|it| it.revision == revision && it.metadata == cluster.metadata);
     if unchanged.is_none() {
         let empty = if may_adopt { EmptyBucket::Adopt } else { EmptyBucket::Reject };
-        save_cluster(&*broker.tiering.probed_store().await?, &cluster, empty).await?;
+        match (broker.tiering.take_token().await?, broker.tiering.store()) {
+            (false, Some(store)) => create_cluster(&*store, &cluster, empty).await?,
+            _ => save_cluster(&*broker.tiering.probed_store().await?, &cluster, empty).await?,
+        }
     }
     if is_unused {
         let _ = controller.call(|controller, _| controller.note_bucket_used()).await;
     }
     let checked_at = unchanged.map_or_else(Instant::now, |saved| saved.checked_at);
-    *saved = Some(Saved { offset, metadata: cluster.metadata, checked_at });
+    *saved = Some(Saved { offset, revision, metadata: cluster.metadata, checked_at });
     *purgeable.lock() = purging;
     Ok(())
 }

@@ -9,6 +9,7 @@ mod metadata;
 mod offsets;
 mod restore;
 pub mod restore_topic;
+mod switch_off;
 mod zookeeper;
 
 pub use checkpoint::keep_state_saved;

@@ -1,34 +1,37 @@
 //! Checks from time to time that the bucket still has a leader's partition, also an idle one, and
 //! uploads again what the disk has.
 //!
-//! An audit reads the manifest, lists the objects, and reads from the oldest one and one other.
+//! An audit reads the manifest, lists the objects, and reads from the oldest one. It also reads
+//! those that the scrubber or an earlier audit has found faulty.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
-use milena_cluster::tier::{Change, TierObject};
+use milena_cluster::tier::{Change, ObjectId, TierObject};
 use milena_protocol::ids::Offset;
 use milena_tier::backup::check_owner;
-use milena_tier::{TierError, TierWriter};
+use milena_tier::{FolderCheck, TierError, TierWriter};
 use tokio::time::Instant;
 
 use super::error::{TieringError, on_disk};
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use super::upload::read_again;
-use crate::system::entropy;
 
 /// The pause between two audits, in upload intervals.
 pub(super) const AUDIT_INTERVALS: u32 = 6;
-/// Of a larger object, an audit reads only the end.
+/// The most objects that an audit reads again because they were faulty.
+const MAX_REREADS: usize = 4;
+/// Of a larger object, an audit reads only the end, unless it was faulty.
 const WHOLE_READ_BYTES: u64 = 4 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Auditor {
     audited_at: Option<Instant>,
     is_unfinished: bool,
-    /// The start of a faulty object, which every audit reads until it is readable.
-    faulty: Option<Offset>,
+    /// The objects that the last audit could not read.
+    faulty: BTreeSet<ObjectId>,
     /// The start of a lost object whose last records are on the disk, and must stay there.
     pub(super) intact_end: Option<Offset>,
 }
@@ -60,7 +63,9 @@ impl Auditor {
     ) -> Result<(), TieringError> {
         let uploads = tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
         // An operator who has fixed something wants to see that soon.
-        let intervals = if log.state.lock().audit.is_some() { 1 } else { AUDIT_INTERVALS };
+        let has_suspect = log.state.lock().suspect.is_some();
+        let is_urgent = has_suspect || log.state.lock().audit.is_some();
+        let intervals = if is_urgent { 1 } else { AUDIT_INTERVALS };
         if self.audited_at.is_some_and(|at| at.elapsed() < uploads.saturating_mul(intervals)) {
             return Ok(());
         }
@@ -105,32 +110,54 @@ impl Auditor {
             }
             checked => checked?,
         }
-        let objects = &writer.manifest().objects;
+        self.faulty.extend(log.state.lock().suspect.take());
+        self.read_objects(tiering, log, writer).await
+    }
+
+    async fn read_objects(
+        &mut self,
+        tiering: &Tiering,
+        log: &RemoteLog,
+        writer: &TierWriter,
+    ) -> Result<Vec<(TierObject, TierError)>, TieringError> {
+        let (reader, objects) = (&tiering.bucket()?.reader, &writer.manifest().objects);
         let Some(oldest) = objects.first() else { return Ok(Vec::new()) };
-        let mut faults = writer.find_lost_objects().await?;
+        let FolderCheck { lost: mut faults, marked } = writer.check_folder().await?;
+        let was_faulty = |it: &TierObject| marked.contains(&it.id) || self.faulty.contains(&it.id);
+        let mut chosen = vec![oldest];
+        chosen.extend(objects.iter().filter(|it| was_faulty(it)).take(MAX_REREADS));
         // A new leader may have failed to compare its log with the newest object.
-        let sample = match (self.faulty.take(), self.audited_at) {
-            (Some(offset), _) => writer.manifest().objects_from(offset).first(),
-            (None, None) => objects.last(),
-            (None, Some(_)) => objects.get(entropy::random_u64() as usize % objects.len()),
-        };
-        for object in [oldest].into_iter().chain(sample.filter(|it| *it != oldest)) {
-            if faults.iter().any(|(lost, _)| lost == object) {
-                continue;
-            }
-            let read = match object.total_bytes() <= WHOLE_READ_BYTES {
-                true => bucket.reader.verify(log.id(), object).await,
-                false => bucket.reader.producers(log.id(), object).await.map(drop),
+        chosen.extend(objects.last().filter(|_| self.audited_at.is_none()));
+        chosen.dedup();
+        chosen.retain(|object| faults.iter().all(|(lost, _)| lost != *object));
+        let mut faulty = BTreeSet::new();
+        for object in chosen {
+            let read = match was_faulty(object) || object.total_bytes() <= WHOLE_READ_BYTES {
+                true => reader.verify(log.id(), object).await,
+                false => reader.producers(log.id(), object).await.map(drop),
             };
+            // A mark that fails must not hide the finding. The next audit repeats it.
             match read {
+                Ok(()) if marked.contains(&object.id) => {
+                    let _ = writer.mark_damaged(object.id, false).await;
+                }
                 Ok(()) => {}
                 Err(error) if error.is_damage() || error.is_denied() => {
-                    self.faulty = Some(object.base_offset);
+                    if error.is_damage() && !marked.contains(&object.id) {
+                        let _ = writer.mark_damaged(object.id, true).await;
+                    }
+                    faulty.insert(object.id);
                     faults.push((*object, error));
                 }
                 Err(error) => return Err(error.into()),
             }
         }
+        for id in marked {
+            if objects.iter().all(|object| object.id != id) {
+                let _ = writer.mark_damaged(id, false).await;
+            }
+        }
+        self.faulty = faulty;
         faults.sort_by_key(|(object, _)| object.base_offset);
         Ok(faults)
     }

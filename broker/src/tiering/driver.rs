@@ -10,6 +10,7 @@ use super::error::TieringError;
 use super::follower::TierFollower;
 use super::leader::TierLeader;
 use super::remote_log::RemoteLog;
+use super::scrub::scrub_partitions;
 use super::state::Tiering;
 use super::switch_off;
 use crate::peers::BrokerConnectionPool;
@@ -28,6 +29,7 @@ pub async fn drive_partitions(tiering: Arc<Tiering>, peers: BrokerConnectionPool
     tiering.peers.get_or_init(|| peers);
     if let Ok(bucket) = tiering.bucket() {
         let reader = bucket.reader.clone();
+        tasks::spawn(scrub_partitions(Arc::clone(&tiering), reader.clone()));
         tasks::spawn(async move {
             loop {
                 tokio::time::sleep(CACHE_INTERVAL).await;

@@ -53,6 +53,8 @@ pub(super) struct TierLeader {
     retained_at: Option<Instant>,
     swept_at: Instant,
     delete_failed_at: Option<Instant>,
+    /// Whether tiering was off in the last step.
+    was_off: bool,
     /// When it has emptied the bucket, while tiering is off.
     cleared_at: Option<Instant>,
 }
@@ -72,6 +74,7 @@ impl TierLeader {
             retained_at: None,
             swept_at: Instant::now(),
             delete_failed_at: None,
+            was_off: false,
             cleared_at: None,
         }
     }
@@ -93,8 +96,9 @@ impl TierLeader {
             (self.writer, self.is_reconciled) = (None, false);
             self.compactor.give_up();
         }
-        if settings.is_some() {
-            self.cleared_at = None;
+        if std::mem::replace(&mut self.was_off, settings.is_none()) && settings.is_some() {
+            // A write that clears the manifest can still take effect, until a new claim.
+            (self.writer, self.is_reconciled, self.cleared_at) = (None, false, None);
         }
         let result = match settings {
             _ if log.partition.tier().awaited_epoch().is_some() => {
@@ -380,10 +384,11 @@ impl TierLeader {
         if !has_prefix && tiering.bucket().is_err() {
             return Ok(true);
         }
-        let (store, turn) = (&*tiering.bucket()?.store, tiering.admit(0).await);
-        if !has_prefix && self.writer.is_none() && log.reload(store).await?.sequence == 0 {
-            // An empty mount point is no evidence that the partition has no objects.
-            check_owner(store, tiering.owner()).await?;
+        let turn = tiering.admit(0).await;
+        if !has_prefix
+            && self.writer.is_none()
+            && switch_off::stored_manifest(tiering, log).await?.sequence == 0
+        {
             return Ok(true);
         }
         let writer = self.claim(tiering, log).await?;
@@ -420,11 +425,6 @@ impl TierLeader {
             None if tiering.has_rival() => return Err(TieringError::SecondWriter),
             None => {
                 let store = tiering.probed_store().await?;
-                if !tiering.holds_token() {
-                    // An empty mount point has no token, and the bucket may have returned since.
-                    check_owner(&*store, tiering.owner()).await?;
-                    tiering.probed_store().await?;
-                }
                 let known = log.manifest();
                 let stored = load_manifest(&*store, log.id(), known.as_deref()).await?;
                 // A manifest fences its writers, but nothing else guards the creation of one.

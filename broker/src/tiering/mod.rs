@@ -15,6 +15,7 @@
 //! | `compare` | checks that the bucket has the records of a log, and not another's |
 //! | `epochs` | repairs the leader epochs of records that have left the disk |
 //! | `audit` | checks that it still has them, and uploads them again |
+//! | `scrub` | verifies every object over time |
 //! | `flush` | uploads everything at once |
 //! | `upload` | copies records from the log into the bucket |
 //! | `compaction` | compacts the objects in the bucket |
@@ -42,6 +43,7 @@ mod quota;
 mod reader;
 mod remote_log;
 mod repair;
+mod scrub;
 mod search;
 mod state;
 mod switch_off;

@@ -7,7 +7,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
@@ -198,8 +198,17 @@ impl DirectoryOrigin {
     }
 }
 
-/// Whether the node may write, or why that is unknown.
-pub(super) type TokenCheck = Result<bool, TierError>;
+/// The result of reading the token, and acting on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TokenStanding {
+    Held,
+    /// It is challenged, or a rival has it.
+    Contested,
+    /// The store has neither the token nor the cluster's metadata, as with an empty mount point.
+    NoBucket,
+}
+
+pub(super) type TokenCheck = Result<TokenStanding, TierError>;
 
 /// What this process knows about its token in the bucket.
 #[derive(Debug)]
@@ -207,6 +216,8 @@ pub(super) struct TokenState {
     /// With the end and the result of the last check. Held during a check.
     pub(super) holder: Mutex<(TokenHolder, Option<(Instant, TokenCheck)>)>,
     pub(super) is_held: AtomicBool,
+    /// The revision of the settings at which the token got its id.
+    pub(super) revision: AtomicI64,
     pub(super) was_held: AtomicBool,
     pub(super) has_rival: AtomicBool,
     /// Whether it has taken the token from another directory, to overwrite the bucket.
@@ -218,6 +229,7 @@ impl TokenState {
         Self {
             holder: Mutex::new((TokenHolder::new(ids), None)),
             is_held: AtomicBool::new(false),
+            revision: AtomicI64::default(),
             was_held: AtomicBool::new(false),
             has_rival: AtomicBool::new(false),
             has_displaced: AtomicBool::new(false),

@@ -5,7 +5,8 @@ use milena_cluster::tier::{Manifest, ObjectId};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_tier::backup::load_checkpoints;
 use milena_tier::{
-    ManifestAge, TierError, keep_unlisted, manifest_age, mark_outdated, outdated_manifest,
+    ManifestAge, TierError, commit_unlisted, keep_unlisted, manifest_age, mark_outdated,
+    outdated_manifest,
 };
 
 use super::error::TieringError;
@@ -33,8 +34,9 @@ pub(super) async fn reject_outdated(
             false => Offset::ZERO,
         })
     };
+    let is_needed = || log.partition.is_tiered() || log.partition.tier().awaited_epoch().is_some();
     match manifest_age(store, manifest, reached_end).await? {
-        ManifestAge::InDoubt(id) if log.partition.is_tiered() => keep(tiering, log, id).await,
+        ManifestAge::InDoubt(id) if is_needed() => keep(tiering, log, manifest, id).await,
         ManifestAge::InDoubt(_) | ManifestAge::Current => Ok(()),
         ManifestAge::Outdated => {
             mark_outdated(&*tiering.probed_store().await?, manifest).await?;
@@ -43,12 +45,31 @@ pub(super) async fn reject_outdated(
     }
 }
 
-/// Keeps an unlisted last upload for the grace period, if it may be the only copy of its records.
-async fn keep(tiering: &Tiering, log: &RemoteLog, id: ObjectId) -> Result<(), TieringError> {
+/// Commits an unlisted last upload that reaches beyond the log. Any other stays for the grace
+/// period, if it may be the only copy of its records.
+async fn keep(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    manifest: &Manifest,
+    id: ObjectId,
+) -> Result<(), TieringError> {
     let (store, partition) = (tiering.probed_store().await?, &log.partition);
-    // A log that waits for the bucket may have other records at the same offsets.
-    let is_waiting = partition.tier().awaited_epoch().is_some();
-    let held_end = if is_waiting { Offset::ZERO } else { partition.leadership_start() };
+    let end = partition.reader().offsets().log_end_offset;
+    let (used_end, held_end) = match partition.tier().awaited_epoch() {
+        // A log that waits for the bucket may have other records at the same offsets.
+        Some(_) => (end, Offset::ZERO),
+        None if partition.tier().is_reconciled(partition.leader_epoch()) => {
+            (end, partition.leadership_start())
+        }
+        None => (partition.leadership_start(), partition.leadership_start()),
+    };
+    if !tiering.overrules_rival(log)
+        && commit_unlisted(&*store, (manifest, id), used_end, WallClock.now()).await?
+    {
+        tracing::warn!(%partition, "committed an upload that the manifest did not list");
+        return Ok(());
+    }
+    let held_end = held_end.max(manifest.end_offset);
     let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
     let until = Timestamp(WallClock.now().0.saturating_add(grace_ms));
     if let Some(copy) = keep_unlisted(&*store, (log.id(), id), held_end, Some(until)).await? {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use milena_cluster::tier::{Checkpoint, EpochStart, LocalLog, Manifest, TierPartition};
+use milena_cluster::tier::{Checkpoint, EpochStart, LocalLog, Manifest, ObjectId, TierPartition};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_storage::EpochEntry;
 use milena_tier::store::Store;
@@ -53,6 +53,10 @@ pub(super) struct RemoteLogState {
     failed_read: Option<(Offset, Instant, TieringError)>,
     /// The first lost or unreadable object that the last audit or a follower has found.
     pub(super) audit: Option<TieringError>,
+    /// An object that the scrubber could not read, until an audit has checked it.
+    pub(super) suspect: Option<ObjectId>,
+    /// The scrubber continues with the objects that start below this offset.
+    pub(super) scrubbed_from: Option<Offset>,
     /// Why the leader cannot delete objects.
     pub(super) delete_error: Option<TieringError>,
     /// Whether a leader has made the bucket a prefix of this log, since the process has started or

@@ -132,7 +132,8 @@ impl Tiering {
     /// Describes the tiered partitions of this broker, ordered by name. May read the disk.
     pub fn status(&self) -> Vec<PartitionTierStatus> {
         let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
-        let tiered = logs.iter().filter(|log| log.partition.is_tiered());
+        let needs_bucket = |it: &Partition| it.is_tiered() || it.tier().awaited_epoch().is_some();
+        let tiered = logs.iter().filter(|log| needs_bucket(&log.partition));
         let describe = |log: &Arc<RemoteLog>| {
             let local = self.topic_settings(&log.partition).map(|it| it.local_retention_bytes);
             let limits = (self.retention_bytes(&log.partition), local.unwrap_or(-1));

@@ -4,18 +4,19 @@
 //! log starts where its leader's does. So the switch itself moves no log start, and every replica
 //! keeps reading the bucket. The leader asks all replicas where their disks start, raises the log
 //! start by [`start_without_tiering`], and clears the manifest once every disk has the rest.
-//! Nothing else is stored, so the next leader simply asks again.
+//! The responses are not stored, so the next leader asks again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::{TopicTiering, broker_keys};
-use milena_cluster::tier::{Change, ReplicaDisk, start_without_tiering};
+use milena_cluster::tier::{Change, Manifest, ReplicaDisk, start_without_tiering};
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use milena_protocol::ids::{NodeId, Offset, Timestamp};
 use milena_tier::TierWriter;
+use milena_tier::backup::check_owner;
 
 use super::cut;
 use super::error::{TieringError, on_disk};
@@ -53,6 +54,21 @@ pub(super) async fn set_reads_bucket(
     .await
 }
 
+/// Reads the manifest. Its absence counts only after the store has proved to be the bucket, and not
+/// an empty mount point.
+pub(super) async fn stored_manifest(
+    tiering: &Tiering,
+    log: &RemoteLog,
+) -> Result<Arc<Manifest>, TieringError> {
+    let store = &*tiering.bucket()?.store;
+    let manifest = log.reload(store).await?;
+    if manifest.sequence > 0 {
+        return Ok(manifest);
+    }
+    check_owner(store, tiering.owner()).await?;
+    log.reload(store).await
+}
+
 /// A follower's step. Returns the time until the next one.
 pub(super) async fn follow(
     tiering: &Tiering,
@@ -73,10 +89,8 @@ pub(super) async fn follow(
     } else if !has_remote_prefix(log) {
         // Compaction on the disk must wait, or tiering could resume with values in the bucket
         // whose tombstones are gone.
-        let has_objects = match tiering.bucket() {
-            Ok(bucket) => !log.reload(&*bucket.store).await?.objects.is_empty(),
-            Err(_) => false,
-        };
+        let has_objects =
+            tiering.bucket().is_ok() && !stored_manifest(tiering, log).await?.objects.is_empty();
         set_reads_bucket(log, has_objects).await?;
     }
     Ok(tiering.setting(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS))
@@ -95,9 +109,11 @@ pub(super) async fn release_objects(
     let (partition, manifest) = (Arc::clone(&log.partition), Arc::clone(writer.manifest()));
     let shared = Arc::clone(log);
     on_disk(move || shared.distrust_bucket()).await?;
-    let is_expired = confirmed_start(log).await? >= Some(manifest.end_offset);
+    let confirmed = confirmed_start(log).await?;
+    let is_expired = confirmed >= Some(manifest.end_offset);
     if (is_expired || manifest.objects.is_empty()) && !has_remote_prefix(log) {
-        return Ok(true);
+        // Until an empty follower has the start, only the manifest keeps it from using old offsets.
+        return Ok(is_expired || confirmed >= Some(partition.reader().offsets().log_start_offset));
     }
     let starts = local_starts(tiering, log).await?;
     let settings = tiering.resolve(|it| TopicTiering::of_switched_off(it, partition.topic()));

@@ -1,20 +1,23 @@
 //! Takes and defends the token without which a node writes nothing to the bucket.
 //! [`TokenHolder`] has the rules.
+//!
+//! The token gets a new id with each [`settings_revision`]. A snapshot that can take it therefore
+//! has its original's settings, and deletes nothing that those would keep.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_cluster::configs::{TopicTiering, broker_keys};
-use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken};
+use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken, settings_revision};
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
 use milena_tier::TierError;
-use milena_tier::backup::StoredToken;
+use milena_tier::backup::{StoredToken, check_owner};
 use milena_tier::store::Store;
 use tokio::time::{Instant, sleep};
 
-use super::origin::{TokenCheck, TokenState};
+use super::origin::{TokenCheck, TokenStanding, TokenState};
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::{Bucket, Tiering};
@@ -30,19 +33,69 @@ impl Tiering {
     /// its token. That takes some seconds after a restart.
     ///
     /// # Errors
-    /// If none is configured, this node is a copy, or a request fails. The next call tries again.
+    /// If none is configured, it is not the cluster's, this node is a copy, or a request fails. The
+    /// next call tries again.
     pub async fn probed_store(&self) -> Result<Arc<dyn Store>, TierError> {
+        let store = &self.probed_bucket().await?.store;
+        if !self.take_token().await? {
+            // This waits for the first save of a new cluster, or says what is wrong.
+            check_owner(&**store, self.owner()).await?;
+            if !self.take_token().await? {
+                return Err(missing_token());
+            }
+        }
+        Ok(store.clone())
+    }
+
+    /// Waits until this node has its token. Returns false if the store is not the cluster's bucket,
+    /// in which case only the cluster's metadata may be created there.
+    ///
+    /// # Errors
+    /// If no store is configured, this node is a copy, or a request fails.
+    pub async fn take_token(&self) -> Result<bool, TierError> {
         let bucket = self.probed_bucket().await?;
-        while !self.holds_token() {
+        while self.needs_token() && !self.holds_current_token(bucket) {
             if self.has_rival() {
                 return Err(bucket.origin.rival_error());
             }
-            if self.check_token(bucket).await? {
-                break;
+            match self.check_token(bucket).await? {
+                TokenStanding::Held => {}
+                TokenStanding::Contested => sleep(self.token_poll_pause() / 2).await,
+                TokenStanding::NoBucket => return Ok(false),
             }
-            sleep(self.token_poll_pause() / 2).await;
         }
-        Ok(bucket.store.clone())
+        Ok(true)
+    }
+
+    /// Reads from the bucket that no other directory can write there. It is safe to cancel.
+    ///
+    /// # Errors
+    /// If this node does not hold its token, that is challenged, or a request fails.
+    pub async fn confirm_token(&self) -> Result<(), TierError> {
+        let bucket = self.probed_bucket().await?;
+        if !self.needs_token() {
+            return Ok(());
+        }
+        if self.holds_current_token(bucket) {
+            let stored = StoredToken::load(&*bucket.store, self.owner(), self.node).await?;
+            let token = stored.and_then(|it| it.token).filter(|it| !it.is_challenged);
+            let holder = bucket.token.holder.lock().await;
+            if token.is_some_and(|it| holder.0.knows(it)) {
+                return Ok(());
+            }
+        }
+        Err(missing_token())
+    }
+
+    /// A cluster has no tokens before it has an identity.
+    fn needs_token(&self) -> bool {
+        BucketOwner::of(&self.replicas.image()).is_some()
+            && !TieringBug::SnapshotIsTrusted.is_planted()
+    }
+
+    fn holds_current_token(&self, bucket: &Bucket) -> bool {
+        let revision = settings_revision(&self.replicas.image());
+        self.holds_token() && bucket.token.revision.load(Ordering::Acquire) == revision.0
     }
 
     /// The pause between two calls of [`Self::watch_token`].
@@ -52,7 +105,7 @@ impl Tiering {
 
     /// Reads the token, and acts on it. The next write to the bucket reports a failure.
     pub async fn watch_token(&self) {
-        if BucketOwner::of(&self.replicas.image()).is_some()
+        if self.needs_token()
             && let Ok(bucket) = self.probed_bucket().await
         {
             let _ = self.check_token(bucket).await;
@@ -140,24 +193,19 @@ impl Tiering {
 
     async fn step_token(&self, bucket: &Bucket, holder: &mut TokenHolder) -> TokenCheck {
         let (store, clock) = (&*bucket.store, self.replicas.shared().clock());
-        let owner = BucketOwner::of(&self.replicas.image());
-        let Some(owner) = owner.filter(|_| !TieringBug::SnapshotIsTrusted.is_planted()) else {
-            return Ok(true);
-        };
         let time = (clock.now(), self.token_poll_pause() * CHALLENGE_PAUSES);
-        // In a bucket that is not the cluster's, only its first metadata can be saved.
-        let Some(stored) = StoredToken::load(store, owner, self.node).await? else {
-            return Ok(true);
+        let Some(stored) = StoredToken::load(store, self.owner(), self.node).await? else {
+            return Ok(TokenStanding::NoBucket);
         };
         let (token, may_overwrite) =
             (stored.token, self.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET));
         match holder.decide(time, token, may_overwrite) {
-            TokenStep::Keep => {
+            TokenStep::Keep if self.holds_current_token(bucket) => {
                 if bucket.origin.distrusts_bucket() && self.has_compared_all() {
                     let origin = Arc::clone(&bucket.origin);
                     let _ = blocking::spawn(move || origin.end_distrust()).await;
                 }
-                return Ok(true);
+                return Ok(TokenStanding::Held);
             }
             TokenStep::Wait => {}
             TokenStep::Challenge => {
@@ -165,7 +213,8 @@ impl Tiering {
                 stored.replace(store, WriterToken { id, is_challenged: true }).await?;
                 holder.note_challenged(id, clock.now());
             }
-            TokenStep::Take => {
+            TokenStep::Keep | TokenStep::Take => {
+                let revision = settings_revision(&self.replicas.image());
                 let is_foreign = token.is_some_and(|it| it.id != 0 && !holder.knows(it));
                 if is_foreign && may_overwrite {
                     bucket.token.has_displaced.store(true, Ordering::Release);
@@ -176,8 +225,9 @@ impl Tiering {
                 let id = persist_new_id(bucket, holder, token).await;
                 stored.replace(store, WriterToken { id, is_challenged: false }).await?;
                 holder.note_held(Some(id));
+                bucket.token.revision.store(revision.0, Ordering::Release);
                 self.note_token(bucket, true);
-                return Ok(true);
+                return Ok(TokenStanding::Held);
             }
             TokenStep::Yield => {
                 holder.note_held(None);
@@ -189,7 +239,7 @@ impl Tiering {
                 holder.note_held(None);
             }
         }
-        Ok(false)
+        Ok(TokenStanding::Contested)
     }
 
     /// Publishes that this node has taken the token, or that a rival has it.
@@ -208,6 +258,10 @@ impl Tiering {
         logs.sort_by_key(|log| log.id());
         logs.iter().for_each(|log| log.changed.notify_one());
     }
+}
+
+fn missing_token() -> TierError {
+    TierError::Configuration("this node has yet to take its token in the bucket".to_owned())
 }
 
 fn new_id() -> u64 {

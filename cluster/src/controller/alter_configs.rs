@@ -235,7 +235,7 @@ impl Controller {
         }
         self.check_rules(resource, &current, &after)?;
         let mut records = self.records_between(resource, &current, &after)?;
-        records.extend(self.note_switched_off(resource, &after));
+        records.extend(self.note_tier_settings(resource, &current, &after)?);
         Ok(records)
     }
 

@@ -144,7 +144,8 @@ impl Controller {
         if self.image.metadata_version() >= DIRECTORIES {
             self.check_directories(registration)?;
         }
-        self.check_features(id, features)
+        self.check_features(id, features)?;
+        self.check_switch_offs(features)
     }
 
     /// Checks that the broker supports every feature at its finalized level, where 0 is off.

@@ -39,6 +39,10 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature for streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
+/// Has no levels. In a registration it says that the broker keeps reading the bucket after tiering
+/// is switched off. Release 9afe7236 forgets the records that its disk lacks.
+pub(super) const SWITCH_OFF_FLAG: &str = "milena.tier.switch.off";
+
 /// Fixed for all brokers while eligible leader replicas are on.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -73,7 +77,7 @@ pub type FeatureRange = (Text, i16, i16);
 /// The features of this release, for registrations.
 pub fn ranges() -> Vec<FeatureRange> {
     let range = |it: &FeatureSupport| (Text::from_static(it.name), it.min_level, it.max_level);
-    SUPPORTED.iter().map(range).collect()
+    SUPPORTED.iter().map(range).chain([(Text::from_static(SWITCH_OFF_FLAG), 0, 0)]).collect()
 }
 
 /// A change of one feature's level.

@@ -2,16 +2,20 @@
 //! and takes over the metadata of a restored cluster.
 
 use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
-use super::machine::{Controller, ControllerDecision};
+use super::features::{FeatureRange, SWITCH_OFF_FLAG};
+use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::{TopicTiering, broker_keys, topic_keys};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
-use crate::tier::{self, BucketOwner, DeletedTopic, SavedTopic};
+use crate::tier::{self, BucketOwner, DeletedTopic, PendingSwitchOff, SavedTopic};
 
 /// Keeps the batch of one maintenance step small.
 const MAX_RECORDS: usize = 100;
+/// The prefixes of the broker settings that decide when records leave the bucket.
+const RETENTION_KEYS: [&str; 3] = ["log.retention.", "log.clean", "milena.tier.deleted."];
 
 impl Controller {
     /// The records that go into the batch that deletes a topic, so that no crash can orphan its
@@ -26,23 +30,89 @@ impl Controller {
         let deleted = DeletedTopic { topic: saved, deleted_at: None, is_purging };
         let mut records = vec![deleted.record()];
         if TopicTiering::was_switched_off(&self.image, topic) {
-            records.push(tier::switched_off_record(topic.id(), false));
+            records.push(PendingSwitchOff::removal(topic.id()));
         }
         records
     }
 
-    /// The record that goes with new overrides, if they switch off the tiering of a topic.
-    pub(super) fn note_switched_off(
+    /// Whether a topic with these overrides is tiered.
+    pub(super) fn enables_tiering(&self, overrides: &ConfigOverrides) -> bool {
+        let key = topic_keys::REMOTE_STORAGE_ENABLE;
+        TopicTiering::has_bucket(&self.image)
+            && self.resolver().with_own(overrides.get(key.name()).map(Text::as_str), key)
+    }
+
+    /// The record that makes its batch the [`tier::settings_revision`].
+    pub(super) fn next_revision(&self) -> MetadataRecord {
+        tier::revision_record(self.image.offset().plus(1))
+    }
+
+    /// The records that go with a change of overrides, if that matters to the bucket.
+    pub(super) fn note_tier_settings(
         &self,
         resource: &ConfigResource,
-        overrides: &ConfigOverrides,
-    ) -> Option<MetadataRecord> {
+        before: &ConfigOverrides,
+        after: &ConfigOverrides,
+    ) -> Result<Vec<MetadataRecord>, ControllerError> {
         let is_topic = resource.kind == ConfigResource::TOPIC;
-        let topic = self.image.topic(&resource.name).filter(|_| is_topic)?;
-        let (resolver, key) = (self.resolver(), topic_keys::REMOTE_STORAGE_ENABLE);
-        TopicTiering::of(&resolver, topic.name())?;
-        let stays_tiered = resolver.with_own(overrides.get(key.name()).map(Text::as_str), key);
-        (!stays_tiered).then(|| tier::switched_off_record(topic.id(), true))
+        let [was_tiered, is_tiered] =
+            [before, after].map(|it| is_topic && self.enables_tiering(it));
+        let sets_defaults =
+            resource.kind == ConfigResource::BROKER && TopicTiering::has_bucket(&self.image);
+        let matters = |key: &Text| match sets_defaults {
+            true => RETENTION_KEYS.iter().any(|prefix| key.starts_with(*prefix)),
+            false => (was_tiered || is_tiered) && !key.ends_with(".throttled.replicas"),
+        };
+        let mut keys = before.keys().chain(after.keys());
+        if !keys.any(|key| matters(key) && before.get(key) != after.get(key)) {
+            return Ok(Vec::new());
+        }
+        let mut records = vec![self.next_revision()];
+        if let Some(topic) = self.image.topic(&resource.name).filter(|_| was_tiered && !is_tiered) {
+            records.push(self.begin_switch_off(topic.id())?);
+        }
+        Ok(records)
+    }
+
+    fn begin_switch_off(&self, topic_id: Uuid) -> Result<MetadataRecord, ControllerError> {
+        let mut brokers = self.image.brokers();
+        if let Some(broker) = brokers.find(|it| !it.features.contains_key(SWITCH_OFF_FLAG)) {
+            let message = format!(
+                "Broker {} runs an earlier release, which can lose records when remote storage is \
+                 disabled. Upgrade or remove it first, or set remote.log.copy.disable=true.",
+                broker.id
+            );
+            return Err(ControllerError::new(ErrorCode::INVALID_CONFIG, message));
+        }
+        Ok(PendingSwitchOff { topic_id, offset: self.image.offset().plus(1) }.record())
+    }
+
+    /// Checks that a registering broker can take part in the pending switch-offs. It opens its logs
+    /// only once it is registered.
+    pub(super) fn check_switch_offs(
+        &self,
+        features: &[FeatureRange],
+    ) -> Result<(), ControllerError> {
+        if features.iter().any(|(name, ..)| name == SWITCH_OFF_FLAG) {
+            return Ok(());
+        }
+        let mut pending = PendingSwitchOff::all(&self.image);
+        let Some(topic) = pending.find_map(|it| self.image.topic_by_id(it.topic_id)) else {
+            return Ok(());
+        };
+        let message = format!(
+            "Remote storage is being disabled for topic {}, whose records this broker's release \
+             could lose. Upgrade the broker, or enable remote storage again.",
+            topic.name()
+        );
+        Err(ControllerError::new(ErrorCode::UNSUPPORTED_VERSION, message))
+    }
+
+    /// Ends a switch-off, unless a later one has replaced it.
+    pub fn end_switch_off(&self, pending: PendingSwitchOff) -> ControllerDecision<()> {
+        let current = PendingSwitchOff::of(&self.image, pending.topic_id);
+        let record = (current == Some(pending)).then(|| pending.completion());
+        ControllerDecision { records: record.into_iter().collect(), response: () }
     }
 
     /// Takes the next steps that are due: gives the cluster the identity `fresh_id` if it has none,

@@ -33,9 +33,10 @@ pub use manifest::{
 };
 pub use rebuild::{FoundObject, RebuiltManifest, rebuild_manifest};
 pub use registry::{
-    BucketOwner, DeletedTopic, controller_failure, is_bucket_unused, missing_replicas,
+    BucketOwner, DeletedTopic, PendingSwitchOff, controller_failure, is_bucket_unused,
+    missing_replicas, settings_revision,
 };
-pub(crate) use registry::{failure_record, replicas_record, switched_off_record, unused_record};
+pub(crate) use registry::{failure_record, replicas_record, revision_record, unused_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
 pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};

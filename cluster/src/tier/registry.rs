@@ -6,10 +6,11 @@
 //! | `unused` | present until the owner has saved its metadata in a bucket for the first time |
 //! | `failure` | why the active controller cannot do its work in the bucket |
 //! | `deleted.<topic id>` | a [`DeletedTopic`] whose objects still exist, as JSON |
-//! | `off.<topic id>` | present once the topic's tiering has been switched off |
+//! | `off.<topic id>` | the offset at which its tiering was switched off, and later `done` |
+//! | `revision` | the [`settings_revision`] |
 //! | `replicas.<topic id>` | the replication factor that a restored topic has yet to regain |
 
-use milena_protocol::ids::{Timestamp, Uuid};
+use milena_protocol::ids::{Offset, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use serde_json::{Value, json};
 
@@ -22,6 +23,7 @@ pub(super) const DELETED: &str = "deleted.";
 const OWNER: &str = BUCKET_OWNER_KEY;
 const UNUSED: &str = "unused";
 const FAILURE: &str = "failure";
+const REVISION: &str = "revision";
 const REPLICAS: &str = "replicas.";
 /// The limit of a string in a metadata record.
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
@@ -122,9 +124,52 @@ pub(crate) fn replicas_record(topic_id: Uuid, factor: Option<usize>) -> Metadata
     BUCKET.json_record(&format!("{REPLICAS}{topic_id}"), factor)
 }
 
-/// Sets or removes the note that a topic's tiering has been switched off.
-pub(crate) fn switched_off_record(topic_id: Uuid, is_noted: bool) -> MetadataRecord {
-    BUCKET.json_record(&format!("{SWITCHED_OFF_KEY}{topic_id}"), is_noted.then_some(true))
+/// The metadata offset of the last change to which topics are tiered and how long they keep their
+/// records; −1 without any. Earlier metadata could delete records that the cluster needs.
+pub fn settings_revision(image: &MetadataImage) -> Offset {
+    let value = BUCKET.text(image, REVISION);
+    value.and_then(|it| it.parse().ok()).map_or(Offset::NONE, Offset)
+}
+
+pub(crate) fn revision_record(offset: Offset) -> MetadataRecord {
+    BUCKET.text_record(REVISION, Some(&offset.to_string()))
+}
+
+/// A switch-off of tiering whose topic may still have records in the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PendingSwitchOff {
+    pub topic_id: Uuid,
+    /// Its metadata offset, which distinguishes it from a later one.
+    pub offset: Offset,
+}
+
+impl PendingSwitchOff {
+    /// All of them.
+    pub fn all(image: &MetadataImage) -> impl Iterator<Item = Self> {
+        entries(image, SWITCHED_OFF_KEY).filter_map(|(id, _)| Self::of(image, Uuid::parse(id)?))
+    }
+
+    /// That of one topic.
+    pub fn of(image: &MetadataImage, topic_id: Uuid) -> Option<Self> {
+        let value = BUCKET.text(image, &Self::key(topic_id))?;
+        Some(Self { topic_id, offset: Offset(value.parse().ok()?) })
+    }
+
+    pub(crate) fn record(self) -> MetadataRecord {
+        BUCKET.text_record(&Self::key(self.topic_id), Some(&self.offset.to_string()))
+    }
+
+    pub(crate) fn completion(self) -> MetadataRecord {
+        BUCKET.text_record(&Self::key(self.topic_id), Some("done"))
+    }
+
+    pub(crate) fn removal(topic_id: Uuid) -> MetadataRecord {
+        BUCKET.text_record(&Self::key(topic_id), None)
+    }
+
+    fn key(topic_id: Uuid) -> String {
+        format!("{SWITCHED_OFF_KEY}{topic_id}")
+    }
 }
 
 fn entries<'a>(

@@ -8,6 +8,7 @@
 //! | situation | result |
 //! |---|---|
 //! | the original has started again since the snapshot | the snapshot does not know the id |
+//! | it has seen a later revision of the settings | the same: it has renewed the token |
 //! | the original runs | it replaces the challenged token, and the snapshot yields |
 //! | the original is stopped | the snapshot takes the token, and the original then yields |
 //! | the original is cut off from the store | the same, but the original then stops both |

@@ -137,3 +137,8 @@ fn no_manifest_is_claimed_without_the_token_when_a_mount_returns() {
     let actions = "write,empty-mount:compacted,snapshot,off";
     assert_eq!(violation(simulation(9382).env("BUCKET_ACTIONS", actions)), None);
 }
+
+#[test]
+fn no_flush_succeeds_before_the_node_has_taken_its_token_from_a_snapshot() {
+    assert_eq!(violation(&mut simulation(9382)), None);
+}

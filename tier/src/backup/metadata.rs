@@ -41,6 +41,28 @@ pub async fn save_cluster(
     cluster: &SavedCluster,
     empty: EmptyBucket,
 ) -> Result<(), TierError> {
+    replace(store, cluster, save_condition(store, cluster, empty).await?).await
+}
+
+/// Like [`save_cluster`], but replaces nothing, and so needs no token.
+///
+/// # Errors
+/// Also if the bucket has this cluster's metadata.
+pub async fn create_cluster(
+    store: &dyn Store,
+    cluster: &SavedCluster,
+    empty: EmptyBucket,
+) -> Result<(), TierError> {
+    save_condition(store, cluster, empty).await?;
+    replace(store, cluster, Condition::Absent).await
+}
+
+/// Checks that the metadata may be saved, and returns the condition under which that holds.
+async fn save_condition(
+    store: &dyn Store,
+    cluster: &SavedCluster,
+    empty: EmptyBucket,
+) -> Result<Condition, TierError> {
     let Some((bytes, version)) = unless_missing(store.get(METADATA).await)? else {
         if empty == EmptyBucket::Reject && !has_traces_of(store, cluster).await? {
             let reason = "the bucket has nothing of what this cluster has saved; mount it or \
@@ -48,7 +70,7 @@ pub async fn save_cluster(
                           fill it again";
             return Err(TierError::Configuration(reason.to_owned()));
         }
-        return replace(store, cluster, Condition::Absent).await;
+        return Ok(Condition::Absent);
     };
     let range = backup::OWNER_RANGE.start as usize..backup::OWNER_RANGE.end as usize;
     let is_ours = bytes.get(range) == Some(&backup::encode_owner(cluster.owner)[..]);
@@ -64,9 +86,7 @@ pub async fn save_cluster(
             let reason = format!("{reason}; delete it if the bucket is this cluster's");
             Err(TierError::Damaged { key, reason })
         }
-        Ok(_) | Err(TierError::Damaged { .. }) => {
-            replace(store, cluster, Condition::Unchanged(version)).await
-        }
+        Ok(_) | Err(TierError::Damaged { .. }) => Ok(Condition::Unchanged(version)),
         Err(error) => Err(error),
     }
 }

@@ -12,7 +12,7 @@ mod verify;
 mod zookeeper;
 
 pub use checkpoints::{load_checkpoints, save_checkpoints};
-pub use metadata::{EmptyBucket, check_owner, load_cluster, save_cluster};
+pub use metadata::{EmptyBucket, check_owner, create_cluster, load_cluster, save_cluster};
 pub use offsets::{delete_stale_offsets, save_offsets, stored_coordinators, verify_offsets};
 pub use purge::purge_topic;
 pub use rebuild::{ManifestRebuilder, RebuildReport};

@@ -26,7 +26,9 @@ use crate::error::TierError;
 use crate::format::backup;
 use crate::layout::GroupKind;
 use crate::manifests::load_manifest;
-use crate::outdated::{ManifestAge, keep_unlisted, manifest_age, mark_outdated, outdated_manifest};
+use crate::outdated::{
+    ManifestAge, commit_unlisted, keep_unlisted, manifest_age, mark_outdated, outdated_manifest,
+};
 use crate::store::Store;
 use crate::writer::TierWriter;
 
@@ -141,7 +143,7 @@ pub async fn prepare_restore(
     }
     let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
     count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
-    let checks = check_partitions(store, &cluster.metadata.topics, &checkpoints, writer).await?;
+    let checks = check_partitions(store, &cluster, &checkpoints, writer).await?;
     let times = checks.values().map(|check| check.complete_at(&checkpoints));
     let times = times.chain(tree.complete_at(&checkpoints));
     report.restorable_as_of = checkpoints.restorable_as_of(times).filter(|_| has_offsets);
@@ -192,11 +194,11 @@ async fn count_added_partitions(
 /// manifest is marked instead, so that the new leader waits for its rebuild.
 async fn check_partitions(
     store: &Arc<dyn Store>,
-    topics: &[SavedTopic],
+    cluster: &SavedCluster,
     checkpoints: &Checkpoints,
     writer: Option<Writer>,
 ) -> Result<BTreeMap<TierPartition, PartitionCheck>, TierError> {
-    let tiered = topics.iter().filter(|topic| topic.is_tiered());
+    let tiered = cluster.metadata.topics.iter().filter(|topic| topic.is_tiered());
     let partitions = tiered.flat_map(|topic| partitions_of(topic).map(move |it| (topic, it)));
     // Only one object is in memory at a time.
     let copying = &tokio::sync::Mutex::new(());
@@ -210,18 +212,21 @@ async fn check_partitions(
             Some(stored) => manifest_age(&**store, stored, reached_end).await?,
             None => ManifestAge::Current,
         };
-        if let Some(stored) = stored.filter(|_| age == ManifestAge::Outdated) {
+        if let Some(stored) = stored.as_ref().filter(|_| age == ManifestAge::Outdated) {
             if writer.is_some() {
-                mark_outdated(&**store, &stored).await?;
+                mark_outdated(&**store, stored).await?;
             }
             let damage = vec![outdated_manifest(partition).to_string()];
             return Ok((partition, PartitionCheck { damage, ..PartitionCheck::default() }));
         }
         let (mut is_created, mut kept_upload) = (false, None);
         if let Some(writer) = writer {
-            if let ManifestAge::InDoubt(id) = age {
-                let _turn = copying.lock().await;
-                kept_upload = keep_unlisted(&**store, (partition, id), Offset::ZERO, None).await?;
+            if let (Some(stored), ManifestAge::InDoubt(id)) = (&stored, age) {
+                let (_turn, end) = (copying.lock().await, stored.end_offset);
+                let uploaded_at = cluster.saved_at.max(checkpoints.complete_at(stored));
+                if !commit_unlisted(&**store, (stored, id), end, uploaded_at).await? {
+                    kept_upload = keep_unlisted(&**store, (partition, id), end, None).await?;
+                }
             }
             match TierWriter::claim(Arc::clone(store), partition, &topic.name, writer).await {
                 Err(error) if !error.is_damage() => return Err(error),

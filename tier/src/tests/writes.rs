@@ -116,7 +116,7 @@ async fn a_writer_puts_back_its_manifest_and_pages_unless_it_has_a_successor() {
     }
     store.objects().keys().for_each(|key| store.overwrite(key, None));
     writer.rewrite_manifest().await.unwrap();
-    assert_eq!(writer.find_lost_objects().await.unwrap().len(), 6);
+    assert_eq!(writer.check_folder().await.unwrap().lost.len(), 6);
     let loaded = load_manifest(&*store, PARTITION, None).await.unwrap();
     assert_eq!(loaded.as_ref(), Some(&**writer.manifest()));
     append(&mut claim(store.clone(), 1).await.unwrap(), content(6..7, 10)).await.unwrap();

@@ -1,14 +1,26 @@
 //! Checks that the bucket still has what a writer has committed, and puts back what the writer has
 //! in memory.
 
-use milena_cluster::tier::{ChangeError, TierObject};
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use milena_cluster::tier::{ChangeError, ObjectId, TierObject};
 
 use super::{TierWriter, object_ids};
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::manifest;
-use crate::layout;
+use crate::layout::{self, DAMAGE_MARK};
 use crate::presence::{object_sizes, size_fault};
 use crate::store::Condition;
+
+/// What the listing of a partition's folder shows.
+#[derive(Debug)]
+pub struct FolderCheck {
+    /// The objects that are missing or truncated.
+    pub lost: Vec<(TierObject, TierError)>,
+    /// The objects that are [marked](TierWriter::mark_damaged) as damaged.
+    pub marked: BTreeSet<ObjectId>,
+}
 
 impl TierWriter {
     /// Reads the stored manifest.
@@ -50,12 +62,27 @@ impl TierWriter {
         Ok(())
     }
 
-    /// Returns the objects that are missing or truncated, and writes missing pages again.
+    /// Sets or removes the mark that makes the audits of all later leaders read an object.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn mark_damaged(&self, id: ObjectId, is_damaged: bool) -> Result<(), TierError> {
+        let key = self.key(id) + DAMAGE_MARK;
+        if is_damaged {
+            self.store.put(&key, vec![Bytes::from_static(b"\n")], Condition::Always).await?;
+        } else {
+            self.store.delete(&[key]).await?;
+        }
+        Ok(())
+    }
+
+    /// Compares the folder with the manifest, and writes missing pages again.
     ///
     /// # Errors
     /// If a request fails.
-    pub async fn find_lost_objects(&self) -> Result<Vec<(TierObject, TierError)>, TierError> {
-        let sizes = object_sizes(&self.list().await?);
+    pub async fn check_folder(&self) -> Result<FolderCheck, TierError> {
+        let listing = self.list().await?;
+        let sizes = object_sizes(&listing);
         let mut start = self.manifest.log_start;
         for page in &self.manifest.pages {
             let later = self.manifest.objects_from(std::mem::replace(&mut start, page.end_offset));
@@ -67,6 +94,10 @@ impl TierWriter {
         }
         let partition = self.manifest.partition;
         let check = |it: &TierObject| Some((*it, size_fault(partition, it, &sizes)?));
-        Ok(self.manifest.objects.iter().filter_map(check).collect())
+        let marks = listing.objects.iter().filter_map(|(name, _)| name.strip_suffix(DAMAGE_MARK));
+        Ok(FolderCheck {
+            lost: self.manifest.objects.iter().filter_map(check).collect(),
+            marked: marks.filter_map(layout::parse_object_name).collect(),
+        })
     }
 }

@@ -14,6 +14,7 @@ use milena_cluster::tier::{
 use milena_protocol::ids::{Offset, Timestamp};
 use tokio::time::Instant;
 
+pub use self::audit::FolderCheck;
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::format::object::ObjectContent;
 use crate::format::{manifest, object};

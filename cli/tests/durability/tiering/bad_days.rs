@@ -177,3 +177,27 @@ fn what_an_idle_partition_loses_in_the_bucket_is_uploaded_again_or_reported() {
         tiered.health_failure().is_some_and(|it| it.contains("damaged or missing object"))
     });
 }
+
+#[test]
+fn rot_within_a_large_object_that_no_disk_has_fails_the_health_check() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&[&OFFLOADED[..], &[("max.message.bytes", "8000000")]].concat());
+    for bytes in [10, 5_000_000, 10] {
+        tiered.write(large(bytes));
+        tiered.until_offloaded();
+    }
+    until("the segments are removed", || segments(tiered.elected()).len() == 1);
+    let rotten = tiered.objects().remove(1);
+    flip(&rotten, 2_000_000);
+    let is_reported = |tiered: &Tiered| {
+        tiered.health_failure().is_some_and(|it| it.contains("damaged or missing object"))
+    };
+    until("a failing health check", || is_reported(&tiered));
+    let mark = rotten.with_extension("damaged");
+    assert!(mark.exists());
+    tiered.cluster.node(1).kill();
+    tiered.cluster.node(1).start();
+    until("the same finding", || is_reported(&tiered));
+    flip(&rotten, 2_000_000);
+    until("no problem", || tiered.problems().is_empty() && !mark.exists());
+}

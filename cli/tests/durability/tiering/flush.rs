@@ -68,3 +68,19 @@ fn lost_offsets_and_a_lost_tree_are_named_and_a_flush_saves_them_again() {
     tiered.run(&["tier", "verify", &url]);
     assert_restorable(&tiered);
 }
+
+#[test]
+fn a_flush_waits_for_metadata_from_after_the_last_change_of_the_settings() {
+    let tiered = with_fresh_records(&[]);
+    tiered.run(&["topic", "alter", "t", "--set", "remote.log.delete.on.disable=true"]);
+    let saved = || std::fs::read(tiered.bucket().join("cluster/metadata")).unwrap();
+    until("the save", || String::from_utf8_lossy(&saved()).contains("delete.on.disable"));
+    tiered.run(&["tier", "flush"]);
+    let before = saved();
+    for value in ["false", "true"] {
+        assert!(tiered.alter(&[("remote.storage.enable", value)]).is_none());
+    }
+    tiered.run(&["tier", "flush"]);
+    assert!(saved() != before, "a late save of the switch-off could still replace it");
+    assert_restorable(&tiered);
+}

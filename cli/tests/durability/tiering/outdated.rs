@@ -1,6 +1,7 @@
 //! An earlier version of a manifest is put back.
 
 use std::fs;
+use std::path::PathBuf;
 
 use milena_harness::process::broker::{batch, until};
 
@@ -57,6 +58,11 @@ fn assert_rebuilt(tiered: &Tiered) {
     until("a report", || tiered.health_failure().is_some_and(|it| it.contains(FINDING)));
     tiered.run(&["tier", "rebuild", &tiered.url()]);
     until("no problem", || tiered.problems().is_empty());
+    assert_complete(tiered);
+}
+
+#[track_caller]
+fn assert_complete(tiered: &Tiered) {
     assert_eq!(tiered.write(batch(&[3])), 3);
     tiered.until_offloaded();
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2, 3]);
@@ -96,50 +102,50 @@ fn without_a_checkpoint_one_unlisted_upload_may_be_uncommitted_but_two_are_not()
 }
 
 #[test]
-fn one_unlisted_upload_that_a_restored_cluster_lacks_is_kept_and_can_be_recovered() {
+fn one_unlisted_upload_that_a_restored_cluster_lacks_returns_at_its_offsets() {
     let mut tiered = with_an_earlier_manifest(2);
     forget_checkpoints(&tiered);
-    let printed = restore(&mut tiered);
-    assert_recovered(tiered, ".unused");
-    assert!(printed.contains("an upload that the manifest did not list"), "{printed}");
+    restore(&mut tiered);
+    assert_complete(&tiered);
 }
 
 #[test]
-fn one_unlisted_upload_that_a_restored_topic_lacks_is_kept_and_can_be_recovered() {
+fn one_unlisted_upload_that_a_restored_topic_lacks_returns_at_its_offsets() {
     let mut tiered = with_an_earlier_manifest_after(2, &["topic", "delete", "t"]);
     forget_checkpoints(&tiered);
     tiered.cluster.node(1).start();
     tiered.cluster.until_live(&[1]);
     tiered.run(&["topic", "restore", "t"]);
-    assert_recovered(tiered, ".until.");
+    assert_complete(&tiered);
 }
 
-#[track_caller]
-fn assert_recovered(mut tiered: Tiered, suffix: &str) {
-    tiered.connect();
-    until("the sweep", || tiered.objects().len() == 2);
-    tiered.run(&["tier", "flush"]);
-    let folder = tiered.folder();
-    tiered.cluster.node(1).stop();
+#[test]
+fn a_restore_sets_a_damaged_unlisted_upload_aside() {
+    let mut tiered = with_an_earlier_manifest(2);
+    forget_checkpoints(&tiered);
+    let (folder, last) = last_upload(&tiered);
+    let bytes = fs::read(folder.join(&last)).unwrap();
+    fs::write(folder.join(&last), &bytes[..bytes.len() - 1]).unwrap();
+    let printed = restore(&mut tiered);
+    assert!(printed.contains("an upload that the manifest did not list"), "{printed}");
+    assert!(folder.join(last + ".unused").exists());
+}
+
+/// The partition's folder, and the name of its newest object.
+fn last_upload(tiered: &Tiered) -> (PathBuf, String) {
+    let topic = fs::read_dir(tiered.bucket().join("topics")).unwrap().next().unwrap().unwrap();
+    let folder = topic.path().join("0");
     let entries = fs::read_dir(&folder).unwrap();
-    let mut names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let copy = names.find(|name| name.contains(suffix)).expect("the upload is kept");
-    fs::rename(folder.join(&copy), folder.join(copy.split_once('.').unwrap().0)).unwrap();
-    fs::remove_file(folder.join("manifest")).unwrap();
-    tiered.run(&["tier", "rebuild", &tiered.url()]);
-    restore(&mut tiered);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let last = names.filter(|name| name.contains('-')).max().unwrap();
+    (folder, last)
 }
 
 #[test]
 fn the_retries_of_a_last_upload_hide_no_committed_object() {
     let tiered = with_an_earlier_manifest(1);
     forget_checkpoints(&tiered);
-    let topic = fs::read_dir(tiered.bucket().join("topics")).unwrap().next().unwrap().unwrap();
-    let folder = topic.path().join("0");
-    let entries = fs::read_dir(&folder).unwrap();
-    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let last = names.filter(|name| name.contains('-')).max().unwrap();
+    let (folder, last) = last_upload(&tiered);
     let (generation, nonce) = last.split_once('-').unwrap();
     for retry in 1..=10 {
         let nonce = u64::from_str_radix(nonce, 16).unwrap() + retry;

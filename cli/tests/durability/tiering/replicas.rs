@@ -296,6 +296,27 @@ fn a_new_replica_has_the_records_that_remain_when_tiering_is_switched_off() {
 const OFF: [(&str, &str); 2] =
     [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
 
+#[test]
+fn an_empty_leader_waits_for_the_store_after_a_switch_off_and_a_restart() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1, 2]));
+    tiered.until_offloaded();
+    tiered.run(&["topic", "delete", "t"]);
+    tiered.set_store_away(true);
+    tiered.run(&["topic", "restore", "t"]);
+    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
+    tiered.cluster.node(1).kill();
+    tiered.cluster.node(1).start();
+    until("a failing health check", || {
+        let rejected = produce(&mut tiered.elected().connect(), "t", batch(&[3]), -1);
+        assert_eq!(rejected.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        tiered.health_failure().is_some_and(|it| it.contains("1 partition is unavailable until"))
+    });
+    tiered.set_store_away(false);
+    assert_eq!(tiered.write(batch(&[3])), 2);
+}
+
 /// Returns the leader, and the follower that is elected next, whose disk lacks offsets 0 and 1.
 fn with_a_short_follower() -> (Tiered, i32, i32) {
     let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
@@ -522,6 +543,31 @@ fn replace_contents(from: &Path, to: &Path) {
     }
     let mut copy = Command::new("cp");
     assert!(copy.arg("-a").arg(from.join(".")).arg(to).status().unwrap().success());
+}
+
+#[test]
+fn a_snapshot_deletes_nothing_by_settings_that_its_original_has_changed_since() {
+    for outdated in [&OFF[..], &[OFFLOADED[0], ("retention.ms", "1")]] {
+        let mut tiered = Tiered::start(1, &[]);
+        tiered.create(outdated);
+        until("a flush", || tiered.output(&["tier", "flush"]).status.success());
+        let (node, snapshot) = (tiered.elected(), tempfile::tempdir().unwrap());
+        let directory = node.directory().to_owned();
+        node.process().pause();
+        replace_contents(&directory, snapshot.path());
+        node.process().resume();
+        assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+        tiered.write(batch(&[1]));
+        tiered.until_offloaded();
+        tiered.run(&["tier", "flush"]);
+        tiered.cluster.node(1).kill();
+        replace_contents(snapshot.path(), &directory);
+        tiered.cluster.node(1).start();
+        until("the conflict", || {
+            assert_eq!(tiered.objects().len(), 1, "the only copy is gone");
+            tiered.problems().contains("a second writer with this node's id")
+        });
+    }
 }
 
 #[test]

@@ -1,7 +1,11 @@
 //! Enabling and disabling tiering, retention, and deleting records.
 
+use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
+use milena_cluster::controller::features::SUPPORTED;
 use milena_harness::process::broker::{batch, create, large, now_ms, until};
+use milena_harness::process::cluster::describe;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, Uuid};
 
 use super::fixture::{EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, offsets};
 
@@ -120,4 +124,37 @@ fn one_setting_tiers_every_new_topic_that_does_not_opt_out() {
     tiered.write(batch(&[now_ms()]));
     until("the upload", || tiered.offset(LATEST_TIERED) == 0);
     assert_eq!(std::fs::read_dir(tiered.bucket().join("topics")).unwrap().count(), 1);
+}
+
+/// Registers a broker with the features of release 9afe7236.
+fn register_earlier_release(tiered: &Tiered) -> ErrorCode {
+    let registration = BrokerRegistration {
+        id: NodeId(9),
+        incarnation_id: Uuid::from_u128(9 << 64),
+        previous_epoch: None,
+        endpoints: Vec::new(),
+        rack: None,
+        log_dirs: vec![Uuid::from_u128(9 << 64)],
+    };
+    let features = SUPPORTED.iter().map(|it| (it.name.into(), it.min_level, it.max_level));
+    let unchecked =
+        UncheckedRegistration { registration, features: features.collect(), is_migrating: false };
+    let request = unchecked.to_request(&describe(&mut tiered.connect()).cluster_id);
+    tiered.elected().process().connect_by("CONTROLLER").ask(&request, 4).error_code
+}
+
+#[test]
+fn a_switch_off_and_a_broker_of_an_earlier_release_exclude_each_other() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+    tiered.set_store_away(true);
+    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    assert_eq!(register_earlier_release(&tiered), ErrorCode::UNSUPPORTED_VERSION);
+    tiered.set_store_away(false);
+    until("the end of the switch-off", || register_earlier_release(&tiered).is_none());
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    assert_eq!(tiered.alter(&off), ErrorCode::INVALID_CONFIG);
 }

@@ -458,7 +458,9 @@ impl TopicCreation<'_> {
             partitions: assignments.len() as i32,
             replication_factor: assignments.first().map_or(0, |replicas| replicas.len() as i16),
         };
+        let is_tiered = self.controller.enables_tiering(&configs);
         self.write(topic, configs, assignments);
+        self.records.extend(is_tiered.then(|| self.controller.next_revision()));
         if !topic.assignments.is_empty() {
             self.records.extend(ledger::assignment_record(&self.controller.image, topic.id));
         }
@@ -471,7 +473,7 @@ impl TopicCreation<'_> {
         let records = self.controller.restored_topic(&saved)?;
         self.quota.spend(saved.partition_count)?;
         self.records.extend(records);
-        self.records.push(DeletedTopic::removal(saved.id));
+        self.records.extend([DeletedTopic::removal(saved.id), self.controller.next_revision()]);
         Ok(CreatedTopic {
             id: saved.id,
             partitions: saved.partition_count as i32,

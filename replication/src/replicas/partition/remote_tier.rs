@@ -1,6 +1,8 @@
 //! What tiering does to a partition: it moves the log start, and continues the log at a cut.
 
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::LeaderInput;
+use milena_cluster::tier::PendingSwitchOff;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::{
@@ -95,8 +97,17 @@ impl Partition {
 
     /// Whether this replica would have to compare its log with the bucket before it may lead with
     /// a log that is in doubt.
-    pub(in crate::replicas) fn is_unchecked_against_bucket(&self, epoch: LeaderEpoch) -> bool {
-        self.is_tiered() && !self.tier.is_cleared(epoch) && self.own_epoch() != Some(epoch)
+    pub(in crate::replicas) fn is_unchecked_against_bucket(
+        &self,
+        image: &MetadataImage,
+        epoch: LeaderEpoch,
+    ) -> bool {
+        // After a switch-off, the bucket may still be the only record of which offsets are taken.
+        let needs_bucket = self.is_tiered()
+            || (self.tier.is_managed()
+                && PendingSwitchOff::of(image, self.topic_id()).is_some()
+                && self.is_blank());
+        needs_bucket && !self.tier.is_cleared(epoch) && self.own_epoch() != Some(epoch)
     }
 
     /// Raises the log start, at most to the high watermark. Blocks.

@@ -45,7 +45,7 @@ impl ReplicaManager {
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
         let now = self.shared.clock().now();
         let mut is_after_power_loss = false;
-        let awaits_bucket = hosted.is_unchecked_against_bucket(partition.leader_epoch);
+        let awaits_bucket = hosted.is_unchecked_against_bucket(image, partition.leader_epoch);
         let is_whole_log_lost = own.former_end.unknown_offsets > 0 && hosted.is_blank();
         let mut has_other_copy = false;
         let (action, is_new, is_due, has_reported_loss) = self.incomplete.with(|replicas| {

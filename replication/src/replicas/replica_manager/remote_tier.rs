@@ -55,14 +55,18 @@ impl ReplicaManager {
     /// an empty log that no leader has confirmed, with a transaction that may lack its marker, with
     /// an impossible leader epoch, and after [`Self::await_bucket`]. Also with a log start that is
     /// only assumed, which would reset consumers and make followers delete records.
-    pub(super) fn must_await_bucket(hosted: &Partition, standing: &PartitionEpochState) -> bool {
+    pub(super) fn must_await_bucket(
+        hosted: &Partition,
+        image: &MetadataImage,
+        standing: &PartitionEpochState,
+    ) -> bool {
         let is_unconfirmed = || {
             let has_history = standing.leader_epoch > LeaderEpoch(0)
                 || hosted.reader().offsets().log_end_offset > Offset::ZERO;
             has_history && !hosted.tier().has_followed() && hosted.is_blank()
         };
         hosted.tier().is_behind(standing.leader_epoch)
-            || (hosted.is_unchecked_against_bucket(standing.leader_epoch)
+            || (hosted.is_unchecked_against_bucket(image, standing.leader_epoch)
                 && (standing.is_recovering
                     || is_unconfirmed()
                     || hosted.reader().is_start_assumed()

@@ -175,7 +175,7 @@ impl ReplicaManager {
         let awaits_bucket = match &incomplete {
             // It leads only after the comparison with the bucket.
             Some(action) => *action == IncompleteAction::Lead,
-            None => standing.as_ref().is_some_and(|it| Self::must_await_bucket(hosted, it)),
+            None => standing.as_ref().is_some_and(|it| Self::must_await_bucket(hosted, image, it)),
         };
         hosted.tier().set_awaited_epoch(awaits_bucket.then_some(epoch));
         if leader != self.node {
