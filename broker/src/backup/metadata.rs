@@ -47,6 +47,15 @@ struct Saved {
     checked_at: Instant,
 }
 
+impl Saved {
+    /// False if an earlier version has been put back, or a copy has saved other topics or settings.
+    fn has_settings_in(&self, stored: &SavedCluster) -> bool {
+        let own = self.metadata.topics.iter().map(|topic| (topic.id, &topic.overrides));
+        stored.metadata_offset >= self.revision
+            && own.eq(stored.metadata.topics.iter().map(|topic| (topic.id, &topic.overrides)))
+    }
+}
+
 /// Does this work whenever this node is the active controller.
 pub async fn keep_metadata_saved(broker: Arc<Broker>) {
     if broker.tiering.store().is_none() {
@@ -160,7 +169,9 @@ async fn forget_if_lost(broker: &Broker, owner: BucketOwner, saved: &mut Option<
     let due = saved.as_mut().filter(|saved| saved.checked_at.elapsed() >= interval);
     let (Some(due), Some(store)) = (due, broker.tiering.store()) else { return };
     match load_cluster(&*store).await {
-        Ok(Some(stored)) if stored.owner == owner => due.checked_at = Instant::now(),
+        Ok(Some(stored)) if stored.owner == owner && due.has_settings_in(&stored) => {
+            due.checked_at = Instant::now();
+        }
         _ => *saved = None,
     }
 }

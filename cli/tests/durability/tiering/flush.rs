@@ -84,3 +84,17 @@ fn a_flush_waits_for_metadata_from_after_the_last_change_of_the_settings() {
     assert!(saved() != before, "a late save of the switch-off could still replace it");
     assert_restorable(&tiered);
 }
+
+#[test]
+fn earlier_metadata_that_is_put_back_is_saved_again() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&[("remote.storage.enable", "true")]);
+    tiered.write(batch(&[now_ms()]));
+    tiered.run(&["tier", "flush"]);
+    let path = tiered.bucket().join("cluster/metadata");
+    let earlier = std::fs::read(&path).unwrap();
+    assert!(tiered.alter(&[("retention.ms", "-1")]).is_none());
+    tiered.run(&["tier", "flush"]);
+    std::fs::write(&path, &earlier).unwrap();
+    until("the next save", || std::fs::read(&path).unwrap() != earlier);
+}
