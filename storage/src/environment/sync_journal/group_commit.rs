@@ -260,16 +260,19 @@ impl SyncJournal {
         self.sync_segments(&segments)?;
         let mut guard = self.journal.lock();
         let Some(journal) = guard.as_mut() else { return Ok(()) };
-        match journal.file.retire_previous(&*self.disk) {
-            Ok(()) => journal.previous.clear(),
+        // A header describes sectors, whose content is unknown after a failed write.
+        match (!journal.is_out_of_space).then(|| journal.file.retire_previous(&*self.disk)) {
+            Some(Ok(())) => journal.previous.clear(),
+            Some(Err(error)) if !is_full(&error) => {
+                return Err(self.health.take_offline(OPERATION, &error));
+            }
             // Removing the file retires its entries too, and needs no space.
-            Err(error) if is_full(&error) => {
+            Some(Err(_)) | None => {
                 self.note_out_of_space(journal);
                 self.sync_segments(&journal.current)?;
                 self.remove_file()?;
                 *guard = None;
             }
-            Err(error) => return Err(self.health.take_offline(OPERATION, &error)),
         }
         Ok(())
     }

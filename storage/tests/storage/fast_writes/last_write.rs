@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use milena_seeds::Rng;
-use milena_storage::disk::FaultDisk;
+use milena_storage::disk::{FaultDisk, InjectedFault};
+use rustix::io::Errno;
 
 use super::fixture::{commit, durable, edit, files_ending_in, is_tail_lost, open, values};
 use crate::support::{append, open_directory, open_log};
@@ -84,4 +85,39 @@ fn a_last_write_of_which_any_sectors_are_missing_is_not_reported() {
         }
     }
     assert!(losses >= 16, "only {losses} writes were torn in both copies");
+}
+
+#[test]
+fn a_write_that_a_full_disk_has_cut_short_is_not_reported() {
+    let write = |is_full: bool| {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let directory = open(root.path(), Arc::new(disk.clone()));
+        let mut log = open_log(&directory, durable());
+        commit(&mut log);
+        directory.maintain().unwrap();
+        append(&mut log, &[vec![7; 9000]]).unwrap();
+        if is_full {
+            disk.fail_in(1, InjectedFault::Error(Errno::NOSPC));
+        }
+        log.flush_handle().flush(log.log_end_offset()).unwrap();
+        (log, directory, disk, root)
+    };
+    let complete = fs::read(write(false).3.path().join(JOURNAL)).unwrap();
+    for step in 1.. {
+        let (log, directory, disk, root) = write(true);
+        disk.fail_in(step, InjectedFault::Crash);
+        let _ = directory.maintain();
+        drop((log, directory));
+        let disk = disk.restarted();
+        disk.cut_power(root.path()).unwrap();
+        if !root.path().join(JOURNAL).exists() {
+            return assert!(step > 1);
+        }
+        assert!(step < 200, "the journal is not removed");
+        let first = BLOCK..2 * BLOCK;
+        edit(root.path(), JOURNAL, |it| it[first.clone()].copy_from_slice(&complete[first]));
+        let directory = open_directory(root.path(), Arc::new(disk));
+        let log = open_log(&directory, durable());
+        assert_eq!((values(&log).len(), is_tail_lost(&log)), (2, false), "at step {step}");
+    }
 }
