@@ -25,7 +25,7 @@ use crate::segment::SegmentFileKind;
 use crate::segment::batch_check::BatchPrefix;
 
 /// How far a batch that links a chunk may extend beyond it, in bytes.
-const CONTEXT_BYTES: u64 = 2 << 20;
+pub(super) const CONTEXT_BYTES: u64 = 2 << 20;
 /// The number of bytes other than zero that linking batches need outside the chunk. Zeros would
 /// match the unwritten part of any segment.
 const LINKING_BYTES: usize = 4;

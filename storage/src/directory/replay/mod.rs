@@ -14,6 +14,7 @@ use milena_protocol::ids::Uuid;
 
 use self::damaged_chunks::deliver_damaged;
 use self::delivery::{Entry, Trust, deliver, segment_offsets};
+use self::flipped_bits::deliver_corrected;
 use self::undelivered::LogEntries;
 use super::marks::previous_written_marks;
 use super::names::{METADATA_TOPIC, parse_log_name};
@@ -32,6 +33,7 @@ use crate::segment::SegmentFileKind;
 
 mod damaged_chunks;
 pub(super) mod delivery;
+mod flipped_bits;
 pub(crate) mod salvage;
 pub(crate) mod undelivered;
 
@@ -76,7 +78,9 @@ pub(super) fn replay(
     if has_buffer {
         let was_rebooted = previous.is_some_and(|it| it.mount.boot_id != kernel.boot);
         let damage = collect_buffer(root, chunk_bytes, was_rebooted, &mut logs)?;
-        replayed.has_lost_buffer = damage.is_some();
+        // A power loss explains a damaged chunk.
+        replayed.has_lost_buffer =
+            damage.is_some_and(|it| it == BufferDamage::File || !was_rebooted);
         if damage == Some(BufferDamage::Chunk) {
             damaged_chunks = buffer::read_damaged(root, chunk_bytes)?;
         }
@@ -120,7 +124,12 @@ pub(super) fn replay(
         let repairs = delivery.map(|it| it.repairs).filter(|it| !it.is_empty());
         replayed.repairs.extend(repairs.map(|repairs| (name, repairs)));
     }
-    deliver_damaged(disk, root, damaged_chunks, &marks);
+    if marks.is_empty() {
+        deliver_corrected(disk, root, &damaged_chunks);
+    }
+    if replayed.has_lost_buffer {
+        deliver_damaged(disk, root, damaged_chunks, &marks);
+    }
     if replayed.has_damaged_journal || replayed.has_lost_buffer {
         disk.sync_all(root).or_else(|it| if is_unsupported(&it) { Ok(()) } else { Err(it) })?;
     }
@@ -157,7 +166,7 @@ fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
     }
 }
 
-/// Returns the buffer's damage, unless a power loss explains it.
+/// Returns the buffer's damage.
 fn collect_buffer(
     root: &Path,
     chunk_bytes: usize,
@@ -179,7 +188,7 @@ fn collect_buffer(
         let entries = of_log.entries.into_iter().map(|entry| Entry { trust, ..entry });
         logs.entry(log).or_default().entries.extend(entries);
     }
-    Ok(damage.filter(|it| *it == BufferDamage::File || !was_rebooted))
+    Ok(damage)
 }
 
 /// Names the logs that are here or have checkpoints here, but not the metadata log, which uses

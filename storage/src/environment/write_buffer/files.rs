@@ -108,6 +108,8 @@ pub(crate) struct DamagedChunk {
     pub(crate) position: u64,
     /// The length in its entry.
     pub(crate) claimed_bytes: usize,
+    /// The checksum in its entry, XOR that of its bytes.
+    pub(crate) checksum_difference: u32,
     /// The whole slot, with what an earlier use left after the chunk.
     pub(crate) slot: Vec<u8>,
 }
@@ -135,6 +137,8 @@ pub(crate) fn read_damaged(root: &Path, chunk_bytes: usize) -> io::Result<Vec<Da
                 base_offset,
                 position,
                 claimed_bytes,
+                checksum_difference: entry
+                    .checksum_difference(slot.get(..entry.len).unwrap_or(&slot)),
                 slot,
             });
         }
@@ -148,23 +152,27 @@ fn read_slot(chunks: &File, start: u64, chunk_bytes: usize) -> io::Result<Vec<u8
     chunks.read_exact_at(&mut slot, start).map(|()| slot)
 }
 
-/// Returns the entry that differs from `entry` in one bit of its description and matches the slot
-/// at `start`. The entry has the only record of where the chunk belongs.
+/// Returns the entry that differs from `entry` in one bit and matches the slot at `start`. The
+/// entry has the only record of where the chunk belongs.
 fn correct_entry(entry: &[u8], start: u64, slot: &[u8]) -> Option<Vec<u8>> {
-    let (len, checksum) = buffer::decode_word(*entry.first_chunk()?);
+    let (len, _) = buffer::decode_word(*entry.first_chunk()?);
     let mut of_chunk = crc32fast::Hasher::new();
-    of_chunk.update(slot.get(..len)?);
-    let mut flipped = (WORD_BYTES * 8..entry.len() * 8).filter_map(|bit| {
+    of_chunk.update(slot.get(..len).unwrap_or_default());
+    let mut flipped = (0..entry.len() * 8).filter_map(|bit| {
         let mut candidate = entry.to_vec();
         *candidate.get_mut(bit / 8)? ^= 1 << (bit % 8);
         Some(candidate)
     });
     flipped.find(|candidate| {
-        Entry::decode(candidate).is_some_and(|it| {
+        Entry::decode(candidate).filter(|it| it.start == start).is_some_and(|it| {
+            let Some(chunk) = slot.get(..it.len) else { return false };
+            if it.len != len {
+                return it.matches(chunk);
+            }
             let mut hasher = crc32fast::Hasher::new();
             hasher.update(it.description);
             hasher.combine(&of_chunk);
-            it.start == start && hasher.finalize() == checksum
+            hasher.finalize() == it.checksum
         })
     })
 }
@@ -242,10 +250,14 @@ struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     fn matches(&self, chunk: &[u8]) -> bool {
+        self.checksum_difference(chunk) == 0
+    }
+
+    fn checksum_difference(&self, chunk: &[u8]) -> u32 {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(self.description);
         hasher.update(chunk);
-        hasher.finalize() == self.checksum
+        hasher.finalize() ^ self.checksum
     }
 
     fn decode(entry: &'a [u8]) -> Option<Self> {

@@ -31,10 +31,6 @@ fn flip(bytes: &mut [u8], positions: [usize; 2]) {
     positions.into_iter().for_each(|position| bytes[position] ^= 1);
 }
 
-fn flip_chunks(root: &Path) {
-    edit(root, CHUNKS, |bytes| bytes.iter_mut().step_by(CHUNK_BYTES).for_each(|it| *it ^= 1));
-}
-
 fn garble_chunks(root: &Path) {
     edit(root, CHUNKS, |bytes| bytes.fill(0xa5));
 }
@@ -86,8 +82,8 @@ fn records_that_are_lost_with_the_buffer_are_reported() {
             garble_chunks(root);
             change_witness(root, "mount.id=");
         }),
-        ("flipped bits after a disk failure", |root| {
-            flip_chunks(root);
+        ("garbage after a disk failure", |root| {
+            garble_chunks(root);
             delete(root, &["loss-witness"]);
         }),
         ("neither file on another machine", |root| {
@@ -171,12 +167,30 @@ fn chunks_with_the_batches_of_another_log_are_quarantined() {
     assert!(!files_ending_in(root.path(), ".quarantined").is_empty());
 }
 
+#[test]
+fn a_flipped_bit_in_each_chunk_costs_nothing_after_a_reboot() {
+    let in_chunks = [0, 77, CHUNK_BYTES - 1].map(|byte| (CHUNKS, CHUNK_BYTES, byte));
+    // The length and the checksum.
+    let in_table = (0..8).map(|byte| (TABLE, 512, byte));
+    for (file, step, byte) in in_chunks.into_iter().chain(in_table) {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let directory = open(root.path(), Arc::new(disk.clone()));
+        let expected = fill_buffer(&directory, &mut open_log(&directory, LogConfig::default()));
+        drop(directory);
+        disk.reboot(root.path()).unwrap();
+        edit(root.path(), file, |bytes| bytes.chunks_exact_mut(step).for_each(|it| it[byte] ^= 8));
+
+        let directory = open(root.path(), Arc::new(disk));
+        assert!(values(&open_log(&directory, LogConfig::default())) == expected, "{file} {byte}");
+    }
+}
+
 /// The kernel writes the pages of the buffer and of its table at different times.
 #[test]
 fn chunks_that_a_power_loss_has_torn_are_not_reported() {
     let root = tempfile::tempdir().unwrap();
     kill_with_buffer(root.path());
-    flip_chunks(root.path());
+    garble_chunks(root.path());
     change_witness(root.path(), "boot.id=");
     assert!(!open_directory(root.path(), Arc::new(RealDisk)).has_lost_buffer());
 }
@@ -347,7 +361,7 @@ fn committed_records_that_are_missing_after_a_reboot_are_known() {
     log.update_high_watermark(end);
     drop((log, directory));
     disk.reboot(root.path()).unwrap();
-    flip_chunks(root.path());
+    garble_chunks(root.path());
 
     let directory = open_directory(root.path(), Arc::new(disk));
     let mut log = open_log(&directory, LogConfig::default());
