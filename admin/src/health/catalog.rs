@@ -246,6 +246,15 @@ pub(super) const MISSING_BROKERS: FindingKind = FindingKind {
     command: Some("milena serve --join HOST:PORT"),
 };
 
+pub(super) const JOINING_VOTERS: FindingKind = FindingKind {
+    id: "joining voters",
+    one: "1 node is waiting to become a voter",
+    many: "nodes are waiting to become voters",
+    advice: "A voter with a new disk replaces its former entry in the quorum by itself. Stop no \
+             other voter until it has.",
+    command: Some("milena cluster voters"),
+};
+
 pub(super) const MISSING_VOTERS: FindingKind = FindingKind {
     id: "missing voters",
     one: "1 expected voter is missing",

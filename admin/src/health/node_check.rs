@@ -6,9 +6,9 @@ use milena_protocol::ids::NodeId;
 
 use super::catalog::{
     BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, FULL_DISKS,
-    HELD_DEAD_LETTERS, HUNG_NODES, LONG_TRANSACTIONS, OFFLINE_DIRECTORIES, OFFLINE_LOGS,
-    PENDING_BALANCE, REBALANCING_GROUPS, SLOW_FOLLOWERS, STALLED_NODES, UNBALANCED_CLUSTER,
-    ZOOKEEPER_OUTAGES,
+    HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, OFFLINE_DIRECTORIES,
+    OFFLINE_LOGS, PENDING_BALANCE, REBALANCING_GROUPS, SLOW_FOLLOWERS, STALLED_NODES,
+    UNBALANCED_CLUSTER, ZOOKEEPER_OUTAGES,
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
@@ -51,6 +51,7 @@ pub(super) struct NodeCheck {
     losses: ClusterLosses,
     tier: TierCheck,
     hung: Vec<String>,
+    joining_voters: Vec<String>,
     zookeeper_outages: Vec<String>,
     stalled: Vec<String>,
     long_transactions: Vec<String>,
@@ -92,6 +93,7 @@ impl NodeCheck {
         for (follower, lag) in &observed.slow_followers {
             self.slow_followers.insert((NodeId(*follower), node), *lag);
         }
+        self.joining_voters.extend(observed.is_joining_voters.then(|| format!("node {node}")));
         let outage = observed.zookeeper_outage.iter();
         self.zookeeper_outages.extend(outage.map(|cause| format!("node {node}: {cause}")));
         self.clocks.extend(observed.clock_ahead_ms.map(|ahead| (node, ahead)));
@@ -175,6 +177,7 @@ impl NodeCheck {
         failures.extend(tier_failures);
         failures.push(Finding::new(&HUNG_NODES, self.hung));
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
+        failures.push(Finding::new(&JOINING_VOTERS, self.joining_voters));
         let slow = self.slow_followers.iter().filter(|((id, _), _)| !unavailable.contains(*id));
         let slow = slow.map(|((follower, leader), lag)| lag.describe(*follower, *leader));
         NodeFindings {

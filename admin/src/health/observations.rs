@@ -44,6 +44,8 @@ pub struct NodeObservations {
     pub balance: BalanceAdvice,
     /// Why the node does not serve its ZooKeeper clients, if it does not.
     pub zookeeper_outage: Option<String>,
+    /// Whether the node should be a voter, but the quorum has not added it yet.
+    pub is_joining_voters: bool,
     /// What is failing in tiered storage.
     #[serde(skip_serializing_if = "TierProblems::is_empty")]
     pub tier: TierProblems,

@@ -1,6 +1,7 @@
 //! Adds a controller that is not yet a voter to the metadata quorum.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_client::admin::{QuorumReplica, QuorumStatus};
@@ -49,16 +50,27 @@ pub struct VoterCandidacy {
     pub configured: Option<Vec<HostPort>>,
 }
 
-/// Applies to become a voter until the node is one or no longer needs to be.
+/// Applies to become a voter until the node is one or no longer needs to be. `is_missed` is set
+/// while the quorum lacks a vote that it should have.
 ///
 /// # Errors
 /// [`JoinError::NodeIdTaken`], [`JoinError::Io`].
-pub async fn run_candidacy(candidacy: VoterCandidacy) -> Result<(), JoinError> {
+pub async fn run_candidacy(
+    candidacy: VoterCandidacy,
+    is_missed: &AtomicBool,
+) -> Result<(), JoinError> {
+    let outcome = apply(candidacy, is_missed).await;
+    is_missed.store(false, Ordering::Relaxed);
+    outcome
+}
+
+async fn apply(candidacy: VoterCandidacy, is_missed: &AtomicBool) -> Result<(), JoinError> {
     if !candidacy.is_needed().await? {
         return Ok(());
     }
     let mut progress = CandidacyProgress::new(candidacy.fetch_timeout * SILENT_FETCH_TIMEOUTS);
     loop {
+        is_missed.store(candidacy.is_missed(is_missed.load(Ordering::Relaxed)), Ordering::Relaxed);
         let outcome = candidacy.advance(&mut progress).await;
         if progress.duplicate.is_alive() {
             return Err(JoinError::NodeIdTaken { id: candidacy.me.key.id });
@@ -125,6 +137,17 @@ impl VoterCandidacy {
         let record = BootstrapRecord { servers, wants_vote: true, is_listed: true, towards: None };
         record.write(&self.directory).map_err(JoinError::Io)?;
         Ok(true)
+    }
+
+    /// Whether the quorum counts on this node's vote: it is configured as a voter, or replaces its
+    /// own entry from a lost disk.
+    fn is_missed(&self, was_missed: bool) -> bool {
+        let view = self.channel.local().quorum();
+        match view.members.iter().find(|voter| voter.key.id == self.me.key.id) {
+            // Its new entry may not be committed yet.
+            Some(voter) => was_missed || voter.key != self.me.key,
+            None => self.limit.is_none_or(|limit| was_missed && view.members.len() < limit),
+        }
     }
 
     /// Takes the next step. Returns true once the quorum has committed that this node votes, and

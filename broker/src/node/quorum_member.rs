@@ -27,6 +27,7 @@ use crate::system::clock::WallClock;
 use crate::system::entropy::new_uuid;
 use crate::system::environment::NodeEnvironment;
 use crate::system::tasks;
+use crate::telemetry::metrics::Metrics;
 
 /// A joining node becomes a voter while there are fewer than this: three survive the loss of one.
 const ENOUGH_VOTERS: usize = 3;
@@ -65,6 +66,7 @@ impl QuorumMember {
     pub(super) fn take(
         self,
         metadata: Arc<MetadataCache>,
+        metrics: Metrics,
     ) -> Option<JoinHandle<membership::JoinError>> {
         tasks::spawn(membership::keep_registered(
             self.registration,
@@ -73,8 +75,8 @@ impl QuorumMember {
             metadata,
         ));
         let candidacy = self.candidacy?;
-        Some(tasks::spawn(async {
-            match membership::run_candidacy(candidacy).await {
+        Some(tasks::spawn(async move {
+            match membership::run_candidacy(candidacy, &metrics.observed.is_joining_voters).await {
                 Ok(()) => std::future::pending().await,
                 Err(error) => error,
             }

@@ -118,7 +118,8 @@ impl Node {
             }
         }
         start_failure_detection(&broker);
-        let candidacy = quorum_member.and_then(|member| member.take(broker.metadata.clone()));
+        let candidacy = quorum_member
+            .and_then(|member| member.take(broker.metadata.clone(), broker.metrics.clone()));
         tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
         if let Some(files) = &broker.config.secure {
             tokio::select! {

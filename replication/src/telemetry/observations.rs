@@ -1,6 +1,8 @@
 //! What a node has observed about itself, in memory. `status` samples it and serves it to other
 //! nodes and to the command line.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use milena_admin::health::NodeObservations;
 use parking_lot::Mutex;
 
@@ -26,6 +28,8 @@ pub struct Observed {
     pub clients: ClientMetrics,
     /// Failures to keep the cluster's own state in the bucket.
     pub tier_backup: BackupBoard,
+    /// Whether the node should be a voter, but the quorum has not added it yet.
+    pub is_joining_voters: AtomicBool,
     ca_warnings: Mutex<Vec<String>>,
     sampled: Mutex<NodeObservations>,
 }
@@ -38,6 +42,7 @@ impl Observed {
         NodeObservations {
             ca_warnings,
             damaged_ranges: self.damage.reports(),
+            is_joining_voters: self.is_joining_voters.load(Ordering::Relaxed),
             stalls: self.stalls.now(),
             stalled_seconds: self.stalls.longest().as_secs(),
             wall_clock_ms: WallClock.now().0,

@@ -154,7 +154,10 @@ impl FaultRunner {
             return Ok(());
         }
         let members = &self.injector.members;
-        members.administer(&["cluster", "health", "--brokers", &members.nodes().len().to_string()])
+        // Nodes that join with a token become voters only until there are three.
+        let [brokers, voters] =
+            [members.nodes().len(), members.nodes().len().min(3)].map(|it| it.to_string());
+        members.administer(&["cluster", "health", "--brokers", &brokers, "--voters", &voters])
     }
 
     fn observe(&mut self, rounds: &mut [FaultRound]) -> io::Result<()> {

@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
+use milena_harness::milena;
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{create, until};
 use milena_harness::process::cluster::{Cluster, quorum, topic};
@@ -133,4 +135,24 @@ fn the_only_voter_names_the_metadata_that_it_has_lost() {
     fs::remove_dir_all(cluster.node(1).directory().join(METADATA_LOG)).unwrap();
     cluster.start_all();
     until_reported(&cluster, "__cluster_metadata-0 on node 1: offsets 0 to ");
+}
+
+#[test]
+fn health_fails_until_a_voter_with_an_empty_disk_votes_again() {
+    let mut cluster = Cluster::listed(3, &[]);
+    cluster.start_all();
+    cluster.until_voters(&[1, 2, 3]);
+    let leader = quorum(&mut cluster.connect()).leader_id.0;
+    let mut connection = cluster.node(leader).connect();
+    let node = cluster.node(leader % 3 + 1);
+    node.stop();
+    fs::remove_dir_all(node.directory()).unwrap();
+    node.start();
+    until("a healthy cluster", || {
+        let mut health = Command::new(milena());
+        health.args(["cluster", "health", "-b", &node.process().address]);
+        health.output().unwrap().status.success()
+    });
+    assert!(!node.wants_vote(), "it is still a candidate");
+    assert_eq!(quorum(&mut connection).current_voters.len(), 3);
 }
