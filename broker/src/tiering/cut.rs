@@ -20,22 +20,16 @@ pub(super) async fn start_follower(
     manifest: &Manifest,
     leader_start: Offset,
 ) -> Result<(), TieringError> {
-    let cut = match load_cut_at(tiering, log, manifest, leader_start).await {
-        Ok(Some(cut)) => cut,
-        // The leader's disk may then have the only intact copy, which must not be skipped.
-        Err(error) if error.is_damage() => {
-            LogCut { end: leader_start, ..load_cut(tiering, log, manifest, None).await? }
-        }
-        Err(error) => return Err(error),
+    let end = match manifest.newest_with_producers() {
+        _ if (manifest.log_start..manifest.end_offset).contains(&leader_start) => leader_start,
         // Retention has passed that offset meanwhile, and the next fetch brings another.
-        Ok(None) if (Offset::ZERO..manifest.log_start).contains(&leader_start) => return Ok(()),
-        Ok(None) => match manifest.newest_with_producers() {
-            Some(object) => load_cut(tiering, log, manifest, Some(object)).await?,
-            None => return Ok(()),
-        },
+        _ if (Offset::ZERO..manifest.log_start).contains(&leader_start) => return Ok(()),
+        Some(object) => object.end_offset,
+        None => return Ok(()),
     };
+    let cut = load_cut(tiering, log, manifest, end).await?;
     let unbacked = first_unbacked(tiering, log, manifest).await?;
-    let (partition, end) = (Arc::clone(&log.partition), cut.end);
+    let partition = Arc::clone(&log.partition);
     if on_disk(move || Ok(partition.follow_from_cut(&cut, unbacked)?)).await? {
         tracing::debug!(partition = %log.partition, %end, "following after the uploaded records");
     }
@@ -51,7 +45,8 @@ pub(super) async fn restart_leader(
     (epoch, diverged): (LeaderEpoch, Offset),
 ) -> Result<(), TieringError> {
     let manifest = Arc::clone(writer.manifest());
-    let mut cut = load_cut(tiering, log, &manifest, manifest.objects.last()).await?;
+    let end = manifest.objects.last().map_or(manifest.end_offset, |object| object.end_offset);
+    let mut cut = load_cut(tiering, log, &manifest, end).await?;
     if log.partition.is_blank() && log.partition.reader().offsets().log_end_offset == cut.end {
         // It may have a trim that the manifest lacks. A start that is only assumed falls first.
         let (shared, stored) = (Arc::clone(log), Arc::clone(&manifest));
@@ -127,70 +122,88 @@ fn transaction_of(producer: &ActiveProducer) -> (ProducerId, Option<Offset>) {
     (producer.producer_id, producer.transaction_start_offset)
 }
 
-/// Loads the state at a batch boundary within the manifest: that of an earlier object, and the
-/// batches after it.
-async fn load_cut_at(
-    tiering: &Tiering,
-    log: &RemoteLog,
-    manifest: &Manifest,
-    end: Offset,
-) -> Result<Option<LogCut>, TieringError> {
-    if !(manifest.log_start..manifest.end_offset).contains(&end) {
-        return Ok(None);
-    }
-    let earlier =
-        manifest.objects.iter().rfind(|it| it.end_offset <= end && it.producers_bytes > 0);
-    let mut cut = load_cut(tiering, log, manifest, earlier).await?;
-    let mut from = earlier.map_or(Offset::ZERO, |object| object.end_offset);
-    while from < end {
-        let read = tiering.bucket()?.reader.read(manifest, from, usize::MAX).await?;
-        let Some(slice) = read else { break };
-        for batch in Batches::new(&slice.records).take_while(|it| it.last_offset() < end) {
-            cut.producers.apply(batch.bytes());
-        }
-        from = slice.end_offset;
-    }
-    Ok(Some(LogCut { end, ..cut }))
-}
-
-/// Loads the state at the end of an object, or at the end of a manifest without objects.
+/// Loads the state at a batch boundary of the manifest.
 async fn load_cut(
     tiering: &Tiering,
     log: &RemoteLog,
     manifest: &Manifest,
-    object: Option<&TierObject>,
+    end: Offset,
 ) -> Result<LogCut, TieringError> {
-    let producers = match object {
-        Some(object) => load_producers_unless_lost(tiering, log, object).await,
-        None => Ok(ProducerSnapshot::default()),
-    };
+    let producers = rebuild_producers(tiering, log, manifest, end).await;
     log.cuts.count(producers.is_ok().then_some(0));
-    Ok(LogCut {
-        log_start_offset: manifest.log_start,
-        end: object.map_or(manifest.end_offset, |object| object.end_offset),
-        epochs: epoch_entries(manifest),
-        producers: producers?,
-    })
+    let (log_start_offset, epochs) = (manifest.log_start, epoch_entries(manifest));
+    Ok(LogCut { log_start_offset, end, epochs, producers: producers? })
 }
 
-/// One damaged object must not keep a replica from starting. Without the state, a producer's retry
-/// can be stored twice. No aborted record appears, because the indexes of the objects list them.
-async fn load_producers_unless_lost(
+/// Applies the batches before `end` to the newest intact producer state, so that the retry of
+/// every readable batch is recognized. Damage is reported, but keeps no replica from starting.
+async fn rebuild_producers(
     tiering: &Tiering,
     log: &RemoteLog,
-    object: &TierObject,
+    manifest: &Manifest,
+    end: Offset,
 ) -> Result<ProducerSnapshot, TieringError> {
-    let error = match load_producers(tiering, log, object).await {
-        Err(error) if error.is_damage() => error,
-        loaded => return loaded,
-    };
-    // Retention or compaction may have replaced the object.
-    let current = log.reload(&*tiering.bucket()?.store).await?;
-    if current.objects.iter().all(|listed| listed.id != object.id) {
-        return Err(error);
+    let (mut from, mut producers) = (Offset::ZERO, ProducerSnapshot::default());
+    let mut damage = Vec::new();
+    for object in manifest.objects.iter().rev() {
+        if object.end_offset > end || object.producers_bytes == 0 {
+            continue;
+        }
+        match load_producers(tiering, log, object).await {
+            Err(error) if error.is_damage() => damage.push((*object, error)),
+            loaded => {
+                (from, producers) = (object.end_offset, loaded?);
+                break;
+            }
+        }
     }
-    log.note_read(object.end_offset.plus(-1), Some(&error));
-    Ok(ProducerSnapshot::default())
+    for object in manifest.objects_from(from) {
+        if object.base_offset >= end {
+            break;
+        }
+        let error = apply_object(tiering, log, (object, end), &mut producers).await?;
+        damage.extend(error.map(|error| (*object, error)));
+    }
+    if let Some((newest, error)) = damage.first() {
+        // Retention or compaction may have replaced the objects.
+        let current = log.reload(&*tiering.bucket()?.store).await?;
+        if damage.iter().any(|(object, _)| current.objects.iter().all(|it| it.id != object.id)) {
+            return Err(error.clone());
+        }
+        log.note_read(newest.end_offset.plus(-1), Some(error));
+    }
+    Ok(producers)
+}
+
+/// Applies the intact batches of an object that are below `end`. Returns its damage.
+async fn apply_object(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    (object, end): (&TierObject, Offset),
+    producers: &mut ProducerSnapshot,
+) -> Result<Option<TieringError>, TieringError> {
+    let (offsets, mut damage) = (object.base_offset..end.min(object.end_offset), None);
+    for number in 0..object.block_count.max(1) as usize {
+        let read = tiering.bucket()?.reader.read_block(log.id(), object, number).await;
+        let block = match read.map_err(TieringError::from) {
+            Err(error) if error.is_damage() => {
+                // Their markers may be here. The indexes of the objects list those that aborted.
+                producers.forget_open_transactions();
+                damage = Some(error);
+                continue;
+            }
+            block => block?,
+        };
+        for batch in Batches::new(&block) {
+            if offsets.contains(&batch.last_offset()) {
+                producers.apply(batch.bytes());
+            }
+            if batch.next_offset() >= offsets.end {
+                return Ok(damage);
+            }
+        }
+    }
+    Ok(damage)
 }
 
 pub(super) async fn load_producers(

@@ -37,6 +37,11 @@ impl ProducerSnapshot {
         }
     }
 
+    /// Treats all transactions as ended, because batches that may have their markers are lost.
+    pub fn forget_open_transactions(&mut self) {
+        self.0.forget_open_transactions();
+    }
+
     /// Forgets the producers without an open transaction that were idle for `expiration_ms`.
     pub fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
         self.0.expire(now, expiration_ms);

@@ -187,6 +187,25 @@ impl TierReader {
         Ok(None)
     }
 
+    /// Reads all batches of one block of an object; none if it has no such block.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn read_block(
+        &self,
+        partition: TierPartition,
+        object: &TierObject,
+        number: usize,
+    ) -> Result<Bytes, TierError> {
+        let source = Source { partition, object: *object };
+        if number >= self.index(source).await?.blocks.len() {
+            return Ok(Bytes::new());
+        }
+        let block = self.block(source, number).await?;
+        self.cache.touch(source.part(Some(number)), Progress::Finished);
+        Ok(block)
+    }
+
     /// Reads the producer state at the end of an object; `None` if it has none.
     ///
     /// # Errors

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use milena_harness::process::broker::{batch, list, until};
+use milena_harness::process::broker::{batch, batch_with, list, now_ms, until};
+use milena_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
+use milena_protocol::record::BatchOptions;
 
 use super::fixture::{EARLIEST, OFFLOADED, Tiered, consume, fetch, first_segment, offsets};
 use crate::bucket_restore::{Site, copy};
@@ -121,4 +123,41 @@ fn a_damaged_bucket_writer_confirms_nothing_until_it_is_deleted() {
     until("a report", || site.problems(&node).contains("bucket-writer cannot be read"));
     fs::remove_file(file).unwrap();
     site.out(&node, "tier flush");
+}
+
+#[test]
+fn retries_are_recognized_although_the_producer_states_in_the_bucket_are_damaged() {
+    let idempotent = |sequence| {
+        let options = BatchOptions {
+            producer_id: ProducerId(7),
+            producer_epoch: ProducerEpoch(0),
+            base_sequence: Sequence(sequence),
+            ..BatchOptions::default()
+        };
+        batch_with(options, &[now_ms()])
+    };
+    for (intact_states, is_one_lost) in [(2, false), (0, false), (1, true)] {
+        let mut tiered = Tiered::start(1, &[]);
+        tiered.create(&OFFLOADED);
+        let mut objects = Vec::new();
+        for sequence in 0..3 {
+            tiered.write(idempotent(sequence));
+            tiered.until_offloaded();
+            objects.extend(tiered.objects().into_iter().find(|object| !objects.contains(object)));
+        }
+        tiered.cluster.node(1).stop();
+        fs::remove_dir_all(tiered.cluster.node(1).directory().join("t-0")).unwrap();
+        for object in &objects[intact_states..] {
+            let mut bytes = fs::read(object).unwrap();
+            *bytes.last_mut().unwrap() ^= 1;
+            fs::write(object, bytes).unwrap();
+        }
+        if is_one_lost {
+            fs::remove_file(&objects[1]).unwrap();
+        }
+        tiered.cluster.node(1).start();
+        for sequence in [0, 2, 3] {
+            assert_eq!(tiered.write(idempotent(sequence)), i64::from(sequence), "{intact_states}");
+        }
+    }
 }

@@ -419,6 +419,11 @@ impl ProducerStateManager {
         })
     }
 
+    pub(crate) fn forget_open_transactions(&mut self) {
+        self.open.clear();
+        self.by_id.values_mut().for_each(|producer| producer.transaction_start = None);
+    }
+
     /// Restores the epoch of a producer that has nothing else left in the log.
     pub(crate) fn restore_epoch(
         &mut self,
