@@ -81,5 +81,5 @@ pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
 pub use repair::offline_check::{LogVerifier, VerifiedLog, verify_snapshot};
 pub use repair::offset_comparison::{DisputedBatch, OffsetComparison};
 pub use repair::scrub::{SegmentScrub, inspect_damage};
-pub use repair::{LogMerge, LogRepair, RepairError, RepairRules, SafeRepairRules};
+pub use repair::{LogMerge, LogRepair, RepairError, RepairRules, SafeRepairRules, SkipPlan};
 pub use segment::batch_check::{DamageKind, DamagedRange};

@@ -26,6 +26,20 @@ pub struct DamageReport {
     pub has_no_copy: bool,
     /// The replicas that did not respond, and may have a copy.
     pub unavailable_replicas: Vec<i32>,
+    /// The transactions that skipping the range aborts, once it has no copy.
+    pub undecided_transactions: Vec<UndecidedTransaction>,
+    /// Whether it cannot be skipped, because it has too few offsets for its transaction markers.
+    pub lacks_marker_offsets: bool,
+}
+
+/// The intact records of a transaction whose outcome is lost with a damaged range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct UndecidedTransaction {
+    /// The offset of its first record.
+    pub first_offset: i64,
+    /// The offset of its last record before the range.
+    pub last_offset: i64,
+    pub producer_id: i64,
 }
 
 impl DamageReport {

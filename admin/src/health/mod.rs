@@ -31,7 +31,7 @@ mod unavailable;
 
 pub use cause::Cause;
 pub use check::ClusterHealthCheck;
-pub use damage::DamageReport;
+pub use damage::{DamageReport, UndecidedTransaction};
 pub use diagnosis::Diagnosis;
 pub use finding::Finding;
 pub use gather::{ClusterHealth, check_cluster, check_stop, observations};

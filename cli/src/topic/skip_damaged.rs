@@ -1,14 +1,14 @@
 //! `milena topic skip-damaged`: skips damaged records that no replica has intact, so that consumers
 //! and followers can continue.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
 
 use clap::Args;
 use milena_admin::command::{self, Command};
-use milena_admin::health::DamageReport;
-use milena_admin::health::observations;
+use milena_admin::health::{DamageReport, UndecidedTransaction, observations};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
@@ -50,6 +50,8 @@ pub struct SkipDamaged {
 
 /// The damaged ranges of the partition's replicas.
 type Reports = Vec<(NodeId, DamageReport)>;
+/// The transactions that at least one replica would abort.
+type Undecided = BTreeSet<UndecidedTransaction>;
 
 pub fn run(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(), CliError> {
     block_on(skip_damaged(arguments, out))
@@ -79,8 +81,11 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(
         found.iter().flat_map(|(_, report)| report.unavailable_replicas.clone()).collect();
     unavailable.sort_unstable();
     unavailable.dedup();
+    let undecided: Undecided =
+        found.iter().flat_map(|(_, it)| &it.undecided_transactions).copied().collect();
     if !json {
         show(&lost, &unavailable, out)?;
+        show_undecided(&undecided, out)?;
     }
     if !dry_run {
         if !arguments.i_accept_that_records_are_lost {
@@ -88,7 +93,7 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(
             confirmation::confirm(&phrase, CONFIRMATION_ARGUMENT, out)?;
         }
         for offsets in &lost {
-            skip(&admin, arguments, offsets).await?;
+            skip(&admin, arguments, offsets, &undecided).await?;
         }
     }
     if *json {
@@ -99,6 +104,7 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(
             "partition": partition,
             "lost": lost.iter().map(range).collect::<Vec<_>>(),
             "unavailable_replicas": unavailable,
+            "undecided_transactions": undecided,
             "skipped": !dry_run,
         });
         write_json(&result, out)?;
@@ -158,13 +164,58 @@ fn show(lost: &[Range<i64>], unavailable: &[i32], out: &mut impl Write) -> Resul
     Ok(())
 }
 
+fn show_undecided(undecided: &Undecided, out: &mut impl Write) -> Result<(), CliError> {
+    if undecided.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new(&[">PRODUCER", ">FIRST OFFSET", ">LAST OFFSET"]);
+    for it in undecided {
+        table.row([it.producer_id, it.first_offset, it.last_offset].map(|it| it.to_string()));
+    }
+    writeln!(out)?;
+    table.write("", out)?;
+    writeln!(
+        out,
+        "\nThe outcome of these transactions is lost too. Skipping aborts them, even if they were \
+         committed:\nread_committed consumers will not get these producers' records at these \
+         offsets."
+    )?;
+    Ok(())
+}
+
+/// Fails if skipping a range would cost more than the operator has confirmed.
+fn check_transactions(report: &DamageReport, confirmed: &Undecided) -> Result<(), CliError> {
+    if report.lacks_marker_offsets {
+        return Err(CliError::Cannot(format!(
+            "skipping {report} could join two transactions. Abort those that are still open with \
+             `milena txn abort`, or delete the records before offset {} with `milena topic trim`",
+            report.end_offset
+        )));
+    }
+    if !report.undecided_transactions.iter().all(|it| confirmed.contains(it)) {
+        return Err(CliError::Cannot(format!(
+            "skipping {report} now aborts further transactions; run the command again to see them"
+        )));
+    }
+    Ok(())
+}
+
 /// Makes every replica that lacks the offsets skip them, and waits until all have done so.
-async fn skip(admin: &Admin, arguments: &SkipDamaged, lost: &Range<i64>) -> Result<(), CliError> {
+async fn skip(
+    admin: &Admin,
+    arguments: &SkipDamaged,
+    lost: &Range<i64>,
+    confirmed: &Undecided,
+) -> Result<(), CliError> {
     let deadline = Instant::now() + SKIP_TIMEOUT;
     let mut asked = Vec::new();
     loop {
         let mut left = reports(admin, arguments).await?;
         left.retain(|(_, report)| overlaps(report, lost));
+        // The replica that knows the most goes first, so that the others can copy its markers.
+        left.sort_by_key(|(node, it)| {
+            (it.end_offset - it.start_offset, it.undecided_transactions.len(), *node)
+        });
         let Some((node, report)) = left.first() else { return Ok(()) };
         if Instant::now() >= deadline {
             return Err(CliError::Cannot(format!(
@@ -172,12 +223,12 @@ async fn skip(admin: &Admin, arguments: &SkipDamaged, lost: &Range<i64>) -> Resu
                 report.obstacle
             )));
         }
-        for (node, report) in &left {
-            let range = (*node, report.start_offset, report.end_offset);
-            if report.has_no_copy && !asked.contains(&range) {
-                request_skip(admin, *node, arguments, lost).await?;
-                asked.push(range);
-            }
+        let range =
+            (*node, report.start_offset..report.end_offset, report.undecided_transactions.clone());
+        if report.has_no_copy && !asked.contains(&range) {
+            check_transactions(report, confirmed)?;
+            request_skip(admin, *node, arguments, lost).await?;
+            asked.push(range);
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -4,9 +4,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use milena_harness::group_client::write_in_open_transaction;
 use milena_harness::milena;
 use milena_harness::process::broker::{
-    create_replicated, fetch_request, large, produce, records_of, until,
+    create_replicated, fetch_request, large, now_ms, produce, records_of, until,
 };
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_protocol::api::fetch::FetchRequest;
@@ -226,6 +227,33 @@ fn one_command_skips_offsets_that_no_replica_has() {
         assert_eq!(consume(node), rest, "node {}", node.id);
     }
     until_healthy(&cluster);
+}
+
+#[test]
+fn a_transaction_whose_outcome_is_lost_is_shown_before_it_is_aborted() {
+    let mut cluster = Cluster::start(1, &FAST_SCRUBBER);
+    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 1, 1, &[]), ErrorCode::NONE);
+    write_in_open_transaction(&mut cluster.connect(), "writer", TOPIC, now_ms());
+    assert!(run_milena(&cluster, &["txn", "abort", "writer", "--yes"]).status.success());
+    assert_eq!(produce(&mut cluster.connect(), TOPIC, large(100), -1).base_offset.0, 2);
+    let node = cluster.node(1);
+    node.stop();
+    let segment = segments(node).remove(0);
+    (17..78).for_each(|byte| flip(&segment, 1, byte));
+    std::fs::remove_file(segment.with_extension("txnindex")).unwrap();
+    node.start();
+    until_reported(&cluster, "1 damaged range has no intact replica");
+    let skip = ["topic", "skip-damaged", TOPIC, "--partition", "0"];
+    let shown = String::from_utf8(run_milena(&cluster, &skip).stdout).unwrap();
+    assert!(shown.contains("Skipping aborts them"), "{shown}");
+    let confirmed = [&skip[..], &["--i-accept-that-records-are-lost", "--json"]].concat();
+    let skipped: Value = serde_json::from_slice(&run_milena(&cluster, &confirmed).stdout).unwrap();
+    assert_eq!(skipped["undecided_transactions"][0]["last_offset"], 0);
+    let request = FetchRequest { isolation_level: 1, ..fetch_request(TOPIC, 0, 0) };
+    until("the abort", || {
+        let read = cluster.connect().ask(&request, 12).responses.remove(0).partitions.remove(0);
+        read.last_stable_offset.0 == 3 && read.aborted_transactions.iter().flatten().count() == 1
+    });
 }
 
 #[test]

@@ -22,6 +22,9 @@ pub(crate) struct IndexVerification {
     are_lookup_indexes_checked: AtomicBool,
     /// Known once the whole sealed segment was scanned.
     pub(crate) open_at_end: OnceLock<OpenTransactions>,
+    /// The offset below which the aborted transactions were exact in the segment that a repair has
+    /// replaced by this one. Further damage may keep them from being verified again.
+    pub(crate) recorded_before_repair: OnceLock<Offset>,
     /// Held during a scan. The time (in the directory's seconds) and error of the last scan that
     /// hit damage.
     pub(crate) last_failure: Mutex<Option<(u32, ReadError)>>,

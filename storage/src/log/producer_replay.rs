@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
@@ -58,30 +59,13 @@ impl SavedProducers<'_> {
         &self,
         environment: &DirectoryEnvironment,
         segments: &[Arc<Segment>],
-        Range { start: from, end }: Range<Offset>,
+        offsets: Range<Offset>,
         producers: &mut ProducerStateManager,
     ) -> Result<(), StorageError> {
-        if from >= end {
-            return Ok(());
-        }
-        let first = segments.partition_point(|it| it.base_offset <= from).saturating_sub(1);
-        let replayed = segments.iter().enumerate().skip(first);
-        for (index, segment) in replayed.take_while(|(_, it)| it.base_offset < end) {
-            let next = segments.get(index + 1).map(|next| next.base_offset);
-            let bounds = (&**segment, next.unwrap_or(Offset(i64::MAX)));
-            let wanted = from.max(segment.base_offset)..end;
-            let reached =
-                intact_batches::visit_parts(environment, bounds, wanted, &mut |part| match part {
-                    SegmentPart::Batch(batch) => _ = apply(producers, batch),
-                    SegmentPart::Damage(offsets) => producers.skip_damage(offsets.start),
-                })?;
-            if let Some(next) = next.filter(|next| reached.max(from) < end.min(*next))
-                && (self.is_hole)(segment, &(reached..next))
-            {
-                producers.skip_damage(reached);
-            }
-        }
-        Ok(())
+        visit_log(environment, (segments, self.is_hole), offsets, &mut |part| match part {
+            SegmentPart::Batch(batch) => _ = apply(producers, batch),
+            SegmentPart::Damage(offsets) => producers.skip_damage(offsets.start),
+        })
     }
 
     /// The newest intact file at or before `end`, in the directory of `segment`.
@@ -96,14 +80,64 @@ impl SavedProducers<'_> {
         // Stable, so `.producers` comes before the snapshot of the same offset, which has less.
         files.sort_by_key(|(offset, _)| Reverse(*offset));
         files.into_iter().find_map(|(offset, kind)| {
-            let bytes = std::fs::read(kind.path(&segment.directory, offset)).ok()?;
-            let producers = match kind {
-                SegmentFileKind::Producers => window::decode(&bytes),
-                _ => ProducerStateManager::decode(&bytes),
-            };
-            Some((offset, kind, producers?))
+            Some((offset, kind, load(&segment.directory, kind, offset)?))
         })
     }
+}
+
+/// Visits the batches of a range of offsets, and the damage and holes among them.
+pub(crate) fn visit_log(
+    environment: &DirectoryEnvironment,
+    (segments, is_hole): (&[Arc<Segment>], HoleCheck<'_>),
+    Range { start: from, end }: Range<Offset>,
+    visit: &mut dyn FnMut(SegmentPart<'_>),
+) -> Result<(), StorageError> {
+    if from >= end {
+        return Ok(());
+    }
+    let first = segments.partition_point(|it| it.base_offset <= from).saturating_sub(1);
+    let replayed = segments.iter().enumerate().skip(first);
+    for (index, segment) in replayed.take_while(|(_, it)| it.base_offset < end) {
+        let next = segments.get(index + 1).map(|next| next.base_offset);
+        let bounds = (&**segment, next.unwrap_or(Offset(i64::MAX)));
+        let wanted = from.max(segment.base_offset)..end;
+        let reached = intact_batches::visit_parts(environment, bounds, wanted, visit)?;
+        if let Some(next) = next.filter(|next| reached.max(from) < end.min(*next))
+            && is_hole(segment, &(reached..next))
+        {
+            visit(SegmentPart::Damage(reached..next));
+        }
+    }
+    Ok(())
+}
+
+/// Reads a saved state; `None` if it is damaged, or the file is of another kind.
+fn load(directory: &Path, kind: SegmentFileKind, offset: Offset) -> Option<ProducerStateManager> {
+    let read = || std::fs::read(kind.path(directory, offset)).ok();
+    match kind {
+        SegmentFileKind::Producers => window::decode(&read()?),
+        SegmentFileKind::Snapshot => ProducerStateManager::decode(&read()?),
+        _ => None,
+    }
+}
+
+/// The first state at or after `from` that was not derived around damage, with its offset.
+pub(crate) fn first_known_from(
+    state: &LogState,
+    from: Offset,
+) -> Result<Option<(Offset, ProducerStateManager)>, StorageError> {
+    let environment = &*state.environment;
+    let entries = environment.check_io("list a log", environment.disk.list(&state.directory))?;
+    let mut files: Vec<_> =
+        entries.iter().filter_map(|it| SegmentFileKind::parse(&it.name)).collect();
+    files.retain(|(offset, _)| (from..=state.log_end()).contains(offset));
+    files.sort_by_key(|(offset, _)| *offset);
+    let saved =
+        files.into_iter().find_map(|(at, kind)| Some((at, load(&state.directory, kind, at)?)));
+    Ok(saved.or_else(|| {
+        let tail = state.tail.lock();
+        tail.producers.doubt().is_none().then(|| (state.log_end(), tail.producers.clone()))
+    }))
 }
 
 /// The producers of an open log, as of `end`.

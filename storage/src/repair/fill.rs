@@ -1,19 +1,21 @@
 //! Locally generated batches for a damaged range.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::{
     Attributes, Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES, MAGIC_POSITION, patch,
 };
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
-use milena_protocol::record::control::{ControlType, end_transaction_marker};
 
 use super::rules::RepairRules;
-use crate::index::AbortedTransaction;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::segment::batch_check::{DamagedRange, LAST_OFFSET_DELTA_POSITION, PREFIX_BYTES};
 use crate::segment::gap_witness::GapWitnesses;
+
+/// Batches with transaction markers, by the offsets that they get.
+pub(super) type Markers = BTreeMap<Offset, Vec<u8>>;
 
 /// What confirms the headers in a damaged range.
 pub(super) struct HeaderEvidence<'e> {
@@ -69,19 +71,18 @@ pub(super) fn restore_headers<R: RepairRules>(
     (is_filled && restored_batches <= 1).then_some((bytes, next))
 }
 
-/// Batches without records that cover lost offsets, as compaction leaves them. Abort markers are
-/// written again: without one, consumers would drop its producer's later transactions as well.
+/// Batches without records that cover lost offsets, as compaction leaves them, around `markers`.
 pub(super) fn placeholders(
     offsets: &Range<Offset>,
     epochs: &LeaderEpochHistory,
-    aborted: &[AbortedTransaction],
+    markers: &Markers,
 ) -> Option<Vec<u8>> {
     let (mut bytes, mut next) = (Vec::new(), offsets.start);
     while next < offsets.end {
-        let (mut batch, end) = match aborted.iter().find(|it| it.last_offset == next) {
-            Some(transaction) => (abort_marker(transaction)?, next.plus(1)),
+        let (mut batch, end) = match markers.get(&next) {
+            Some(marker) => (marker.clone(), next.plus(1)),
             None => {
-                let markers = aborted.iter().map(|transaction| transaction.last_offset);
+                let markers = markers.keys().copied();
                 let starts = epochs.entries().iter().map(|entry| entry.start_offset);
                 let end = markers.chain(starts).filter(|at| *at > next).fold(offsets.end, Ord::min);
                 (empty_batch(i32::try_from(end.0 - next.0 - 1).ok()?)?, end)
@@ -99,11 +100,6 @@ pub(super) fn is_placeholder(batch: &Batch<'_>) -> bool {
     batch.record_count() == 0
         && batch.max_timestamp() == Timestamp::NONE
         && batch.producer_id().0 < 0
-}
-
-fn abort_marker(transaction: &AbortedTransaction) -> Option<Vec<u8>> {
-    let (id, epoch) = (transaction.producer_id, ProducerEpoch(0));
-    Some(end_transaction_marker(ControlType::Abort, id, epoch, 0, Timestamp::NONE).ok()?.to_vec())
 }
 
 fn empty_batch(last_offset_delta: i32) -> Option<Vec<u8>> {

@@ -74,7 +74,8 @@ impl Log {
         let mut epochs = LeaderEpochHistory::default();
         epochs.assign(epoch, start);
         // No batch spans more than 2³¹ offsets, and no file that claims so many is believed.
-        let batches = fill::placeholders(&(start..end), &epochs, &[]).unwrap_or_default();
+        let batches =
+            fill::placeholders(&(start..end), &epochs, &fill::Markers::new()).unwrap_or_default();
         self.append_as_follower(&batches, now).map(drop)
     }
 }

@@ -10,6 +10,7 @@
 //! | `lost_offsets` | covering the offsets of a lost end, so that they are not reused |
 //! | `merge` | rebuilding a compacted log from several replicas that may all be damaged |
 //! | `offset_comparison` | confirming the offsets of adopted batches with the other replicas |
+//! | `outcomes` | what has become of the transactions whose markers may be lost |
 //! | `rewrite` | the files of one repaired segment, and how they are swapped in |
 //! | `rules` | the rules on which its safety rests |
 //! | `scrub`, `offline_check` | finding damage in an open log, and in a closed one |
@@ -24,12 +25,14 @@ mod lost_offsets;
 mod merge;
 pub(crate) mod offline_check;
 pub(crate) mod offset_comparison;
+mod outcomes;
 mod rewrite;
 mod rules;
 pub(crate) mod scrub;
 mod session;
 
 pub use error::RepairError;
+pub use lost_markers::SkipPlan;
 pub use merge::LogMerge;
 pub use rules::{RepairRules, SafeRepairRules};
 pub use session::LogRepair;

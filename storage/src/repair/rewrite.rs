@@ -55,7 +55,7 @@ pub(super) struct SegmentRewrite {
     /// The size of the new batches.
     pub(super) inserted_bytes: u64,
     /// The new segment, once its files are complete.
-    finished: Option<Segment>,
+    pub(super) finished: Option<Segment>,
     /// The new segment's entry in the manifest, if it has batches.
     pub(super) entry: Option<ManifestEntry>,
     has_files: bool,

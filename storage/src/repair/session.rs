@@ -17,14 +17,15 @@ use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::{
-    ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION, patch,
+    ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION,
 };
 use milena_protocol::record::run::Batches;
 
 use super::error::RepairError;
 use super::fill::{self, HeaderEvidence};
 use super::gaps;
-use super::lost_markers::{MARKER_BYTES, abort_undecided, correct_marker};
+use super::lost_markers::{MARKER_BYTES, SkipPlan, plan_skip};
+use super::outcomes;
 use super::rewrite::{self, SegmentRewrite};
 use super::rules::{RepairRules, SafeRepairRules};
 use crate::disk::OpenMode;
@@ -38,7 +39,6 @@ use crate::log::admission;
 use crate::log::reader::LogReader;
 use crate::log::state::LogState;
 use crate::segment::batch_check::{BatchRules, DamagedRange};
-use crate::segment::gap_witness::GapWitness;
 use crate::segment::{Segment, SegmentFileKind};
 
 /// The largest range whose headers are restored in memory.
@@ -339,7 +339,7 @@ impl<R: RepairRules> LogRepair<R> {
     /// contains that offset, and covers their offsets with empty batches. Returns those offsets.
     ///
     /// # Errors
-    /// When a disk operation fails.
+    /// When a disk operation fails, or the range has too few offsets for its markers.
     pub fn skip(&mut self, lost: &Range<Offset>) -> Result<Option<Range<Offset>>, RepairError> {
         let Some(start) = self.next_offset().filter(|next| lost.contains(next)) else {
             return Ok(None);
@@ -348,33 +348,29 @@ impl<R: RepairRules> LogRepair<R> {
         if offsets.end < self.rules.offsets.end && self.state.may_be_compacted() {
             return Ok(None);
         }
-        let batches = self.substitutes(&offsets)?;
+        let plan = self.plan_skip(&offsets)?;
+        if plan.lacks_offsets {
+            return Err(RepairError::Rejected("skipping could join two transactions"));
+        }
+        let batches = fill::placeholders(&offsets, &self.rules.epochs, &plan.markers)
+            .ok_or(RepairError::TooLarge)?;
         Batches::new(&batches).try_for_each(|batch| self.push(&batch))?;
         Ok(Some(offsets))
     }
 
-    /// The batches that take the place of lost offsets.
-    fn substitutes(&mut self, lost: &Range<Offset>) -> Result<Vec<u8>, RepairError> {
-        let mut aborts = self.known_aborts();
-        if let RepairScope::Range { damage, remains, .. } = &mut self.scope {
-            let len = damage.bytes.end - damage.bytes.start;
-            let head = remains.bytes(damage.bytes.start, MARKER_BYTES);
-            let head = self.state.environment.check_io("read a segment", head)?;
-            let may_be_marker = len == MARKER_BYTES as u64;
-            let is_one_offset = *lost == damage.offsets && lost.start.plus(1) == lost.end;
-            if may_be_marker
-                && is_one_offset
-                && let Some(mut marker) = correct_marker(head)
-            {
-                patch::place(&mut marker, lost.start, self.rules.epochs.epoch_at(lost.start));
-                return Ok(marker);
-            }
-            let stated = GapWitness::of_header(0, head).map(|it| u64::from(it.bytes));
-            if may_be_marker || stated != Some(len) {
-                abort_undecided(&self.state, lost, &mut aborts)?;
-            }
-        }
-        fill::placeholders(lost, &self.rules.epochs, &aborts).ok_or(RepairError::TooLarge)
+    /// Returns what [`skip`](Self::skip) would do to transactions, and changes nothing.
+    ///
+    /// # Errors
+    /// When a disk operation fails, or this is a rebuild.
+    pub fn plan_skip(&mut self, lost: &Range<Offset>) -> Result<SkipPlan, RepairError> {
+        let aborts = self.known_aborts();
+        let RepairScope::Range { damage, remains, .. } = &mut self.scope else {
+            return Err(RepairError::Rejected("a rebuild skips no records"));
+        };
+        let len = MARKER_BYTES.min((damage.bytes.end - damage.bytes.start) as usize);
+        let head = remains.bytes(damage.bytes.start, len);
+        let head = self.state.environment.check_io("read a segment", head)?;
+        Ok(plan_skip(&self.state, (damage, head), lost, &aborts)?)
     }
 
     /// The transaction index of the first segment. An inserted segment finds that of the missing
@@ -440,6 +436,10 @@ impl<R: RepairRules> LogRepair<R> {
                 false => Some(rewrite::producers_before(&self.state, damage.segment)?),
             };
             segment.finish(known, producers.as_mut())?;
+            if let Some(new) = segment.finished.as_ref().filter(|_| producers.is_none()) {
+                let recorded = || outcomes::recorded_end(&self.state, &segment.source);
+                new.verification.recorded_before_repair.get_or_init(recorded);
+            }
         } else {
             for segment in &mut self.segments {
                 let damage = segment.source.integrity.damage.lock().clone();

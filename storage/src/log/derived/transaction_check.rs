@@ -8,6 +8,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
 use milena_protocol::ids::Offset;
@@ -32,11 +33,43 @@ pub(super) fn verify(segment: &Segment) -> bool {
     is_valid
 }
 
-fn matches_file(segment: &Segment) -> Option<bool> {
+/// Returns the offset below which a segment's index is known to list exactly its aborted
+/// transactions, although it may be damaged. Entries from `doubted` on were derived around damage.
+pub(crate) fn recorded_end(segment: &Segment, doubted: Offset) -> Offset {
+    let checked = read_file(segment).filter(|(text, position, end)| {
+        let hits = |bytes: &Range<u64>| {
+            bytes.start < *position && *position < bytes.end + FINGERPRINT_BYTES
+        };
+        let is_fingerprint_damaged =
+            segment.integrity.damage.lock().iter().any(|it| hits(&it.bytes));
+        let fields = if is_fingerprint_damaged { 4 } else { 5 };
+        render(segment, *position, *end)
+            .is_ok_and(|it| it.split(' ').take(fields).eq(text.split(' ').take(fields)))
+    });
+    let verification = &segment.verification;
+    let is_verified = verification.are_transactions_verified()
+        || checked
+            .as_ref()
+            .is_some_and(|(_, position, _)| *position >= verification.inherited_bytes());
+    let ends = [
+        checked.map(|(.., end)| end),
+        is_verified.then_some(doubted),
+        verification.recorded_before_repair.get().copied(),
+    ];
+    ends.into_iter().flatten().fold(segment.base_offset, Offset::max)
+}
+
+/// Returns the text of the check file, with its position and end offset.
+fn read_file(segment: &Segment) -> Option<(String, u64, Offset)> {
     let text = std::fs::read_to_string(segment.path(SegmentFileKind::TransactionCheck)).ok()?;
     let mut fields = text.split(' ').skip(1);
     let position: u64 = fields.next()?.parse().ok()?;
     let end = Offset(fields.next()?.parse().ok()?);
+    Some((text, position, end))
+}
+
+fn matches_file(segment: &Segment) -> Option<bool> {
+    let (text, position, end) = read_file(segment)?;
     let covers = (segment.verification.inherited_bytes()..=segment.size()).contains(&position);
     Some(covers && render(segment, position, end).ok()? == text)
 }

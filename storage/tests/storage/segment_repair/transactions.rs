@@ -1,10 +1,15 @@
 //! Repairs keep the index of aborted transactions correct.
 
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
 use milena_protocol::ids::Offset;
 use milena_protocol::record::control::ControlType::{Abort, Commit};
-use milena_storage::{DamageKind, LogRepair, ReadError, ReadLimit};
+use milena_seeds::quick_or_long;
+use milena_storage::{DamageKind, LogConfig, LogRepair, ReadError, ReadLimit};
 
 use super::fixture::{Replica, config, damage_batch, flip, positions, transactional};
+use crate::support::NOW;
 use crate::support::keyed::{NO_PRODUCER, Writer, end, pair, write};
 
 #[test]
@@ -67,7 +72,9 @@ fn skipping_loses_only_the_damaged_offsets_even_with_an_abort_marker() {
 
 #[test]
 fn skipping_a_marker_that_no_index_has_yet_does_not_join_two_transactions() {
-    for (markers, bits) in [([Abort, Commit], 1), ([Commit, Abort], 1), ([Abort, Commit], 8)] {
+    for (markers, bits) in
+        [([Abort, Commit], 1), ([Commit, Abort], 1), ([Abort, Commit], 8), ([Commit, Abort], 8)]
+    {
         let mut replica = Replica::new(config());
         for (marker, sequence) in markers.into_iter().zip(0..) {
             let writer =
@@ -84,5 +91,124 @@ fn skipping_a_marker_that_no_index_has_yet_does_not_join_two_transactions() {
         repair.skip(&damage.offsets).unwrap();
         repair.commit().unwrap();
         assert_eq!((replica.scrub(), replica.committed()), (vec![], committed), "{markers:?}");
+    }
+}
+
+/// Writes a batch for each letter: `w` has a record, `c` commits and `a` aborts. Capitals are those
+/// of a second producer. With `bumps`, each marker bumps the epoch.
+fn scripted(script: &str, bumps: bool) -> Replica {
+    let mut replica = Replica::new(LogConfig { segment_bytes: 1 << 16, ..config() });
+    let mut writers = [7, 8].map(|producer| Writer {
+        producer,
+        epoch: 3,
+        sequence: 0,
+        is_transactional: true,
+        ..NO_PRODUCER
+    });
+    for letter in script.chars() {
+        let writer = &mut writers[usize::from(letter.is_uppercase())];
+        if letter.eq_ignore_ascii_case(&'w') {
+            write(&mut replica.log, *writer, &[pair("k", Some("v"))]);
+            writer.sequence += 1;
+            continue;
+        }
+        if bumps {
+            (writer.epoch, writer.sequence) = (writer.epoch + 1, 0);
+        }
+        let marker = if letter.eq_ignore_ascii_case(&'c') { Commit } else { Abort };
+        end(&mut replica.log, writer.producer, writer.epoch, marker);
+    }
+    write(&mut replica.log, NO_PRODUCER, &[pair("k", Some("v"))]);
+    replica
+}
+
+fn destroy(segment: &Path, batches: &[usize]) {
+    let (at, file) =
+        (positions(segment), std::fs::File::options().write(true).open(segment).unwrap());
+    for n in batches {
+        file.write_all_at(&vec![0xa5; at[n + 1] - at[*n]], at[*n] as u64).unwrap();
+    }
+}
+
+/// What a log has besides its batches.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Evidence {
+    Memory,
+    Files,
+    Snapshot,
+    None,
+}
+
+fn lose_batches(mut replica: Replica, lost: &[usize], evidence: Evidence) -> Replica {
+    if evidence == Evidence::Memory {
+        destroy(&replica.segments()[0], lost);
+        return replica;
+    }
+    if evidence != Evidence::None {
+        replica.log.roll(NOW).unwrap();
+        replica.settle();
+        replica.directory.stop().unwrap();
+    }
+    replica.restart(|files| {
+        destroy(&files[0], lost);
+        if evidence == Evidence::Snapshot {
+            std::fs::remove_file(files[0].with_extension("txnindex")).unwrap();
+        }
+    })
+}
+
+/// Returns whether the batches could be skipped.
+fn check_skip(script: &str, bumps: bool, lost: &[usize], evidence: Evidence) -> bool {
+    let case = format!("{script} without {lost:?}, {evidence:?}, bumps: {bumps}");
+    let offsets = |it: &Replica| it.committed().iter().map(|it| it.offset).collect::<Vec<_>>();
+    let replica = scripted(script, bumps);
+    let mut expected = offsets(&replica);
+    let replica = lose_batches(replica, lost, evidence);
+    while let Some(damage) = replica.scrub().first() {
+        let mut repair = LogRepair::begin(&replica.log.reader(), damage).unwrap();
+        let plan = repair.plan_skip(&damage.offsets).unwrap();
+        assert_eq!(repair.skip(&damage.offsets).is_err(), plan.lacks_offsets, "{case}");
+        if plan.lacks_offsets {
+            return false;
+        }
+        repair.commit().unwrap();
+        expected.retain(|offset| !damage.offsets.contains(&Offset(*offset)));
+        for (producer, aborted) in plan.undecided {
+            assert!(matches!(evidence, Evidence::Snapshot | Evidence::None), "{case}");
+            let is_own =
+                |at: i64| script.as_bytes()[at as usize].is_ascii_uppercase() == (producer.0 == 8);
+            expected.retain(|at| !(aborted.contains(&Offset(*at)) && is_own(*at)));
+        }
+    }
+    assert_eq!(offsets(&replica), expected, "{case}");
+    let indexes = replica.files("txnindex");
+    let replica = replica.restart(|_| indexes.iter().try_for_each(std::fs::remove_file).unwrap());
+    assert_eq!(offsets(&replica), expected, "{case}, from the batches alone");
+    true
+}
+
+#[test]
+fn skipping_changes_the_outcome_only_of_the_transactions_that_it_names() {
+    for evidence in [Evidence::Memory, Evidence::Files, Evidence::Snapshot, Evidence::None] {
+        for (script, bumps) in
+            ["wwcwwawc", "wWcWwAaWwCc"].into_iter().flat_map(|it| [(it, false), (it, true)])
+        {
+            let ranges = (1..script.len()).flat_map(|n| [vec![n], vec![n - 1, n], vec![2, n]]);
+            for lost in ranges.skip(quick_or_long(3, 0)).step_by(quick_or_long(10, 1)) {
+                let has_index = matches!(evidence, Evidence::Memory | Evidence::Files);
+                let must_skip = !script.contains('W') || has_index && lost.len() == 1;
+                assert!(
+                    check_skip(script, bumps, &lost, evidence) || !must_skip,
+                    "{script} {lost:?} {evidence:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn one_offset_that_may_end_either_of_two_transactions_is_skipped_only_if_epochs_tell_which() {
+    for bumps in [false, true] {
+        assert_eq!(check_skip("wWawWcC", bumps, &[2], Evidence::None), bumps);
     }
 }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use milena_admin::health::DamageReport;
+use milena_admin::health::{DamageReport, UndecidedTransaction};
 use milena_protocol::ids::{Offset, Uuid};
-use milena_storage::{DamagedRange, StorageError, inspect_damage};
+use milena_storage::{DamagedRange, LogRepair, StorageError, inspect_damage};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::context::MaintenanceContext;
@@ -144,7 +144,18 @@ async fn repair_partition(
     let mut sources = RepairSources::new(context, partition);
     let mut has_progressed = false;
     for (range, report) in damage.iter().zip(&mut reports) {
-        match sources.repair(range, log.skip.clone()).await {
+        let mut skip = log
+            .skip
+            .clone()
+            .filter(|it| it.start < range.offsets.end && range.offsets.start < it.end);
+        if skip.is_some() {
+            // The operator has given up only the transactions that were reported.
+            let known = report.undecided_transactions.clone();
+            let is_confirmed = report_transactions(partition, range, report).await
+                && report.undecided_transactions.iter().all(|it| known.contains(it));
+            skip = skip.filter(|_| is_confirmed);
+        }
+        match sources.repair(range, skip).await {
             RepairOutcome::Repaired { offsets, source } => {
                 board.repairs.fetch_add(1, Ordering::Relaxed);
                 let (start_offset, end_offset) = (offsets.start.0, offsets.end.0);
@@ -173,6 +184,9 @@ async fn repair_partition(
                 let was_reported = report.has_no_copy && report.unavailable_replicas == unavailable;
                 report.has_no_copy |= log.failures + 1 >= ATTEMPTS_BEFORE_LOSS;
                 (report.obstacle, report.unavailable_replicas) = (reasons, unavailable);
+                if report.has_no_copy && (!was_reported || report.lacks_marker_offsets) {
+                    report_transactions(partition, range, report).await;
+                }
                 if report.has_no_copy && !was_reported {
                     log_loss(range, report);
                 }
@@ -188,6 +202,26 @@ async fn repair_partition(
     }
     board.publish(key, reports);
     Some(has_progressed)
+}
+
+/// Adds to a report what skipping its range would do to transactions. Returns whether it could.
+async fn report_transactions(
+    partition: &Partition,
+    range: &DamagedRange,
+    report: &mut DamageReport,
+) -> bool {
+    let (reader, range) = (Arc::clone(partition.reader()), range.clone());
+    let plan =
+        blocking::spawn(move || LogRepair::begin(&reader, &range)?.plan_skip(&range.offsets));
+    let Ok(Ok(plan)) = plan.await else { return false };
+    let undecided = plan.undecided.iter().map(|(producer, offsets)| UndecidedTransaction {
+        first_offset: offsets.start.0,
+        last_offset: offsets.end.0 - 1,
+        producer_id: producer.0,
+    });
+    report.undecided_transactions = undecided.collect();
+    report.lacks_marker_offsets = plan.lacks_offsets;
+    true
 }
 
 /// Returns the existing report for a range, or creates and logs a new one.
