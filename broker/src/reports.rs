@@ -16,10 +16,10 @@ use crate::balancer::{self, LoadQuery};
 use crate::broker::Broker;
 use crate::ca::{CaStatus, CaStatusQuery};
 use crate::security::{AclResource, Requester, Visibility};
-use crate::status::tier_report::tier_report;
 use crate::status::{health_report, observations, visibility};
 use crate::telemetry::client_metrics::{ClientQuery, ClientsQuery};
 use crate::telemetry::topic_rates::{RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery};
+use crate::tiering;
 use crate::zookeeper;
 
 /// A query with a row in the table. `name` is the topic, group or client that it is about.
@@ -150,12 +150,12 @@ reports! {
         hide: zookeeper::is_report_visible(view).then_some(())?,
     }
     Tier: TierQuery {
-        build: tier_report(broker)?,
-        hide: visibility::hide_in_tier_report(view, report),
+        build: tiering::tier_report(&broker.tier_sources())?,
+        hide: tiering::hide_in_tier_report(view, report),
     }
     TierFlush: FlushQuery<'_> {
         build: flush_report(broker, Some(name).filter(|name| !name.is_empty())).await?,
-        hide: visibility::hide_in_flush(view, name, report),
+        hide: tiering::hide_in_flush(view, name, report),
     }
 }
 

@@ -27,7 +27,7 @@ use crate::security::{AuthenticationGuard, Requester, SecurityState, Visibility}
 use crate::share::ShareGroups;
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
-use crate::tiering::Tiering;
+use crate::tiering::{TierSources, Tiering};
 use crate::zookeeper::ZooKeeperService;
 
 /// One broker. It dereferences to its `Subsystems`.
@@ -96,6 +96,17 @@ impl Broker {
     /// Returns a resolver for the dynamic configurations in an image.
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node_id, static_values: self.config.static_values(), image }
+    }
+
+    /// The parts that the report on tiered storage describes.
+    pub fn tier_sources(&self) -> TierSources<'_> {
+        TierSources {
+            tiering: &self.tiering,
+            zookeeper: &self.zookeeper,
+            backup: &self.metrics.observed.tier_backup,
+            metadata: &self.metadata,
+            static_values: self.config.static_values(),
+        }
     }
 
     /// Guards the authentication of a client on a listener.

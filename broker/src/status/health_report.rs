@@ -10,8 +10,8 @@ use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
 use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
 
-use super::tier_report::tier_problems;
 use crate::broker::Broker;
+use crate::tiering::tier_problems;
 
 /// Builds this node's report, waiting at most `transactions_timeout` for its coordinators.
 pub async fn health_report(broker: &Broker, transactions_timeout: Duration) -> BrokerReport {
@@ -53,7 +53,7 @@ pub fn observations(broker: &Broker) -> NodeObservations {
         // Not from the last sample: a node that has just started must not seem healthy.
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
         replica_losses: broker.replicas.losses(),
-        tier: tier_problems(broker),
+        tier: tier_problems(&broker.tier_sources()),
         balance: broker.balancer.advice(),
         zookeeper_outage: broker.zookeeper.lasting_outage(),
         ..broker.metrics.observed.current()

@@ -15,7 +15,6 @@ pub mod offset_ranges;
 mod otlp_metrics;
 mod sampler;
 pub mod share_lag;
-pub mod tier_report;
 pub mod visibility;
 
 pub use health_report::{directories, health_report, observations, request_health_report};

@@ -1,17 +1,13 @@
 //! Removes from a node's reports the topics, groups and transactional ids that the requester
 //! may not describe. Problems keep their entries, so that health checks still fail.
 
-use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::mem::take;
-
 use milena_admin::format::names::{Name, NameKind, rewrite_names};
 use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
-use milena_admin::tier::{FlushReport, TierProblems, TierReport};
 
-use crate::security::{AclResource, Visibility};
+use crate::security::{AclResource, Visibility, rename_keys};
 use crate::telemetry::client_metrics::{ClientDetails, ClientSummary};
+use crate::tiering::hide_in_tier_problems;
 
 /// Hides the names in a health report, and adds the hidden partitions that are degraded.
 pub fn hide_in_health(view: &mut Visibility<'_>, report: &mut BrokerReport) {
@@ -36,30 +32,6 @@ pub fn hide_in_group_history(view: &Visibility<'_>, group: &str, samples: &mut S
     }
 }
 
-/// Removes the hidden topics, and hides their names in the problems.
-pub fn hide_in_tier_report(view: &mut Visibility<'_>, report: &mut TierReport) {
-    view.retain_topics(&mut report.topics);
-    report.deleted_topics.retain(|_, topic| view.sees(AclResource::Topic(&topic.name)));
-    hide_in_tier_problems(view, &mut report.problems);
-}
-
-/// A flush of all topics must wait for the hidden ones too, so they stay, under an alias that is
-/// the same in every report. One that is `requested` by name looks as if it did not exist.
-pub fn hide_in_flush(view: &Visibility<'_>, requested: &str, report: &mut FlushReport) {
-    for (name, mut topic) in take(&mut report.topics) {
-        if view.sees(AclResource::Topic(&name)) {
-            report.topics.insert(name, topic);
-        } else if requested.is_empty() {
-            for obstacle in topic.led.values_mut().filter_map(|it| it.obstacle.as_mut()) {
-                *obstacle = "the reason needs the Describe permission on the topic".to_owned();
-            }
-            let mut hasher = DefaultHasher::new();
-            name.hash(&mut hasher);
-            report.topics.insert(format!("(hidden topic {:016x})", hasher.finish()), topic);
-        }
-    }
-}
-
 /// Removes a client's group and transactional id, unless they are visible.
 pub fn hide_in_client(view: &Visibility<'_>, client: &mut ClientSummary) {
     client.group_id.take_if(|id| !view.sees(AclResource::Group(id)));
@@ -75,26 +47,15 @@ pub fn hide_in_client_details(view: &Visibility<'_>, client: &mut ClientDetails)
     });
 }
 
-fn hide_in_tier_problems(view: &mut Visibility<'_>, problems: &mut TierProblems) {
-    let untiered = take(&mut problems.untiered_topics);
-    problems.untiered_topics =
-        untiered.iter().map(|topic| view.name(AclResource::Topic(topic))).collect();
-    let TierProblems { uploads, damage, unreadable, conflicts, unavailable, .. } = problems;
-    for partitions in [uploads, damage, unreadable, conflicts, unavailable] {
-        rename_keys(partitions, |partition| partition_name(view, partition));
-        partitions.values_mut().for_each(|message| *message = view.redact(message));
-    }
-}
-
 /// Replaces the hidden names in a node's problems with placeholders.
 pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservations) {
     hide_in_tier_problems(view, &mut problems.tier);
     let (losses, offline) = (&mut problems.replica_losses, &mut problems.offline_storage);
     rename_keys(&mut problems.restless_groups, |group| view.name(AclResource::Group(group)));
     rename_keys(&mut problems.held_letters, |group| view.name(AclResource::Group(group)));
-    rename_keys(&mut problems.held_readers, |partition| partition_name(view, partition));
-    rename_keys(&mut losses.lost, |partition| partition_name(view, partition));
-    rename_keys(&mut losses.waiting, |partition| partition_name(view, partition));
+    rename_keys(&mut problems.held_readers, |partition| view.partition_name(partition));
+    rename_keys(&mut losses.lost, |partition| view.partition_name(partition));
+    rename_keys(&mut losses.waiting, |partition| view.partition_name(partition));
     rename_keys(&mut offline.logs, |path| view.redact(path));
     for report in &mut problems.damaged_ranges {
         report.topic = view.name(AclResource::Topic(&report.topic));
@@ -119,14 +80,4 @@ pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservatio
             Name(kind, &name).to_string()
         });
     }
-}
-
-fn rename_keys<T>(map: &mut BTreeMap<String, T>, mut rename: impl FnMut(&str) -> String) {
-    *map = take(map).into_iter().map(|(key, value)| (rename(&key), value)).collect();
-}
-
-/// Hides the topic in `orders-0`.
-fn partition_name(view: &mut Visibility<'_>, partition: &str) -> String {
-    let (topic, index) = partition.rsplit_once('-').unwrap_or((partition, ""));
-    format!("{}-{index}", view.name(AclResource::Topic(topic)))
 }

@@ -23,6 +23,7 @@
 //! | `cut` | continues a log at the end of the bucket |
 //! | `switch_off` | keeps the objects that a replica needs after tiering is switched off |
 //! | `repair` | reads uploaded batches for the repair of a local segment |
+//! | `status`, `report`, `metrics`, `visibility` | what operators see, and who may see it |
 //! | `error` | why a step has failed |
 //! | `planted` | the bugs that a simulation must find |
 
@@ -36,6 +37,7 @@ mod error;
 mod flush;
 mod follower;
 mod leader;
+mod metrics;
 mod origin;
 mod outdated;
 mod planted;
@@ -43,16 +45,21 @@ mod quota;
 mod reader;
 mod remote_log;
 mod repair;
+mod report;
 mod scrub;
 mod search;
 mod state;
+mod status;
 mod switch_off;
 mod token;
 mod upload;
+mod visibility;
 
 pub use driver::drive_partitions;
 #[cfg(feature = "simulation")]
 pub use planted::TieringBug;
 pub use reader::{RemoteRead, TieredSlice};
+pub use report::{TierSources, tier_problems, tier_report};
 pub use search::{TimestampSearch, Wanted};
 pub use state::Tiering;
+pub use visibility::{hide_in_flush, hide_in_tier_problems, hide_in_tier_report};

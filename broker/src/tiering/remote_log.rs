@@ -17,10 +17,10 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::error::TieringError;
+use super::status::{PartitionTierStatus, TransferCounts};
 use crate::replicas::partition::Partition;
 use crate::system::clock::WallClock;
 use crate::system::log_suppressor::LogSuppressor;
-use crate::telemetry::tier_status::{PartitionTierStatus, TransferCounts};
 
 /// How long a failed read is reported if no client reads that offset again.
 const FAILED_READ_MEMORY: Duration = Duration::from_secs(120);

@@ -20,11 +20,11 @@ use super::error::TieringError;
 use super::origin::{DirectoryOrigin, TokenState};
 use super::quota::TransferQuota;
 use super::remote_log::RemoteLog;
+use super::status::PartitionTierStatus;
 use crate::config::Config;
 use crate::peers::BrokerConnectionPool;
 use crate::replicas::ReplicaManager;
 use crate::replicas::partition::Partition;
-use crate::telemetry::tier_status::PartitionTierStatus;
 
 /// The size of all objects that are being uploaded at one time, in MiB.
 const UPLOAD_BUDGET_MIB: usize = 256;

@@ -29,4 +29,4 @@ pub use principal::{Principal, Requester};
 pub use session_state::{SessionEnd, SessionWatch};
 pub use sessions::{Session, Sessions};
 pub use state::SecurityState;
-pub use visibility::Visibility;
+pub use visibility::{Visibility, rename_keys};

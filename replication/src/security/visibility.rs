@@ -68,6 +68,12 @@ impl<'a> Visibility<'a> {
         format!("(hidden {})", self.placeholders.entry(resource.name().to_owned()).or_insert(next))
     }
 
+    /// Hides the topic in `orders-0`.
+    pub fn partition_name(&mut self, partition: &str) -> String {
+        let (topic, index) = partition.rsplit_once('-').unwrap_or((partition, ""));
+        format!("{}-{index}", self.name(AclResource::Topic(topic)))
+    }
+
     /// Replaces hidden topics in a message or a path, where they stand alone or as in `orders-0`.
     pub fn redact(&mut self, text: &str) -> String {
         if self.sees_all {
@@ -103,4 +109,9 @@ impl Authorizer {
         };
         self.sees(requester, AclOperation::Describe, resource)
     }
+}
+
+/// Replaces the keys of a map, such as hidden names with their placeholders.
+pub fn rename_keys<T>(map: &mut BTreeMap<String, T>, mut rename: impl FnMut(&str) -> String) {
+    *map = std::mem::take(map).into_iter().map(|(key, value)| (rename(&key), value)).collect();
 }

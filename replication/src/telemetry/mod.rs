@@ -16,6 +16,5 @@ pub mod scrape;
 pub mod stages;
 pub mod stalls;
 pub mod state;
-pub mod tier_status;
 pub mod topic_rates;
 pub mod trend;

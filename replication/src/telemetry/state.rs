@@ -54,8 +54,6 @@ pub struct NodeState {
     pub replica_losses: ReplicaLosses,
     /// The features that write their own metrics.
     pub features: Vec<Arc<dyn FeatureMetrics>>,
-    /// The tiered partitions, ordered by name.
-    pub tiered: Vec<super::tier_status::PartitionTierStatus>,
     pub certificates: Vec<CertificateState>,
     /// The partitions that this node hosts.
     pub partitions: Vec<PartitionState>,

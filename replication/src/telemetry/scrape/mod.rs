@@ -13,9 +13,8 @@ mod losses;
 mod moves;
 mod otlp;
 pub mod page;
-mod partitions;
+pub mod partitions;
 mod redpanda;
-mod tiering;
 
 use std::fmt;
 use std::time::UNIX_EPOCH;
@@ -24,7 +23,7 @@ use milena_protocol::api::ApiKey;
 use milena_protocol::ids::Timestamp;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType;
+pub use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
 use super::metrics::{ApiCounts, Metrics, MonotonicCounter, TopicCounts};
@@ -115,7 +114,6 @@ impl MetricsCollector {
         self.certificates(page)?;
         self.compaction(page)?;
         self.damage(page)?;
-        self.tiering(page)?;
         self.process(page)
     }
 

@@ -10,7 +10,7 @@ use super::{MetricsCollector, MetricsPage};
 use crate::telemetry::state::PartitionState;
 
 /// Partitions on the page. Further ones are only counted.
-pub(super) const MAX_PARTITIONS: usize = 10_000;
+pub const MAX_PARTITIONS: usize = 10_000;
 
 impl MetricsCollector {
     pub(super) fn partitions(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
@@ -157,7 +157,7 @@ impl MetricsCollector {
 }
 
 /// A size as a percentage of a retention limit; `None` unless the limit is positive.
-pub(super) fn percent(bytes: u64, limit: i64) -> Option<i64> {
+pub fn percent(bytes: u64, limit: i64) -> Option<i64> {
     (limit > 0).then(|| (bytes as i64).saturating_mul(100) / limit)
 }
 

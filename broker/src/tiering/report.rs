@@ -4,20 +4,38 @@ use std::time::Duration;
 
 use milena_admin::format::duration::format_seconds;
 use milena_admin::tier::{RestorableTopic, StoreRequests, TierProblems, TierReport, TieredTopic};
-use milena_cluster::configs::{TopicTiering, broker_keys};
-use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
+use milena_cluster::configs::{ConfigResolver, StaticValues, TopicTiering, broker_keys};
+use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{DeletedTopic, controller_failure};
 use milena_tier::store::StoreCounts;
 
-use crate::broker::Broker;
-use crate::telemetry::backup::BackupTask;
-use crate::telemetry::tier_status::PartitionTierStatus;
+use super::state::Tiering;
+use super::status::PartitionTierStatus;
+use crate::metadata::MetadataCache;
+use crate::system::clock::WallClock;
+use crate::telemetry::backup::{BackupBoard, BackupTask};
+use crate::zookeeper::ZooKeeperService;
 
 /// An upload is late when it has waited this much longer than twice the upload interval.
 const LATE_AFTER: Duration = Duration::from_secs(60);
 
+/// The parts of a broker that the report describes.
+pub struct TierSources<'a> {
+    pub tiering: &'a Tiering,
+    pub zookeeper: &'a ZooKeeperService,
+    pub backup: &'a BackupBoard,
+    pub metadata: &'a MetadataCache,
+    pub static_values: &'a StaticValues,
+}
+
+impl TierSources<'_> {
+    fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
+        ConfigResolver { node: self.tiering.node, static_values: self.static_values, image }
+    }
+}
+
 /// Returns the report; `None` if neither this node nor the cluster has a bucket.
-pub fn tier_report(broker: &Broker) -> Option<TierReport> {
+pub fn tier_report(broker: &TierSources<'_>) -> Option<TierReport> {
     let StoreCounts { get, put, delete, list } = match broker.tiering.store() {
         Some(store) => store.counts(),
         None => TopicTiering::has_bucket(&broker.metadata.image()).then(StoreCounts::default)?,
@@ -47,7 +65,7 @@ pub fn tier_report(broker: &Broker) -> Option<TierReport> {
         });
     }
     let grace_ms = broker.tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
-    let (image, now) = (broker.metadata.image_owned(), broker.clock.now());
+    let (image, now) = (broker.metadata.image_owned(), WallClock.now());
     let resolver = broker.resolver(&image);
     report.tiered_partitions =
         TopicTiering::topics(&resolver).map(|topic| topic.partitions().count()).sum();
@@ -69,11 +87,11 @@ pub fn tier_report(broker: &Broker) -> Option<TierReport> {
 }
 
 /// Returns what is failing. On a node without `milena.tier.url`, that is every tiered partition.
-pub(super) fn tier_problems(broker: &Broker) -> TierProblems {
+pub fn tier_problems(broker: &TierSources<'_>) -> TierProblems {
     find_problems(broker, &broker.tiering.status())
 }
 
-fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierProblems {
+fn find_problems(broker: &TierSources<'_>, partitions: &[PartitionTierStatus]) -> TierProblems {
     let mut problems = TierProblems::default();
     let image = broker.metadata.image_owned();
     if !TopicTiering::has_bucket(&image) {
@@ -85,7 +103,7 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
     // A controller that has lost its URL never clears its last failure.
     let failure = controller_failure(&image).filter(|_| broker.tiering.store().is_some());
     problems.backup.extend(failure.map(str::to_owned));
-    let board = &broker.metrics.observed.tier_backup;
+    let board = broker.backup;
     let undeleted = partitions.iter().find_map(|partition| partition.delete_error.as_ref());
     let tasks =
         [BackupTask::Offsets, BackupTask::Keys, BackupTask::Checkpoints, BackupTask::ZooKeeper];
@@ -95,7 +113,7 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
             || saving.any(|task| board.failure(task).is_some()));
     let own = tasks.into_iter().filter_map(|it| board.failure(it));
     let own = own.chain(undeleted.map(|error| format!("cannot delete expired objects: {error}")));
-    problems.backup.extend(own.map(|failure| format!("node {} {failure}", broker.node_id)));
+    problems.backup.extend(own.map(|failure| format!("node {} {failure}", broker.tiering.node)));
     let interval = broker.tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
     let late_after = interval.saturating_mul(2).saturating_add(LATE_AFTER);
     for partition in partitions {

@@ -2,12 +2,11 @@
 
 use std::fmt;
 
-use prometheus_client::metrics::MetricType;
-
-use super::super::tier_status::PartitionTierStatus;
-use super::page::NO_LABELS;
-use super::partitions::{MAX_PARTITIONS, percent};
-use super::{MetricsCollector, MetricsPage};
+use super::state::Tiering;
+use super::status::PartitionTierStatus;
+use crate::telemetry::scrape::MetricType;
+use crate::telemetry::scrape::page::{FeatureMetrics, MetricsPage, NO_LABELS};
+use crate::telemetry::scrape::partitions::{MAX_PARTITIONS, percent};
 
 /// A metric's name, its help, and its value for one partition.
 type TierMetric = (&'static str, &'static str, fn(&PartitionTierStatus) -> u64);
@@ -53,9 +52,9 @@ const RETENTION: [RetentionMetric; 2] = [
     ),
 ];
 
-impl MetricsCollector {
-    pub(super) fn tiering(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        let all = &self.state.tiered;
+impl FeatureMetrics for Tiering {
+    fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        let all = &self.status();
         if all.is_empty() {
             return Ok(());
         }
