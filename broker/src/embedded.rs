@@ -20,12 +20,12 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use milena_replication::config::{Config, ConfigError, ConfigSources, Secret};
+use milena_replication::system::environment::NodeEnvironment;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 
-use crate::config::{Config, ConfigError, ConfigSources, Secret};
 use crate::node::{Node, ServeError, StartError};
-use crate::system::environment::NodeEnvironment;
 
 /// How long a stopping node waits for its threads, which may be blocked on a slow disk.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);

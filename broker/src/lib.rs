@@ -27,10 +27,6 @@ mod status;
 mod tiering;
 mod zookeeper;
 
-use milena_replication::{
-    config, limits, metadata, peers, replicas, request, security, system, telemetry,
-};
-
 #[warn(missing_docs)]
 pub mod embedded;
 
@@ -40,14 +36,14 @@ pub mod server {
         BoundHttpListener, Node, SecureError, ServeError, StartError, StartupBanner, check_secure,
         make_secure, make_secure_by_token, restore_secure_files,
     };
-    pub use crate::system::environment::{NodeEnvironment, ThreadingMode};
     #[cfg(feature = "simulation")]
     pub use crate::tiering::TieringBug;
+    pub use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
 }
 
 /// Loading and validating the configuration of a node.
 pub mod settings {
-    pub use crate::config::{
+    pub use milena_replication::config::{
         ADMINISTRATOR, Config, ConfigError, ConfigSources, ConfigWarning, HostPort, HttpListener,
         ListenerSecurity, Secret, SecureFiles, SettingSource, nearest,
     };
@@ -61,21 +57,21 @@ pub mod api {
     pub use crate::handlers::{fetch, metadata, produce};
     pub use crate::in_process::{Reach, client, with_caller};
     pub use crate::network::dispatch;
-    pub use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
-    pub use crate::replicas::partition::Partition;
-    pub use crate::request::{
+    pub use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
+    pub use milena_replication::replicas::partition::Partition;
+    pub use milena_replication::request::{
         ConnectionPeer, ListenerScope, RequestContext, ResponseAction, StartedRequest, api_table,
     };
 }
 
 /// Authentication, authorization and auditing, for servers that run beside the Kafka listeners.
 pub mod access {
-    pub use crate::security::authentication_guard::{THROTTLED, UNKNOWN_MECHANISM};
-    pub use crate::security::decoys::user_decoy;
-    pub use crate::security::password_throttle::PasswordAttempt;
-    pub use crate::security::sasl::{SaslSettings, scram_credential};
-    pub use crate::security::token_verifier::TokenVerifier;
-    pub use crate::security::{
+    pub use milena_replication::security::authentication_guard::{THROTTLED, UNKNOWN_MECHANISM};
+    pub use milena_replication::security::decoys::user_decoy;
+    pub use milena_replication::security::password_throttle::PasswordAttempt;
+    pub use milena_replication::security::sasl::{SaslSettings, scram_credential};
+    pub use milena_replication::security::token_verifier::TokenVerifier;
+    pub use milena_replication::security::{
         AclOperation, AclResource, AclResourceType, Credential, Principal, RequestOrigin,
         RequestedApi, Requester, Session, SessionEnd, Sessions, Visibility, audit,
     };
@@ -83,14 +79,16 @@ pub mod access {
 
 /// The connection limits, quotas and memory budgets that such servers share with the listeners.
 pub mod admission {
-    pub use crate::limits::connection_quotas::{
-        ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
-    };
-    pub use crate::limits::memory_budget::{MEMORY_WAIT_TIMEOUT, MemoryReservation};
-    pub use crate::limits::quota_meters::ClientQuota;
-    pub use crate::limits::response_budget::{EVICTED, HeldResponse, MIN_COUNTED_BYTES};
     pub use crate::network::admission::is_disconnect;
     pub use crate::network::rejected_clients::RejectedClients;
+    pub use milena_replication::limits::connection_quotas::{
+        ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
+    };
+    pub use milena_replication::limits::memory_budget::{MEMORY_WAIT_TIMEOUT, MemoryReservation};
+    pub use milena_replication::limits::quota_meters::ClientQuota;
+    pub use milena_replication::limits::response_budget::{
+        EVICTED, HeldResponse, MIN_COUNTED_BYTES,
+    };
 }
 
 /// Logging, metrics, and what a node observes about itself and its clients.
@@ -102,15 +100,15 @@ pub mod monitoring {
     pub use crate::status::offset_ranges::OffsetRanges;
     pub use crate::status::visibility::{hide_in_client, hide_in_client_details};
     pub use crate::status::{directories, health_report, node_state, request_health_report};
-    pub use crate::telemetry::client_metrics::{
+    pub use milena_replication::telemetry::client_metrics::{
         ClientDetails, ClientQuery, ClientSummary, ClientsQuery, ReportedValue, connected_clients,
         merge_details,
     };
-    pub use crate::telemetry::logging;
-    pub use crate::telemetry::metrics::Metrics;
-    pub use crate::telemetry::scrape::{ExpositionFormat, LabelFilter};
-    pub use crate::telemetry::state::{NodeState, ThrottledClient};
-    pub use crate::telemetry::topic_rates::{
+    pub use milena_replication::telemetry::logging;
+    pub use milena_replication::telemetry::metrics::Metrics;
+    pub use milena_replication::telemetry::scrape::{ExpositionFormat, LabelFilter};
+    pub use milena_replication::telemetry::state::{NodeState, ThrottledClient};
+    pub use milena_replication::telemetry::topic_rates::{
         RecentTopicRatesQuery, TopicRate, TopicRatesQuery, TopicSizesQuery,
     };
 }
@@ -131,10 +129,10 @@ pub mod tools {
 
 /// Operating system services: clocks, random ids, threads, files and signals.
 pub mod os {
-    pub use crate::system::clock::WallClock;
-    pub use crate::system::entropy::new_uuid;
-    pub use crate::system::log_suppressor::LogSuppressor;
-    pub use crate::system::stop_signal::stop_signal;
-    pub use crate::system::threads::{ThreadState, UNINTERRUPTIBLE, threads_of};
-    pub use crate::system::{blocking, descriptors, private_file, service_manager};
+    pub use milena_replication::system::clock::WallClock;
+    pub use milena_replication::system::entropy::new_uuid;
+    pub use milena_replication::system::log_suppressor::LogSuppressor;
+    pub use milena_replication::system::stop_signal::stop_signal;
+    pub use milena_replication::system::threads::{ThreadState, UNINTERRUPTIBLE, threads_of};
+    pub use milena_replication::system::{blocking, descriptors, private_file, service_manager};
 }

@@ -10,15 +10,17 @@ use milena_admin::tier::{FlushQuery, TierQuery};
 use milena_admin::zookeeper_status::ZooKeeperQuery;
 use milena_client::ClientError;
 use milena_protocol::ids::NodeId;
+use milena_replication::security::{AclResource, Requester, Visibility};
+use milena_replication::telemetry::client_metrics::{ClientQuery, ClientsQuery};
+use milena_replication::telemetry::topic_rates::{
+    RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery,
+};
 
 use crate::backup::flush_report;
 use crate::balancer::{self, LoadQuery};
 use crate::broker::Broker;
 use crate::ca::{CaStatus, CaStatusQuery};
-use crate::security::{AclResource, Requester, Visibility};
 use crate::status::{health_report, observations, visibility};
-use crate::telemetry::client_metrics::{ClientQuery, ClientsQuery};
-use crate::telemetry::topic_rates::{RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery};
 use crate::tiering;
 use crate::zookeeper;
 

@@ -129,6 +129,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         || source.name.starts_with("testing/");
     let is_example = source.name.contains("/examples/");
     let mut tests = TestRegion::Outside;
+    let mut is_clock_paused = false;
     for (at, line) in source.text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
         tests = tests.after_line(line);
@@ -152,9 +153,12 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         if !in_tests && takes_read_lock_twice(code) {
             fault("a second read lock deadlocks with a waiting writer: take the lock once");
         }
-        let waits_by_the_clock =
-            ["sleep(", "sleep_until("].iter().any(|wait| is_called(code, wait))
-                && !code.contains("sleep(POLL_PAUSE)");
+        if code.contains("#[test") || code.contains("#[tokio::test") {
+            is_clock_paused = code.contains("start_paused = true");
+        }
+        let waits_by_the_clock = !is_clock_paused
+            && ["sleep(", "sleep_until("].iter().any(|wait| is_called(code, wait))
+            && !code.contains("sleep(POLL_PAUSE)");
         if in_tests && waits_by_the_clock && !is_example && !source.name.starts_with("testing/") {
             fault("a test must not sleep: poll for the condition, with `sleep(POLL_PAUSE)`");
         }

@@ -11,6 +11,7 @@ use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedTopic, controller_failure, is_bucket_unused, settings_revision,
 };
 use milena_protocol::ids::{Timestamp, Uuid};
+use milena_replication::telemetry::backup::BackupTask;
 use milena_tier::TierError;
 use milena_tier::backup::{load_cluster, save_checkpoints};
 use milena_tier::layout::GroupKind;
@@ -19,7 +20,6 @@ use tokio::time::{Instant, sleep};
 use super::metadata::upload_interval;
 use super::offsets::{led_coordinators, save_changed};
 use crate::broker::Broker;
-use crate::telemetry::backup::BackupTask;
 
 /// The longest pause between two saves, and that until one has succeeded.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);

@@ -14,6 +14,9 @@ use milena_cluster::tier::{
     BucketOwner, DeletedTopic, SavedCluster, SavedMetadata, is_bucket_unused, settings_revision,
 };
 use milena_protocol::ids::{Offset, Uuid};
+use milena_replication::system::blocking;
+use milena_replication::system::entropy::new_uuid;
+use milena_replication::telemetry::backup::BackupTask;
 use milena_tier::TierError;
 use milena_tier::backup::{EmptyBucket, create_cluster, load_cluster, purge_topic, save_cluster};
 use parking_lot::Mutex;
@@ -21,9 +24,6 @@ use tokio::time::{Instant, sleep};
 
 use super::switch_off::SwitchOffWatch;
 use crate::broker::Broker;
-use crate::system::blocking;
-use crate::system::entropy::new_uuid;
-use crate::telemetry::backup::BackupTask;
 
 const LOGGER: &str = "milena_broker::background::backup";
 /// The longest pause between two checks for changes.

@@ -19,6 +19,7 @@ use milena_protocol::api::offset_commit::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::system::private_file;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
 use milena_tier::layout::GroupKind;
 use tokio::time::{Instant, sleep};
@@ -26,7 +27,6 @@ use tokio::time::{Instant, sleep};
 use super::offsets::save_changed;
 use super::zookeeper::restore_tree;
 use crate::broker::{Broker, groups};
-use crate::system::private_file;
 
 const LOGGER: &str = "milena_broker::background::backup";
 /// The number of records, topics or offsets in one batch.

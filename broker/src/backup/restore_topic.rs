@@ -3,10 +3,10 @@
 use milena_admin::command::RestoreTopic;
 use milena_cluster::controller::{ControllerDecision, ControllerError, MutationQuota};
 use milena_protocol::api::execute_command::ExecuteCommandResponse;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change, throttle};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Executes an authorized command on the active controller, and describes the topic in `response`.
 /// It is charged and audited like any other creation of a topic.

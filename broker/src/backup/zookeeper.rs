@@ -11,6 +11,9 @@ use milena_admin::tier::FlushedPartition;
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::BucketOwner;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
+use milena_replication::telemetry::backup::BackupTask;
 use milena_tier::backup::{
     SavedTree, check_owner, delete_stale_trees, has_tree, load_tree, save_tree,
 };
@@ -20,9 +23,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::metadata::upload_interval;
 use crate::broker::Broker;
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
-use crate::telemetry::backup::BackupTask;
 use crate::zookeeper::{Standby, TreeSave};
 
 /// The longest pause between two saves of a small tree, and that until the bucket has all of it.

@@ -2,9 +2,9 @@
 
 use milena_cluster::controller::ControllerError;
 use milena_cluster::controller::balance::BalanceCommand;
+use milena_replication::security::audit::AuditedChange;
 
 use super::state::Balancer;
-use crate::security::audit::AuditedChange;
 
 /// Executes an authorized command on the active controller, and returns the change to audit.
 pub async fn execute(

@@ -9,15 +9,15 @@ use milena_cluster::balance::{BalanceHold, BalanceStep, BalanceWatch, MoveReason
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::config::Config;
+use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_replication::system::named_task::TaskBoard;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::observer::{broker_states, measure_and_advise, watch_brokers};
 use super::removal;
 use super::report::plan_round;
 use super::state::Balancer;
-use crate::config::Config;
-use crate::system::log_suppressor::LogSuppressor;
-use crate::system::named_task::TaskBoard;
 
 /// The pause after a round that changed something, one that waits for moves or brokers, and one
 /// that found nothing to do.

@@ -7,9 +7,9 @@ use milena_admin::health::LAGGING_VOTER_AFTER;
 use milena_cluster::quorum::{QuorumRequest, RemoveVoterRequest, ResponseBody};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_replication::system::clock::WallClock;
 
 use super::state::Balancer;
-use crate::system::clock::WallClock;
 
 /// How long this node waits for a successor if it is the one to be removed.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);

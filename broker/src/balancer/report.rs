@@ -12,12 +12,12 @@ use milena_cluster::balance::{
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::NodeId;
+use milena_replication::security::{AclResource, Visibility};
+use milena_replication::system::blocking;
+use milena_replication::system::clock::WallClock;
 use tokio::time::timeout;
 
 use super::state::Balancer;
-use crate::security::{AclResource, Visibility};
-use crate::system::blocking;
-use crate::system::clock::WallClock;
 
 /// Requests a broker's load.
 pub struct LoadQuery;

@@ -9,14 +9,14 @@ use milena_cluster::configs::{BalanceMode, ConfigResolver, StaticValues, broker_
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::config::Config;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::{BrokerConnectionPool, InterBrokerClients};
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::system::clock::SteadyClock;
 use parking_lot::Mutex;
 
-use crate::config::Config;
 use crate::controller::ControllerHandle;
-use crate::metadata::MetadataCache;
-use crate::peers::{BrokerConnectionPool, InterBrokerClients};
-use crate::replicas::ReplicaManager;
-use crate::system::clock::SteadyClock;
 
 /// The balancer's state on one node. All of it can be lost.
 pub struct Balancer {

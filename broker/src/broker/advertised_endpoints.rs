@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
-
-use crate::config::HostPort;
-use crate::request::ConnectionPeer;
+use milena_replication::config::HostPort;
+use milena_replication::request::ConnectionPeer;
 
 /// The address of a broker for one client.
 #[derive(Clone, Debug, PartialEq, Eq)]

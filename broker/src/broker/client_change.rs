@@ -8,14 +8,14 @@ use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::{AuditLog, AuditedChange, changes_in};
+use milena_replication::system::tasks;
+use milena_replication::telemetry::stages;
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
 use crate::controller::DecisionContext;
-use crate::request::RequestContext;
-use crate::security::audit::{AuditLog, AuditedChange, changes_in};
-use crate::system::tasks;
-use crate::telemetry::stages;
 
 /// How long the response to a group config change waits for all brokers to learn of it.
 const GROUP_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);

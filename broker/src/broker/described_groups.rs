@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use milena_coordinators::group::{GroupRequest, Reply};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::{RequestContext, duplicates};
+use milena_replication::security::AclOperation;
 
 use super::{groups, resolve};
 use crate::broker::Broker;
-use crate::request::{RequestContext, duplicates};
-use crate::security::AclOperation;
 
 const HIDDEN_TOPIC: &str =
     "The group has described topic(s) that the client is not authorized to describe.";

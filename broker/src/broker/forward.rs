@@ -13,12 +13,12 @@ use milena_protocol::api::{ApiKey, Request, request_header_version, response_hea
 use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::AuditedChange;
+use milena_replication::telemetry::stages;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::audit::AuditedChange;
-use crate::telemetry::stages;
 
 const LOGGER: &str = "milena_broker::handlers::forward";
 

@@ -6,12 +6,12 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, Reply, TopicFilter};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::{self, AuditedChange};
+use milena_replication::security::{AclOperation, AclResource, AclResourceType};
+use milena_replication::system::entropy::new_uuid;
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::audit::{self, AuditedChange};
-use crate::security::{AclOperation, AclResource, AclResourceType};
-use crate::system::entropy::new_uuid;
 
 /// Returns the client details that the coordinator needs.
 pub fn caller(context: &RequestContext) -> GroupRequestContext {

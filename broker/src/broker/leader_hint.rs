@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use milena_replication::request::ConnectionPeer;
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
-use crate::request::ConnectionPeer;
 
 /// The leaders named in a response. Allocates nothing if there are none.
 pub struct LeaderHints<'a> {

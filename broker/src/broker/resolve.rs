@@ -6,10 +6,10 @@
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// A topic as a request gives it.
 #[derive(Clone, Copy, Debug)]

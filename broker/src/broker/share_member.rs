@@ -11,14 +11,14 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use super::groups;
 use super::leader_hint::LeaderHints;
 use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
-use crate::replicas::partition::Partition;
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 use crate::share::sessions::ShareMember;
 
 /// The result for each partition that had acknowledgements.

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::request::api_table::{self, RespondingNode};
+use milena_replication::system::blocking::run_in_place_if;
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::request::api_table::{self, RespondingNode};
-use crate::system::blocking::run_in_place_if;
 
 /// How long a request keeps a processor busy, measured only if a quota limits that. Time on the
 /// threads for blocking work is not included.

@@ -15,10 +15,10 @@ use milena_protocol::api::add_partitions_to_txn::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_replication::peers::MissingResponse;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::peers::MissingResponse;
 
 /// How long a request waits for the previous transaction's markers before it gets a retriable
 /// error. Clients' default request timeout is 30 seconds.

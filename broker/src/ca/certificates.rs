@@ -6,13 +6,13 @@ use std::time::{Duration, SystemTime};
 
 use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
 use milena_cluster::configs::broker_keys;
+use milena_replication::config::{Config, SecureFiles};
+use milena_replication::system::blocking::run_blocking_in_place;
+use milena_replication::system::log_suppressor::LogSuppressor;
 use tokio::time::Instant;
 
 use super::identity::renew_shared_certificate;
 use crate::broker::Broker;
-use crate::config::{Config, SecureFiles};
-use crate::system::blocking::run_blocking_in_place;
-use crate::system::log_suppressor::LogSuppressor;
 
 const LOGGER: &str = "milena_broker::background::certificates";
 
@@ -160,9 +160,9 @@ pub fn begin_with_valid_certificates(config: &Config) {
 mod tests {
     use milena_auth::authority::Authority;
     use milena_cluster::configs::Secret;
+    use milena_replication::config::ConfigSources;
 
     use super::*;
-    use crate::config::ConfigSources;
 
     /// Clients reject an expired certificate, so the node's log must explain why.
     #[test]

@@ -11,14 +11,14 @@ use milena_cluster::trust::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_replication::config::SecureFiles;
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::AuditedChange;
+use milena_replication::system::blocking::run_blocking_in_place;
 
 use super::controller::{catch_up, change_registry, cluster_nodes, describe_ca, trusted_cas};
 use super::identity::IdentityFiles;
 use crate::broker::Broker;
-use crate::config::SecureFiles;
-use crate::request::RequestContext;
-use crate::security::audit::AuditedChange;
-use crate::system::blocking::run_blocking_in_place;
 
 fn invalid(reason: impl ToString) -> ControllerError {
     ControllerError::new(ErrorCode::INVALID_REQUEST, reason.to_string())

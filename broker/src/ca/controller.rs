@@ -8,12 +8,12 @@ use milena_cluster::quorum::{QuorumRequest, ResponseBody};
 use milena_cluster::trust::{CaState, ClusterNodes, NewCa, RotationStage, TrustRegistry};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
+use milena_replication::config::SecureFiles;
+use milena_replication::system::blocking::run_blocking_in_place;
 
 use super::identity::{self, AuthorityFileError, IdentityFiles};
 use crate::broker::Broker;
-use crate::config::SecureFiles;
 use crate::controller::ControllerHandle;
-use crate::system::blocking::run_blocking_in_place;
 
 /// A node that has fetched metadata within this time counts as alive.
 const ALIVE_MS: i64 = 3000;

@@ -1,10 +1,11 @@
 //! What an operator has to do about the key files of this node. The node also reports it to the
 //! registry, because health checks query only brokers.
 
+use milena_replication::config::SecureFiles;
+
 use super::identity::{IdentityFiles, damaged_versions};
 use super::token_key;
 use crate::broker::Broker;
-use crate::config::SecureFiles;
 
 /// The warnings, in sentences.
 pub(super) fn file_warnings(broker: &Broker, files: &SecureFiles) -> Vec<String> {

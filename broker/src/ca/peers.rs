@@ -9,14 +9,14 @@ use futures_util::future::join_all;
 use milena_auth::node_certificate::NodeCertificate;
 use milena_client::metadata::host_and_port;
 use milena_cluster::trust::NodeStanding;
+use milena_replication::config::{NODE_LISTENER, SecureFiles};
+use milena_replication::system::blocking;
 
 use super::identity::protocol::{CA_PROTOCOL, CaRequest, CaResponse, MemberRequest};
 use super::identity::{CaConnection, IdentityFiles};
 use super::service::{self, CaCaller};
 use crate::broker::Broker;
-use crate::config::{NODE_LISTENER, SecureFiles};
 use crate::controller::active_controller::listener_address;
-use crate::system::blocking;
 
 /// How long connecting to one node, and a query of it, may take.
 const TIMEOUT: Duration = Duration::from_secs(2);

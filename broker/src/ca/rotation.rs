@@ -11,6 +11,10 @@ use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_client::backoff::Backoff;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::trust::{CaState, NodeEntry, NodeReport, NodeStanding, RotationStage};
+use milena_replication::config::SecureFiles;
+use milena_replication::security::{CredentialKind, TrustView};
+use milena_replication::system::blocking::run_blocking_in_place;
+use milena_replication::system::log_suppressor::LogSuppressor;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::certificates::reload;
@@ -23,11 +27,7 @@ use super::identity::{
 use super::token_key::{self, TokenKeyFile};
 use crate::broker::Broker;
 use crate::ca::{self, CaPeers, CaStatus};
-use crate::config::SecureFiles;
 use crate::controller::QuorumView;
-use crate::security::{CredentialKind, TrustView};
-use crate::system::blocking::run_blocking_in_place;
-use crate::system::log_suppressor::LogSuppressor;
 
 const LOGGER: &str = "milena_broker::background::node_identity";
 

@@ -12,6 +12,12 @@ use milena_cluster::trust::{
     CaState, JoinRejection, JoinRequest, JoinTokenCreator, KeyRejection, NodeStanding,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::config::{NODE_LISTENER, SecureFiles};
+use milena_replication::security::audit::AuditedChange;
+use milena_replication::security::{
+    AclOperation, AclResource, Principal, RequestOrigin, RequestedApi, Requester,
+};
+use milena_replication::system::blocking::run_blocking_in_place;
 
 use super::controller::{catch_up, change_registry, cluster_nodes, trusted_cas};
 use super::identity::protocol::{
@@ -19,13 +25,7 @@ use super::identity::protocol::{
 };
 use super::identity::{IdentityFiles, admitted_key, redeem_shared_token, shared_join_response};
 use crate::broker::Broker;
-use crate::config::{NODE_LISTENER, SecureFiles};
 use crate::controller::active_controller::listener_address;
-use crate::security::audit::AuditedChange;
-use crate::security::{
-    AclOperation, AclResource, Principal, RequestOrigin, RequestedApi, Requester,
-};
-use crate::system::blocking::run_blocking_in_place;
 
 /// The client of a request.
 #[derive(Clone, Debug)]

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_admin::status::{StatusKind, StatusQuery};
 use milena_cluster::trust::{CaState, NodeEntry, RotationStage};
+use milena_replication::security::TrustView;
 use serde::{Deserialize, Serialize};
-
-use crate::security::TrustView;
 
 /// Requests a broker's [`CaStatus`]. Only nodes with `--secure` have one.
 #[derive(Clone, Copy, Debug)]

@@ -5,13 +5,13 @@ use std::sync::OnceLock;
 
 use milena_auth::sasl::token::TokenKey;
 use milena_cluster::configs::{Secret, broker_keys};
+use milena_replication::config::{SecureFiles, SettingSource};
+use milena_replication::system::blocking::run_blocking_in_place;
 
 use super::identity::protocol::{CaResponse, MemberRequest};
 use super::identity::{AuthorityFileError, IdentityFiles};
 use super::peers::CaPeers;
 use crate::broker::Broker;
-use crate::config::{SecureFiles, SettingSource};
-use crate::system::blocking::run_blocking_in_place;
 
 /// Whether the key comes from the file, not from a setting of the operator.
 fn is_from_file(broker: &Broker) -> bool {

@@ -10,12 +10,12 @@ use std::time::Duration;
 use milena_cluster::controller::ControllerDecision;
 use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
+use milena_replication::config::HostPort;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::is_refused;
+use milena_replication::system::tasks;
 
 use super::handle::{ControllerHandle, DecisionContext};
-use crate::config::HostPort;
-use crate::metadata::MetadataCache;
-use crate::peers::is_refused;
-use crate::system::tasks;
 
 /// How many times a broker is probed: an exiting process does not close all its sockets at once.
 const PROBES: usize = 5;

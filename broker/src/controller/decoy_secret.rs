@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use milena_auth::sasl;
 use milena_cluster::controller::scram::needs_decoy_secret;
+use milena_replication::metadata::MetadataCache;
 use tokio::time::timeout;
 
 use super::handle::ControllerHandle;
-use crate::metadata::MetadataCache;
 
 const LOGGER: &str = "milena_broker::background::decoy_secret";
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use milena_cluster::wire::{assign_replicas_request, directory_assignment_results};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_replication::replicas::ReplicaManager;
 
 use super::active_controller::ActiveController;
-use crate::replicas::ReplicaManager;
 
 const LOGGER: &str = "milena_broker::background::log_directories";
 

@@ -12,6 +12,7 @@ use milena_cluster::quorum::{
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
+use milena_replication::system::environment::NodeEnvironment;
 use tokio::sync::oneshot;
 
 use super::error::FatalError;
@@ -23,7 +24,6 @@ use super::quorum_driver::{QuorumDriver, QuorumOutbox};
 use super::shared_detector::SharedDetector;
 use super::snapshot_schedule::SnapshotRules;
 use super::work_queue::{self, WorkReceiver};
-use crate::system::environment::NodeEnvironment;
 
 /// The maximum interval between checks for a due snapshot.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(10);

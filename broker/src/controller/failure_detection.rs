@@ -14,14 +14,14 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{DetectorInput, DetectorOutput};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
+use milena_replication::config::Config;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::{BrokerConnector, NodeDialer, PeerPurpose};
+use milena_replication::system::tasks;
 use tokio::time::{sleep_until, timeout};
 
 use super::handle::{ControllerHandle, QuorumView};
-use crate::config::Config;
 use crate::controller::active_controller::listener_address;
-use crate::metadata::MetadataCache;
-use crate::peers::{BrokerConnector, NodeDialer, PeerPurpose};
-use crate::system::tasks;
 
 const LOGGER: &str = "milena_broker::background::failure_detection";
 

@@ -14,14 +14,14 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
+use milena_replication::telemetry::stages;
+use milena_replication::telemetry::state::QuorumPerformance;
 use milena_storage::LogReader;
 use tokio::sync::{oneshot, watch};
 
 use super::quorum_meter::QuorumMeter;
 use super::shared_detector::SharedDetector;
 use super::work_queue::WorkSender;
-use crate::telemetry::stages;
-use crate::telemetry::state::QuorumPerformance;
 
 /// The inputs to a decision of the active controller.
 pub struct DecisionContext<'a> {
@@ -189,7 +189,8 @@ impl ControllerHandle {
     /// Creates a handle that is not connected to a controller.
     #[cfg(test)]
     pub fn disconnected(node: NodeId) -> Self {
-        let (work, _) = super::work_queue::open(crate::system::environment::ThreadingMode::Own);
+        let (work, _) =
+            super::work_queue::open(milena_replication::system::environment::ThreadingMode::Own);
         let (_, view) = watch::channel(QuorumView::unknown());
         Self {
             inbox: ControllerInbox(work),

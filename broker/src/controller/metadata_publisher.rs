@@ -10,14 +10,13 @@ use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
+use milena_replication::limits::ClientLimits;
+use milena_replication::metadata::{MetadataCache, UncleanElection};
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::security::{CredentialKind, Sessions};
+use milena_replication::system::descriptors::DescriptorAllocation;
+use milena_replication::telemetry::metrics::Metrics;
 use tokio::sync::mpsc::UnboundedSender;
-
-use crate::limits::ClientLimits;
-use crate::metadata::{MetadataCache, UncleanElection};
-use crate::replicas::ReplicaManager;
-use crate::security::{CredentialKind, Sessions};
-use crate::system::descriptors::DescriptorAllocation;
-use crate::telemetry::metrics::Metrics;
 
 const LOGGER: &str = "milena_broker::drivers::metadata_publisher";
 

@@ -11,14 +11,14 @@ use milena_admin::health::DamageReport;
 use milena_cluster::metadata::snapshot;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::replicas::maintenance::MaintenanceContext;
+use milena_replication::replicas::maintenance::scrubber::{scrub_log, throttle};
+use milena_replication::system::blocking;
 use milena_storage::{DamagedRange, verify_snapshot};
 use tokio::time::sleep;
 
 use super::handle::ControllerHandle;
 use super::metadata_log;
-use crate::replicas::maintenance::MaintenanceContext;
-use crate::replicas::maintenance::scrubber::{scrub_log, throttle};
-use crate::system::blocking;
 
 const LOGGER: &str = "milena_broker::background::scrubber";
 

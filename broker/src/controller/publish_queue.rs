@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::MetadataImage;
+use milena_replication::system::environment::ThreadingMode;
+use milena_replication::system::tasks;
 
 use super::handle::DecisionReply;
 use super::work_queue::{self, WorkReceiver, WorkSender};
-use crate::system::environment::ThreadingMode;
-use crate::system::tasks;
 
 /// How long the quorum waits for group settings to take effect. The leader assumes that a node
 /// which knows of them also uses them.

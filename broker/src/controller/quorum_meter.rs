@@ -7,10 +7,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use milena_protocol::ids::Offset;
+use milena_replication::telemetry::state::{LatencyStats, QuorumPerformance};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::telemetry::state::{LatencyStats, QuorumPerformance};
 
 /// Half of the longest window that a metric covers.
 const SPAN: Duration = Duration::from_secs(30);

@@ -16,6 +16,8 @@ use milena_cluster::quorum::{
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::run::Batches;
+use milena_replication::replicas::replay::each_batch_below;
+use milena_replication::system::environment::NodeEnvironment;
 use milena_storage::{
     DamagedRange, IncompleteLog, Log, LogConfig, LogDirectory, LogReader, ReadError, ReadLimit,
 };
@@ -27,8 +29,6 @@ use super::lost_metadata;
 use super::metadata_log::{self, QuorumFiles};
 use super::metadata_store::MetadataStore;
 use super::snapshot_schedule::SnapshotRules;
-use crate::replicas::replay::each_batch_below;
-use crate::system::environment::NodeEnvironment;
 
 const LOGGER: &str = "milena_broker::drivers::controller::restore";
 

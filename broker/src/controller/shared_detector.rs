@@ -3,10 +3,9 @@
 
 use milena_cluster::liveness::{DetectorInput, DetectorOutput, FailureDetector};
 use milena_protocol::ids::NodeId;
+use milena_replication::system::clock::SteadyClock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::system::clock::SteadyClock;
 
 /// A [`FailureDetector`] with its clock.
 #[derive(Debug, Default)]

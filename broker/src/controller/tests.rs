@@ -15,6 +15,7 @@ use milena_cluster::quorum::{
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::ids::{NodeId, Offset, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, TopicRecord};
+use milena_replication::system::environment::NodeEnvironment;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -23,7 +24,6 @@ use super::metadata_log::DIRECTORY;
 use super::{
     AppendTiming, ControllerDriver, OutgoingRequest, RestoreOptions, SnapshotRules, restore,
 };
-use crate::system::environment::NodeEnvironment;
 
 /// The timeout of any wait in these tests.
 const TIMEOUT: Duration = Duration::from_secs(30);

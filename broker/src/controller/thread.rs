@@ -7,13 +7,13 @@ use milena_cluster::quorum::QuorumInput;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::NoOpRecord;
+use milena_replication::system::tasks;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::driver::ControllerDriver;
 use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerHandle};
 use super::work_queue::{self, ReceiveOutcome, WorkReceiver};
-use crate::system::tasks;
 
 const LOGGER: &str = "milena_broker::drivers::controller::thread";
 

@@ -3,10 +3,9 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
+use milena_replication::system::environment::ThreadingMode;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
-
-use crate::system::environment::ThreadingMode;
 
 /// The sending end of a queue.
 pub(super) enum WorkSender<T> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use milena_cluster::configs::broker_keys;
 use milena_coordinators::group::{GroupCoordinator, GroupEffect, ShareStatesEffect};
 use milena_coordinators::key_migration::StateKind;
+use milena_replication::config::Config;
 
 use super::internal_topic::InternalTopic;
 use super::key_migration::KeyMigration;
 use super::resources::CoordinatorResources;
 use super::shard::CoordinatorShard;
 use super::shards::CoordinatorShards;
-use crate::config::Config;
 
 /// Creates this broker's group coordinators, without loading any. `change_states` passes state
 /// changes to the share coordinators and must not block.

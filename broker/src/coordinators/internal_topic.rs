@@ -8,9 +8,9 @@ use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::Compression;
+use milena_replication::system::entropy::new_uuid;
 
 use super::resources::CoordinatorResources;
-use crate::system::entropy::new_uuid;
 
 const LOGGER: &str = "milena_broker::drivers::coordinator::internal_topic";
 

@@ -9,11 +9,11 @@ use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::group::{GroupCoordinator, GroupRequest};
 use milena_coordinators::transaction::TransactionCoordinator;
 use milena_protocol::codec::Text;
+use milena_replication::replicas::ReplicaManager;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
 
 use super::shards::CoordinatorShards;
-use crate::replicas::ReplicaManager;
 
 const LOGGER: &str = "milena_broker::background::coordinators";
 

@@ -7,9 +7,8 @@ use milena_protocol::record::batch::{Batch, TimestampType};
 use milena_protocol::record::compression::{Compression, decompress};
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
+use milena_replication::replicas::replay::each_batch;
 use milena_storage::LogReader;
-
-use crate::replicas::replay::each_batch;
 
 /// The largest size of a batch's records after decompression.
 const MAX_PLAIN_BYTES: usize = 256 << 20;

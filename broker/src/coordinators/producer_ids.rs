@@ -2,10 +2,10 @@
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::ProducerId;
+use milena_replication::metadata::MetadataCache;
 use tokio::sync::Mutex;
 
 use crate::controller::active_controller::ActiveController;
-use crate::metadata::MetadataCache;
 
 /// The broker's current block of producer ids.
 #[derive(Debug, Default)]

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use milena_replication::metadata::MetadataCache;
+use milena_replication::replicas::ReplicaManager;
+
 use crate::controller::active_controller::ActiveController;
-use crate::metadata::MetadataCache;
-use crate::replicas::ReplicaManager;
 
 /// The parts of a broker that coordinators use.
 #[derive(Clone)]

@@ -6,6 +6,11 @@ use milena_coordinators::group::{GroupCoordinator, ShareStatesEffect};
 use milena_coordinators::transaction::TransactionCoordinator;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
+use milena_replication::config::Config;
+use milena_replication::peers::{BatchingClient, BrokerConnector, PeerPurpose};
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::request::tracer::Tracer;
+use milena_replication::system::named_task::TaskBoard;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::groups::group_coordinators;
@@ -17,11 +22,6 @@ use super::shards::CoordinatorShards;
 use super::transactions::transaction_coordinators;
 use super::txn_markers::{self, MarkerContext};
 use super::txn_partition_batch::TxnPartitionBatch;
-use crate::config::Config;
-use crate::peers::{BatchingClient, BrokerConnector, PeerPurpose};
-use crate::replicas::ReplicaManager;
-use crate::request::tracer::Tracer;
-use crate::system::named_task::TaskBoard;
 
 /// The group and transaction coordinators of a broker.
 pub struct Coordinators {

@@ -9,14 +9,14 @@ use milena_coordinators::transaction::{
     TransactionCoordinator, TransactionEffect, TransactionMarkers, TransactionSettings,
 };
 use milena_protocol::record::Compression;
+use milena_replication::config::Config;
+use milena_replication::replicas::partition::Partition;
 
 use super::internal_topic::InternalTopic;
 use super::key_migration::KeyMigration;
 use super::resources::CoordinatorResources;
 use super::shard::CoordinatorShard;
 use super::shards::CoordinatorShards;
-use crate::config::Config;
-use crate::replicas::partition::Partition;
 
 /// How long a response may wait for its records to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,8 +7,7 @@ use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersTopicResult,
 };
 use milena_protocol::ids::ProducerId;
-
-use crate::peers::BatchedRequest;
+use milena_replication::peers::BatchedRequest;
 
 /// Markers that end transactions.
 #[derive(Debug)]

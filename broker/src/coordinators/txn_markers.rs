@@ -21,24 +21,24 @@ use milena_protocol::api::write_txn_markers::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_protocol::partition::TopicPartition;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::{BatchingClient, MissingResponse};
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::replicas::error_codes::produce_code;
+use milena_replication::replicas::partition::{
+    AppendReceipt, NotAcknowledged, Partition, ProduceError, TxnMarker,
+};
+use milena_replication::request::tracer::Tracer;
+use milena_replication::system::clock::WallClock;
+use milena_replication::system::tasks;
+use milena_replication::telemetry::names::PartitionName;
+use milena_replication::telemetry::otlp::span::SpanKind;
+use milena_replication::telemetry::stages;
 use tokio::time::{Instant, timeout_at};
 
 use super::shard::CoordinatorShard;
 use super::shards::CoordinatorShards;
 use super::txn_marker_batch::TxnMarkerBatch;
-use crate::metadata::MetadataCache;
-use crate::peers::{BatchingClient, MissingResponse};
-use crate::replicas::ReplicaManager;
-use crate::replicas::error_codes::produce_code;
-use crate::replicas::partition::{
-    AppendReceipt, NotAcknowledged, Partition, ProduceError, TxnMarker,
-};
-use crate::request::tracer::Tracer;
-use crate::system::clock::WallClock;
-use crate::system::tasks;
-use crate::telemetry::names::PartitionName;
-use crate::telemetry::otlp::span::SpanKind;
-use crate::telemetry::stages;
 
 const LOGGER: &str = "milena_broker::background::txn_markers";
 

@@ -7,8 +7,7 @@ use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTransaction,
 };
 use milena_protocol::codec::Text;
-
-use crate::peers::BatchedRequest;
+use milena_replication::peers::BatchedRequest;
 
 const LOGGER: &str = "milena_broker::inter_broker::txn_partitions";
 

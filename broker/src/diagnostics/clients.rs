@@ -5,10 +5,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_replication::request::{Mute, RequestContext};
+use milena_replication::telemetry::client_metrics::{ClientSummary, merge_clients};
 use parking_lot::Mutex;
-
-use crate::request::{Mute, RequestContext};
-use crate::telemetry::client_metrics::{ClientSummary, merge_clients};
 
 /// The maximum number of tracked connections. Further clients are counted but not named.
 const MAX_CONNECTIONS: usize = 20_000;

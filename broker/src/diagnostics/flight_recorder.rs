@@ -15,10 +15,9 @@ use std::time::{Duration, Instant};
 use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::system::striped::Striped;
 use parking_lot::Mutex;
-
-use crate::request::RequestContext;
-use crate::system::striped::Striped;
 
 /// Requests in a ring.
 const RING_REQUESTS: usize = 64;
@@ -299,8 +298,9 @@ impl Line {
 
 #[cfg(test)]
 mod tests {
+    use milena_replication::request::{ConnectionPeer, ListenerScope};
+
     use super::*;
-    use crate::request::{ConnectionPeer, ListenerScope};
 
     fn request(api: ApiKey, client: &'static str) -> RequestContext {
         let address = "127.0.0.1:9092".parse().unwrap();

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use milena_replication::system::named_task::TaskBoard;
+
 use super::clients::ClientRegistry;
 use super::flight_recorder::FlightRecorder;
-use crate::system::named_task::TaskBoard;
 
 /// What a node records about its own activity.
 #[derive(Default)]

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, transactions};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Adds the partition of `__consumer_offsets` to which the group belongs.
 pub async fn handle(

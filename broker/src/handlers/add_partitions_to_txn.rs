@@ -15,10 +15,10 @@ use milena_protocol::api::add_partitions_to_txn::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, resolve, transactions};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// The first version that brokers send instead of clients.
 const FIRST_OF_BROKERS: i16 = 4;

@@ -10,10 +10,10 @@ use milena_protocol::api::alter_client_quotas::{
     AlterClientQuotasResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change, forward};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Changes the quotas of each named entity. An error for one entity does not affect the others.
 pub async fn handle(

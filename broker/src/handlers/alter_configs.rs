@@ -9,11 +9,11 @@ use milena_protocol::api::alter_configs::{
     AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
 
 use super::incremental_alter_configs::{may_alter, unknown_directory};
 use crate::broker::Broker;
 use crate::broker::{client_change, forward};
-use crate::request::RequestContext;
 
 /// Replaces configurations.
 pub async fn handle(

@@ -11,11 +11,11 @@ use milena_protocol::api::alter_replica_log_dirs::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
+use milena_replication::system::blocking;
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
-use crate::system::blocking;
 
 /// Starts moving each replica, or returns an error for it.
 pub async fn handle(

@@ -16,12 +16,12 @@ use milena_protocol::api::alter_share_group_offsets::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::{self, AuditedChange};
+use milena_replication::security::{AclOperation, AclResourceType};
+use milena_replication::telemetry::names::TruncatedList;
 
 use crate::broker::{Broker, client_change, groups, resolve};
-use crate::request::RequestContext;
-use crate::security::audit::{self, AuditedChange};
-use crate::security::{AclOperation, AclResourceType};
-use crate::telemetry::names::TruncatedList;
 
 /// Sets the offsets, and responds once the partitions' states reflect them.
 pub async fn handle(

@@ -15,10 +15,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::{
     RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource, Principal};
 
 use crate::broker::{Broker, client_change, forward};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource, Principal};
 
 /// Changes the credentials of each named user. An error for one user does not affect the others.
 pub async fn handle(

@@ -17,10 +17,10 @@ use milena_protocol::api::api_versions::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
+use milena_replication::peers::PeerPurpose;
+use milena_replication::request::{ClientSoftware, ListenerScope, RequestContext, api_table};
 
 use crate::broker::Broker;
-use crate::peers::PeerPurpose;
-use crate::request::{ClientSoftware, ListenerScope, RequestContext, api_table};
 
 /// Builds the response to an unknown version, to be encoded as version 0.
 pub fn unsupported_version() -> ApiVersionsResponse {

@@ -14,10 +14,10 @@ use milena_protocol::api::renew_delegation_token::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change, forward};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Stands for the expiry of a token that was not changed.
 const NO_TIME: Timestamp = Timestamp(-1);

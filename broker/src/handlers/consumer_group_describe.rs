@@ -12,11 +12,11 @@ use milena_protocol::api::consumer_group_describe::{
     ConsumerGroupDescribeGroup, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
 use milena_protocol::codec::Text;
+use milena_replication::request::RequestContext;
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};
 use crate::broker::groups;
-use crate::request::RequestContext;
 
 /// Describes groups, each by its own coordinator.
 pub async fn handle(

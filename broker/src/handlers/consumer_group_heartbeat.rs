@@ -12,10 +12,10 @@ use milena_coordinators::group::{GroupRequest, GroupRequestContext, TopicFilter}
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::{Broker, groups, resolve};
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// Responds with the member's assignment and heartbeat interval.
 pub async fn handle(

@@ -12,11 +12,11 @@ use milena_protocol::api::broker_registration::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change, forward};
 use crate::controller::DecisionContext;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// A request that a node sends in its own name.
 pub trait NodeRequest {

@@ -10,11 +10,11 @@ use milena_protocol::api::create_acls::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
+use milena_replication::system::entropy::new_uuid;
 
 use crate::broker::{Broker, client_change, forward};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource, NO_AUTHORIZER};
-use crate::system::entropy::new_uuid;
 
 /// Creates each ACL, or returns an error for it.
 pub async fn handle(

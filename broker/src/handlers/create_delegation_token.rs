@@ -13,11 +13,11 @@ use milena_protocol::codec::SecretBytes;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::DelegationTokenRecord;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource, Principal};
+use milena_replication::system::entropy::new_uuid;
 
 use crate::broker::{Broker, client_change, forward};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource, Principal};
-use crate::system::entropy::new_uuid;
 
 /// The type of the principals that may renew tokens.
 const USER: &str = "User";

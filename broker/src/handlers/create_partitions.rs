@@ -13,11 +13,11 @@ use milena_protocol::api::create_partitions::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::{client_change, forward, resolve, throttle};
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// Adds partitions, or only checks whether that is possible.
 pub async fn handle(

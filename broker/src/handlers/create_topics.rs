@@ -20,13 +20,13 @@ use milena_protocol::api::create_topics::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::config::ConfigWarning;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
+use milena_replication::system::entropy::new_uuid;
 
 use super::execute_command;
 use crate::broker::{Broker, client_change, forward, resolve, throttle};
-use crate::config::ConfigWarning;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
-use crate::system::entropy::new_uuid;
 
 /// Creates topics, or only checks whether that is possible.
 pub async fn handle(

@@ -7,10 +7,10 @@ use milena_protocol::api::delete_acls::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
 use crate::broker::{Broker, client_change, forward};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
 /// Deletes the entries of all filters, or none if there are too many.
 pub async fn handle(

@@ -7,11 +7,11 @@ use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::delete_groups::{
     DeleteGroupsRequest, DeleteGroupsResponse, DeleteGroupsResult,
 };
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::{self, AuditedChange};
+use milena_replication::security::{AclOperation, AclResourceType};
 
 use crate::broker::{Broker, client_change, groups};
-use crate::request::RequestContext;
-use crate::security::audit::{self, AuditedChange};
-use crate::security::{AclOperation, AclResourceType};
 
 /// Deletes groups, each by its own coordinator.
 pub async fn handle(

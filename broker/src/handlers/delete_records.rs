@@ -13,16 +13,16 @@ use milena_protocol::api::delete_records::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_replication::replicas::error_codes::storage_code;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::replicas::partition::deletion::DeleteRecordsError;
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::{self, AuditedChange};
+use milena_replication::security::{AclOperation, AclResourceType};
+use milena_replication::system::blocking;
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
-use crate::replicas::error_codes::storage_code;
-use crate::replicas::partition::Partition;
-use crate::replicas::partition::deletion::DeleteRecordsError;
-use crate::request::RequestContext;
-use crate::security::audit::{self, AuditedChange};
-use crate::security::{AclOperation, AclResourceType};
-use crate::system::blocking;
 
 /// Deletes the records before the offsets that are given.
 pub async fn handle(

@@ -14,11 +14,11 @@ use milena_protocol::api::delete_share_group_offsets::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::{self, AuditedChange};
+use milena_replication::security::{AclOperation, AclResourceType};
 
 use crate::broker::{Broker, client_change, groups, resolve};
-use crate::request::RequestContext;
-use crate::security::audit::{self, AuditedChange};
-use crate::security::{AclOperation, AclResourceType};
 
 /// Deletes the offsets of topics.
 pub async fn handle(

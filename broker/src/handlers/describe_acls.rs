@@ -7,10 +7,10 @@ use milena_protocol::api::describe_acls::{
     DescribeAclsAcl, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
 /// Describes entries by resource, in the order of their names.
 pub fn handle(

@@ -12,11 +12,11 @@ use milena_protocol::api::describe_cluster::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_replication::peers::PeerPurpose;
+use milena_replication::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::peers::PeerPurpose;
-use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
-use crate::security::{AclOperation, AclResource};
 
 /// The endpoint type of brokers.
 const BROKERS: i8 = 1;

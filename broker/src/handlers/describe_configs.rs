@@ -18,13 +18,13 @@ use milena_protocol::api::describe_configs::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
+use milena_replication::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::incremental_alter_configs::check_config_permission;
 use crate::broker::Broker;
 use crate::reports::visible_report;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
-use crate::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

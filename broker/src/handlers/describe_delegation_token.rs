@@ -12,10 +12,10 @@ use milena_protocol::api::describe_delegation_token::{
 use milena_protocol::codec::{SecretBytes, Text};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::DelegationTokenRecord;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Describes the tokens of the owners that are named, or of all.
 pub async fn handle(

@@ -8,10 +8,10 @@ use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::describe_groups::{
     DescribeGroupsGroup, DescribeGroupsRequest, DescribeGroupsResponse,
 };
+use milena_replication::request::{RequestContext, duplicates};
+use milena_replication::security::AclOperation;
 
 use crate::broker::{Broker, groups};
-use crate::request::{RequestContext, duplicates};
-use crate::security::AclOperation;
 
 /// Describes groups, each by its own coordinator.
 pub async fn handle(

@@ -10,10 +10,10 @@ use milena_protocol::api::describe_log_dirs::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Describes all directories, with the requested partitions; null means all.
 pub async fn handle(

@@ -7,11 +7,11 @@ use milena_protocol::api::describe_node_status::{
     DescribeNodeStatusRequest, DescribeNodeStatusResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::reports::visible_report;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Returns a report, without the names that the client may not describe.
 pub async fn handle(

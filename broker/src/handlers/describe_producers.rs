@@ -11,11 +11,11 @@ use milena_protocol::api::describe_producers::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// Lists the active producers of each partition.
 pub async fn handle(

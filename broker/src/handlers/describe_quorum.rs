@@ -11,12 +11,12 @@ use milena_protocol::api::describe_quorum::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_replication::request::RequestContext;
+use milena_replication::request::duplicates::NamedPartitions;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, forward};
 use crate::controller::metadata_log::TOPIC;
-use crate::request::RequestContext;
-use crate::request::duplicates::NamedPartitions;
-use crate::security::{AclOperation, AclResource};
 
 /// Describes the metadata quorum, the only one.
 pub async fn handle(

@@ -17,11 +17,11 @@ use milena_protocol::api::describe_share_group_offsets::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_replication::request::RequestContext;
+use milena_replication::request::duplicates::NamedOffsets;
+use milena_replication::security::AclOperation;
 
 use crate::broker::{Broker, groups, resolve};
-use crate::request::RequestContext;
-use crate::request::duplicates::NamedOffsets;
-use crate::security::AclOperation;
 use crate::status::share_lag;
 
 /// The first version with the lag.

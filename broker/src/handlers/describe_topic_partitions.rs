@@ -17,10 +17,10 @@ use milena_protocol::api::describe_topic_partitions::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::{Broker, resolve};
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// Responds with one page.
 pub async fn handle(

@@ -8,10 +8,10 @@ use milena_protocol::api::describe_transactions::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::{RequestContext, duplicates};
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, resolve};
-use crate::request::{RequestContext, duplicates};
-use crate::security::{AclOperation, AclResource};
 
 /// Describes each transactional id, without the topics that the client may not describe.
 pub async fn handle(

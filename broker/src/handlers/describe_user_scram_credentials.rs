@@ -12,10 +12,10 @@ use milena_protocol::api::describe_user_scram_credentials::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::UserScramCredentialRecord;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Describes the users that are named, or all.
 pub async fn handle(

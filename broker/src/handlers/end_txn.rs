@@ -7,10 +7,10 @@ use std::sync::Arc;
 use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, transactions};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Responds once the decision is committed. The markers are written afterwards.
 pub async fn handle(

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use milena_protocol::api::envelope::{EnvelopeRequest, EnvelopeResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::{ConnectionPeer, RequestContext, ResponseAction, StartedRequest};
+use milena_replication::security::{AclOperation, AclResource, Principal, Requester};
 
 use crate::broker::Broker;
-use crate::request::{ConnectionPeer, RequestContext, ResponseAction, StartedRequest};
-use crate::security::{AclOperation, AclResource, Principal, Requester};
 
 /// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;

@@ -13,11 +13,11 @@ use milena_protocol::api::find_coordinator::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::coordinators::CoordinatorShards;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

@@ -13,10 +13,10 @@ use milena_protocol::api::get_telemetry_subscriptions::{
 };
 use milena_protocol::ids::Uuid;
 use milena_protocol::record::compression::Compression;
+use milena_replication::request::RequestContext;
+use milena_replication::system::entropy::new_uuid;
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::system::entropy::new_uuid;
 
 /// The codecs for metrics, the preferred one first.
 const CODECS: [Compression; 4] =

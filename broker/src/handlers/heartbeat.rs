@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::heartbeat::{HeartbeatRequest, HeartbeatResponse};
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::groups;
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// Records that the member is alive. The response may require it to rejoin.
 pub async fn handle(

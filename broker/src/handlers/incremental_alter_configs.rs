@@ -17,14 +17,14 @@ use milena_protocol::api::incremental_alter_configs::{
     IncrementalAlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::config::{ConfigWarning, unknown_cordoned_dirs};
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::AuditedChange;
+use milena_replication::security::{AclOperation, AclResource};
+use milena_replication::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::execute_command;
 use crate::broker::{Broker, client_change, forward};
-use crate::config::{ConfigWarning, unknown_cordoned_dirs};
-use crate::request::RequestContext;
-use crate::security::audit::AuditedChange;
-use crate::security::{AclOperation, AclResource};
-use crate::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 /// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
 pub async fn handle(

@@ -10,10 +10,10 @@ use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, transactions};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Responds with the producer's id and epoch.
 pub async fn handle(

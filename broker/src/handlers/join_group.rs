@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
+use milena_replication::request::RequestContext;
 
 use crate::broker::Broker;
 use crate::broker::groups;
-use crate::request::RequestContext;
 
 /// The first version in which the protocol's name may be null. In older ones it is then empty.
 const FIRST_WITH_NULL_PROTOCOL: i16 = 7;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest, LeaveGroupResponse};
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::groups;
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// The first version with a list of members. Older ones name one member, whose error is that of the
 /// whole request.

@@ -8,10 +8,10 @@ use milena_protocol::api::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResource, ListConfigResourcesResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

@@ -9,11 +9,11 @@ use milena_cluster::request_limits::MAX_FILTER_NAMES;
 use milena_coordinators::group::{GroupRequest, Reply};
 use milena_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::coordinators::LoadedShards;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Lists the groups that the client may describe.
 pub async fn handle(

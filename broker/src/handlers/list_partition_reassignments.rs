@@ -9,11 +9,11 @@ use milena_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, forward};
 use crate::controller::DecisionContext;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Lists the reassignments that the active controller has.
 pub async fn handle(

@@ -12,12 +12,12 @@ use milena_coordinators::transaction::{
 };
 use milena_protocol::api::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
+use milena_replication::system::blocking::run_blocking_in_place;
 
 use crate::broker::Broker;
 use crate::coordinators::LoadedShards;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
-use crate::system::blocking::run_blocking_in_place;
 
 /// Lists the transactions that the client may describe.
 pub async fn handle(

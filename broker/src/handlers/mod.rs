@@ -1,4 +1,4 @@
-//! The handlers of Kafka's APIs, mostly one file for each. [`crate::request::api_table`] names the
+//! The handlers of Kafka's APIs, mostly one file for each. [`milena_replication::request::api_table`] names the
 //! handler of every API.
 
 pub mod add_offsets_to_txn;

@@ -12,12 +12,12 @@ use milena_protocol::api::offset_commit::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::groups;
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// The first version that has topics by id.
 const FIRST_BY_ID: i16 = 10;

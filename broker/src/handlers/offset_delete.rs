@@ -14,12 +14,12 @@ use milena_protocol::api::offset_delete::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::{self, AuditedChange};
+use milena_replication::security::{AclOperation, AclResourceType};
+use milena_replication::telemetry::names::TruncatedList;
 
 use crate::broker::{Broker, client_change, groups, resolve};
-use crate::request::RequestContext;
-use crate::security::audit::{self, AuditedChange};
-use crate::security::{AclOperation, AclResourceType};
-use crate::telemetry::names::TruncatedList;
 
 /// Deletes offsets. Topics to which the group is subscribed keep theirs.
 pub async fn handle(

@@ -16,13 +16,13 @@ use milena_protocol::api::offset_fetch::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
+use milena_replication::request::RequestContext;
+use milena_replication::request::duplicates::NamedOffsets;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::groups;
 use crate::broker::resolve::{self, TopicKey};
-use crate::request::RequestContext;
-use crate::request::duplicates::NamedOffsets;
-use crate::security::AclOperation;
 
 /// The first version with an error for the whole group. Older ones repeat it in each partition.
 const FIRST_WITH_GROUP_ERROR: i16 = 2;

@@ -7,11 +7,11 @@ use milena_protocol::api::offset_for_leader_epoch::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Responds with the largest epoch up to the requested one, and its end offset: the start of the
 /// next epoch, or the end of the log. Both are −1 if there is none.

@@ -11,11 +11,11 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_protocol::otlp::with_attributes;
 use milena_protocol::record::compression::{Compression, CompressionError, decompress};
+use milena_replication::request::RequestContext;
+use milena_replication::telemetry::client_metrics::PushedMetrics;
 
 use super::get_telemetry_subscriptions::wanted_metrics;
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::telemetry::client_metrics::PushedMetrics;
 
 /// The factor by which the broker's additions may enlarge the metrics.
 const GROWTH: usize = 4;

@@ -14,10 +14,10 @@ use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::api::update_raft_voter::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
 use milena_protocol::api::vote::{VoteRequest, VoteResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Handles a candidate's vote request.
 pub async fn vote(

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use milena_protocol::api::relay_zookeeper::{RelayZooKeeperRequest, RelayZooKeeperResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::{
+    IncomingRequest, RequestRejection, ResponseAction, StartedRequest,
+};
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request::{IncomingRequest, RequestRejection, ResponseAction, StartedRequest};
-use crate::security::{AclOperation, AclResource};
 
 /// Passes inputs to the server at once, or starts to wait for its outputs.
 ///

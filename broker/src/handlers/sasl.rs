@@ -5,9 +5,9 @@
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
 
 /// Rejects SaslHandshake.
 pub fn reject_handshake(

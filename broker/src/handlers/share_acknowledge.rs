@@ -14,12 +14,12 @@ use milena_protocol::api::share_acknowledge::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::request::RequestContext;
 
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
 use crate::broker::{Broker, throttle};
-use crate::request::RequestContext;
 use crate::share::sessions::{FINAL_EPOCH, FIRST_EPOCH, ShareSessionRequest};
 
 /// Applies the acknowledgements, and responds once they are stored.

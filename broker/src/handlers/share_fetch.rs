@@ -24,15 +24,15 @@ use milena_protocol::api::share_fetch::{
 use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::limits::quota_meters::ClientQuota;
+use milena_replication::request::{RequestContext, ResponseAccounting};
+use milena_replication::security::AclOperation;
 use tokio::time::{Instant, sleep_until};
 
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
 use crate::broker::{Broker, groups, throttle};
-use crate::limits::quota_meters::ClientQuota;
-use crate::request::{RequestContext, ResponseAccounting};
-use crate::security::AclOperation;
 use crate::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
 use crate::share::sessions::{
     FINAL_EPOCH, FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest,

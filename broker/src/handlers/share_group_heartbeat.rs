@@ -11,11 +11,11 @@ use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::{groups, resolve};
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// Responds with the member's assignment and heartbeat interval.
 pub async fn handle(

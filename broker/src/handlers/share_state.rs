@@ -8,10 +8,10 @@ use futures_util::future::join_all;
 use milena_coordinators::share::coordinator::{ShareStateApi, ShareStateRequest};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// The maximum number of share partitions handled concurrently.
 const MAX_AT_ONCE: usize = 500;

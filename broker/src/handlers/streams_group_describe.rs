@@ -13,12 +13,12 @@ use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeSubtopology, StreamsGroupDescribeTopologyDescription,
 };
 use milena_protocol::codec::Text;
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};
 use crate::broker::{groups, resolve};
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// The status of a description that was requested but is not stored.
 const NOT_STORED: i8 = 1;

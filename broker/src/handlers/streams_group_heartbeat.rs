@@ -21,12 +21,12 @@ use milena_protocol::api::streams_group_heartbeat::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use super::create_topics;
 use crate::broker::Broker;
 use crate::broker::{groups, resolve};
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// How long a heartbeat waits for the topics that it creates, in milliseconds.
 const TIMEOUT_MS: i32 = 5_000;

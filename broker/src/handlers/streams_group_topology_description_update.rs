@@ -7,11 +7,11 @@ use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::streams_group_topology_description_update::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
 };
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::groups;
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// Stores the description in the group's coordinator.
 pub async fn handle(

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
+use milena_replication::request::RequestContext;
 
 use crate::broker::Broker;
 use crate::broker::groups;
-use crate::request::RequestContext;
 
 /// Responds once the group's leader has sent the assignments.
 pub async fn handle(

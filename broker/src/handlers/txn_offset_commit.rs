@@ -18,11 +18,11 @@ use milena_protocol::api::txn_offset_commit::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
 use crate::broker::{Broker, groups, transactions};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// The first version in which the broker adds the group's partition to the transaction.
 const FIRST_IMPLICIT: i16 = 5;

@@ -10,11 +10,11 @@ use milena_protocol::api::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use super::controller_decision;
 use crate::broker::{Broker, forward};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// Removes the registration.
 pub async fn handle(

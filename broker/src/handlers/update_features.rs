@@ -8,11 +8,11 @@ use milena_protocol::api::update_features::{
     UpdateFeaturesRequest, UpdateFeaturesResponse, UpdateFeaturesResult,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::AuditedChange;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change, forward};
-use crate::request::RequestContext;
-use crate::security::audit::AuditedChange;
-use crate::security::{AclOperation, AclResource};
 
 /// Changes all named feature levels, or none if one is rejected.
 pub async fn handle(

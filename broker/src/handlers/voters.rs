@@ -21,15 +21,15 @@ use milena_protocol::api::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaft
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_replication::config::HostPort;
+use milena_replication::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
+use milena_replication::request::RequestContext;
+use milena_replication::security::audit::AuditedChange;
+use milena_replication::security::{AclOperation, AclResource};
 use tokio::time::{Instant, sleep};
 
 use crate::broker::{Broker, client_change, forward};
 use crate::ca;
-use crate::config::HostPort;
-use crate::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
-use crate::request::RequestContext;
-use crate::security::audit::AuditedChange;
-use crate::security::{AclOperation, AclResource};
 
 /// How long a change waits for the previous one, or for the new voter to catch up. It is short
 /// because forwarded requests wait for each other.

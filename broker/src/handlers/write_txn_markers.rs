@@ -16,13 +16,13 @@ use milena_protocol::api::write_txn_markers::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, ProducerId};
+use milena_replication::replicas::partition::{AppendReceipt, Partition, TxnMarker};
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::coordinators::txn_markers::{MARKER_TIMEOUT, append_marker, committed};
-use crate::replicas::partition::{AppendReceipt, Partition, TxnMarker};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// The first transaction version in which the epoch of a marker is above that of the producer.
 const RAISES_EPOCH: i8 = 2;

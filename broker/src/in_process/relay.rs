@@ -29,6 +29,15 @@ use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_replication::request::{
+    IncomingRequest, RequestContext, RequestRejection, ResponseAction,
+};
+use milena_replication::security::AclOperation::{
+    self, Delete, Describe, DescribeConfigs, Read, Write,
+};
+use milena_replication::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
+use milena_replication::security::AclResourceType;
+use milena_replication::security::audit::{self, AuditedChange};
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{DescribedGroup, checked_topics};
@@ -37,11 +46,6 @@ use crate::handlers::{
     alter_share_group_offsets, delete_groups, delete_records, fetch, offset_delete,
 };
 use crate::reports::filter_relayed;
-use crate::request::{IncomingRequest, RequestContext, RequestRejection, ResponseAction};
-use crate::security::AclOperation::{self, Delete, Describe, DescribeConfigs, Read, Write};
-use crate::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
-use crate::security::AclResourceType;
-use crate::security::audit::{self, AuditedChange};
 
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;

@@ -13,17 +13,17 @@ use milena_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
+use milena_replication::request::api_table::{self, RespondingNode};
+use milena_replication::request::{
+    ConnectionPeer, ListenerScope, RequestRejection, ResponseAction, StartedRequest,
+};
+use milena_replication::system::tasks;
 use tokio::sync::oneshot;
 
 use super::relay::{self, RelayOutcome};
 use crate::broker::Broker;
 use crate::handlers::api_versions;
 use crate::network::dispatch;
-use crate::request::api_table::{self, RespondingNode};
-use crate::request::{
-    ConnectionPeer, ListenerScope, RequestRejection, ResponseAction, StartedRequest,
-};
-use crate::system::tasks;
 
 /// How long an operation retries while a leader or a coordinator is missing. This covers a
 /// failover; beyond that the caller gets an error rather than a request that hangs.

@@ -12,8 +12,9 @@
 use std::io;
 use std::path::Path;
 
+use milena_replication::config::HostPort;
+
 use super::property_file;
-use crate::config::HostPort;
 
 const NAME: &str = "bootstrap-servers";
 

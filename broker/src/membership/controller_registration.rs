@@ -7,9 +7,9 @@ use milena_cluster::controller::brokers::ControllerRegistration;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quorum::Voter;
 use milena_protocol::ids::Uuid;
+use milena_replication::metadata::MetadataCache;
 
 use crate::controller::active_controller::ActiveController;
-use crate::metadata::MetadataCache;
 
 /// The pause after an attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -18,11 +18,11 @@ use milena_protocol::api::describe_quorum::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_replication::config::HostPort;
+use milena_replication::peers::NodeDialer;
+use milena_replication::system::entropy::new_uuid;
 
-use crate::config::HostPort;
 use crate::controller::metadata_log::TOPIC;
-use crate::peers::NodeDialer;
-use crate::system::entropy::new_uuid;
 
 /// The endpoint types of DescribeCluster (KIP-919).
 const BROKERS: i8 = 1;

@@ -13,16 +13,16 @@ use milena_cluster::formation::{
     BootstrapResponse, ClusterFormation, FormationOutput, FormationVote,
 };
 use milena_protocol::ids::NodeId;
+use milena_replication::config::{Config, HostPort};
+use milena_replication::peers::NodeDialer;
+use milena_replication::system::entropy::new_uuid;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::discovery::{self, JoinError};
 use super::formation_ballot::FormationBallot;
 use super::formation_server::{self, AnnouncedVote, FormationDesk};
-use crate::config::{Config, HostPort};
 use crate::network::listener::BoundListener;
-use crate::peers::NodeDialer;
-use crate::system::entropy::new_uuid;
 
 /// The polling interval while responses keep changing.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -18,29 +18,29 @@ use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
+use milena_replication::config::Config;
+use milena_replication::limits::memory_budget::MemoryBudget;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::PeerPurpose;
+use milena_replication::request::{
+    ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, ResponseAction,
+};
+use milena_replication::security::password_throttle::PasswordThrottle;
+use milena_replication::security::{
+    AclOperation, AclResource, AuditLog, AuthenticationGuard, Authorizer, RequestOrigin,
+};
+use milena_replication::system::log_suppressor::LogSuppressor;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::config::Config;
 use crate::handlers::api_versions;
-use crate::limits::memory_budget::MemoryBudget;
-use crate::metadata::MetadataCache;
 use crate::network::admission::{
     self, AdmissionError, LOGIN_BUDGET_BYTES, LoginHost, UnauthenticatedConnection,
 };
 use crate::network::dispatch;
 use crate::network::listener::BoundListener;
-use crate::peers::PeerPurpose;
-use crate::request::{
-    ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, ResponseAction,
-};
-use crate::security::password_throttle::PasswordThrottle;
-use crate::security::{
-    AclOperation, AclResource, AuditLog, AuthenticationGuard, Authorizer, RequestOrigin,
-};
-use crate::system::log_suppressor::LogSuppressor;
 
 /// The maximum request size.
 const MAX_REQUEST_BYTES: usize = 1024;

@@ -19,11 +19,11 @@ use milena_protocol::api::alter_partition_reassignments::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_replication::system::entropy::new_uuid;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::coordinators::InternalTopic;
-use crate::system::entropy::new_uuid;
 
 /// The shortest pause between two checks: longer than all brokers take to read a change.
 const REST: Duration = Duration::from_millis(500);

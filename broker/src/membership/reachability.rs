@@ -7,13 +7,13 @@ use milena_client::backoff::Backoff;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::reachability::brokers_to_check;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::broker::Broker;
 use crate::broker::readiness::CHECK_INTERVAL;
 use crate::controller::QuorumView;
-use crate::peers::{BrokerConnector, PeerPurpose};
 
 const LOGGER: &str = "milena_broker::background::reachability";
 

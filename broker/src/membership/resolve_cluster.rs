@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::EndpointImage;
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_replication::config::{Config, HostPort};
+use milena_replication::peers::{NodeDialer, PeerPurpose};
+use milena_replication::system::entropy::new_uuid;
 use tokio::time::timeout;
 
 use super::bootstrap_record::BootstrapRecord;
 use super::discovery::{self, BrokerApplicant, DiscoveredCluster, JoinError, RegistrationOutcome};
 use super::formation::{FormationDecision, NewNode};
 use super::formation_ballot::FormationBallot;
-use crate::config::{Config, HostPort};
 use crate::network::advertised_address::{is_local, local_address};
 use crate::network::listener::BoundListener;
-use crate::peers::{NodeDialer, PeerPurpose};
-use crate::system::entropy::new_uuid;
 
 /// How long a node that has a cluster waits for the server in `--join`.
 const JOIN_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -328,8 +328,9 @@ impl<'a> ServerSearch<'a> {
 
 #[cfg(test)]
 mod tests {
+    use milena_replication::config::{ConfigSources, Secret};
+
     use super::*;
-    use crate::config::{ConfigSources, Secret};
 
     /// After a restart without `--join`, a node must not fall back to advertising 127.0.0.1.
     #[test]

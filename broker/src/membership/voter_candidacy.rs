@@ -12,16 +12,16 @@ use milena_cluster::quorum::{
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
+use milena_replication::config::HostPort;
+use milena_replication::system::clock::SteadyClock;
+use milena_replication::system::entropy::new_uuid;
 use tokio::time::Instant;
 
 use super::bootstrap_record::BootstrapRecord;
 use super::discovery::JoinError;
 use super::duplicate_node_id::DuplicateIdWatch;
-use crate::config::HostPort;
 use crate::controller::QuorumView;
 use crate::controller::active_controller::ActiveController;
-use crate::system::clock::SteadyClock;
-use crate::system::entropy::new_uuid;
 
 /// The shortest pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -18,13 +18,13 @@ use milena_cluster::quorum::{
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
+use milena_replication::config::{Config, HostPort};
+use milena_replication::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::discovery::CONTROLLERS;
-use crate::config::{Config, HostPort};
 use crate::controller::{ControllerHandle, QuorumView};
-use crate::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
 
 /// The time before the first round of visits, and before the next one after progress.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(200);

@@ -17,6 +17,15 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
+use milena_replication::config::{Config, ListenerSecurity};
+use milena_replication::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
+use milena_replication::limits::memory_budget::{MemoryBudget, MemoryReservation};
+use milena_replication::request::{
+    ConnectionPeer, IncomingRequest, RequestRejection, ResponseAction, StartedRequest,
+};
+use milena_replication::security::{
+    AuthenticationGuard, Credential, Principal, sasl::AuthenticatedUser,
+};
 use tokio::time::{sleep, timeout};
 
 use super::authentication::{LoginError, LoginStep, SaslLogin, SaslSession, bare_frame};
@@ -26,13 +35,6 @@ use super::node_gate::NodeGate;
 use crate::broker::Broker;
 use crate::ca::identity::protocol::MAX_MESSAGE_BYTES;
 use crate::client_stream::{ClientStream, TlsServerStream, is_temporary};
-use crate::config::{Config, ListenerSecurity};
-use crate::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
-use crate::limits::memory_budget::{MemoryBudget, MemoryReservation};
-use crate::request::{
-    ConnectionPeer, IncomingRequest, RequestRejection, ResponseAction, StartedRequest,
-};
-use crate::security::{AuthenticationGuard, Credential, Principal, sasl::AuthenticatedUser};
 
 /// The timeout for the TLS handshake and authentication together.
 const TIME_LIMIT: Duration = Duration::from_secs(10);

@@ -3,7 +3,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
-use crate::config::{Config, HostPort};
+use milena_replication::config::{Config, HostPort};
+
 use crate::network::listener::BoundListener;
 
 /// An address that no machine has (RFC 5737). The route to it leads over the primary interface.

@@ -16,14 +16,15 @@ use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthe
 use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use tokio::time::Instant;
-
-use crate::request::{IncomingRequest, RequestRejection, ResponseAction};
-use crate::security::authentication_guard::{AuthenticationGuard, THROTTLED, UNKNOWN_MECHANISM};
-use crate::security::password_throttle::PasswordAttempt;
-use crate::security::sasl::{
+use milena_replication::request::{IncomingRequest, RequestRejection, ResponseAction};
+use milena_replication::security::authentication_guard::{
+    AuthenticationGuard, THROTTLED, UNKNOWN_MECHANISM,
+};
+use milena_replication::security::password_throttle::PasswordAttempt;
+use milena_replication::security::sasl::{
     AuthenticatedUser, SaslExchange, SaslMechanism, SaslReply, SaslSettings,
 };
+use tokio::time::Instant;
 
 /// The minimum interval between two authentications of a connection.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);

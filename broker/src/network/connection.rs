@@ -16,6 +16,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_protocol::api::ApiKey;
+use milena_replication::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
+use milena_replication::limits::memory_budget::MemoryReservation;
+use milena_replication::limits::response_budget::{EVICTED, MIN_COUNTED_BYTES};
+use milena_replication::request::{
+    ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAccounting,
+    ResponseAction, StartedRequest,
+};
+use milena_replication::security::{SessionEnd, SessionWatch};
+use milena_replication::system::{deferred_wakes, task_timer, tasks};
+use milena_replication::telemetry::otlp::span::OpenSpan;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -29,16 +39,6 @@ use crate::broker::Broker;
 use crate::client_stream::{ClientStream, is_temporary};
 use crate::controller::broker_liveness;
 use crate::diagnostics::flight_recorder::{ConnectionActivity, RequestMark, Stage};
-use crate::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
-use crate::limits::memory_budget::MemoryReservation;
-use crate::limits::response_budget::{EVICTED, MIN_COUNTED_BYTES};
-use crate::request::{
-    ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAccounting,
-    ResponseAction, StartedRequest,
-};
-use crate::security::{SessionEnd, SessionWatch};
-use crate::system::{deferred_wakes, task_timer, tasks};
-use crate::telemetry::otlp::span::OpenSpan;
 
 /// The maximum number of in-flight produces per connection; beyond it, no request is read.
 const MAX_PENDING: usize = 64;

@@ -22,20 +22,20 @@ use milena_protocol::api::{self, ApiKey, Request};
 use milena_protocol::codec::Reader;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
+use milena_replication::request::api_table::{self, RespondingNode};
+use milena_replication::request::{
+    ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
+    ResponseAction, ResponseFuture, StartedRequest,
+};
+use milena_replication::system::tasks;
+use milena_replication::telemetry::otlp::span::OpenSpan;
+use milena_replication::telemetry::stages;
 
 use crate::broker::Broker;
 use crate::broker::throttle::{self, HandlingTime};
 use crate::handlers::produce::{self, ProduceOutcome};
 use crate::handlers::relay_zookeeper::start as start_zookeeper_relay;
 use crate::handlers::{api_versions, envelope, fetch, share_state};
-use crate::request::api_table::{self, RespondingNode};
-use crate::request::{
-    ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
-    ResponseAction, ResponseFuture, StartedRequest,
-};
-use crate::system::tasks;
-use crate::telemetry::otlp::span::OpenSpan;
-use crate::telemetry::stages;
 
 /// Reads the header of a frame, and checks that the API is served in this version.
 ///

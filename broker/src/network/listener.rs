@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use milena_client::tcp::{self, TcpListener, TcpStream};
 use milena_cluster::configs::broker_keys;
+use milena_replication::config::{Config, ListenerSecurity, NODE_LISTENER};
+use milena_replication::limits::memory_budget::MemoryBudget;
+use milena_replication::request::{ConnectionPeer, ListenerScope};
+use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_replication::system::{descriptors, tasks};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BYTES};
@@ -16,11 +21,6 @@ use super::node_gate::NodeGate;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::client_stream::ClientStream;
-use crate::config::{Config, ListenerSecurity, NODE_LISTENER};
-use crate::limits::memory_budget::MemoryBudget;
-use crate::request::{ConnectionPeer, ListenerScope};
-use crate::system::log_suppressor::LogSuppressor;
-use crate::system::{descriptors, tasks};
 
 /// The pause after an error; new clients wait in the backlog.
 const FAILED_PAUSE: Duration = Duration::from_millis(100);

@@ -1,5 +1,5 @@
 //! Inbound connections from clients and other nodes: accepting them, reading frames, and keeping
-//! responses in order. [`crate::peers`] has the outbound connections.
+//! responses in order. [`milena_replication::peers`] has the outbound connections.
 
 pub mod admission;
 pub mod advertised_address;

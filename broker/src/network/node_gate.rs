@@ -11,16 +11,16 @@ use milena_auth::rustls::server::ClientHello;
 use milena_auth::tls::{TlsError, pinned_server_config, without_resumption};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::trust::{NodeEntry, NodeStanding};
+use milena_replication::config::ListenerSecurity;
+use milena_replication::security::{Credential, TrustView};
+use milena_replication::system::blocking::run_blocking_in_place;
+use milena_replication::system::tasks;
 use tokio::time::timeout;
 
 use crate::broker::Broker;
 use crate::ca::identity::protocol::{CA_PROTOCOL, CaResponse};
 use crate::ca::identity::{SHARED_JOIN_PROTOCOL, admitted_key};
 use crate::ca::{self, CaCaller};
-use crate::config::ListenerSecurity;
-use crate::security::{Credential, TrustView};
-use crate::system::blocking::run_blocking_in_place;
-use crate::system::tasks;
 
 /// How long a node waits for the registration of a key that was just certified.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use milena_replication::config::{Config, SecureFiles};
+use milena_replication::security::CredentialKind;
+use milena_replication::system::blocking::run_blocking_in_place;
+
 use crate::broker::Broker;
-use crate::config::{Config, SecureFiles};
-use crate::security::CredentialKind;
-use crate::system::blocking::run_blocking_in_place;
 
 const LOGGER: &str = "milena_broker::background::truststores";
 

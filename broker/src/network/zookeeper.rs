@@ -7,6 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use milena_client::tcp::TcpStream;
+use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_replication::system::{descriptors, tasks};
 use milena_zookeeper::Client;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -15,8 +17,6 @@ use super::listener::BoundListener;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::client_stream::{ClientStream, TlsServerStream};
-use crate::system::log_suppressor::LogSuppressor;
-use crate::system::{descriptors, tasks};
 use crate::zookeeper::connection::{self, NewConnection};
 
 /// The name of these listeners in logs and audit events.

@@ -10,14 +10,14 @@ use std::time::Duration;
 use milena_client::error::ClientError;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_cluster::configs::broker_keys;
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_replication::telemetry::client_metrics::PushedMetrics;
 use tokio::time::sleep;
 
 use super::own_topic;
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
-use crate::peers::{BrokerConnector, PeerPurpose};
-use crate::system::log_suppressor::LogSuppressor;
-use crate::telemetry::client_metrics::PushedMetrics;
 
 const LOGGER: &str = "milena_broker::background::client_metrics";
 

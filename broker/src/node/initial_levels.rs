@@ -4,8 +4,7 @@ use milena_cluster::configs::{BalanceMode, broker_keys};
 use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL, STORAGE_VERSION};
 use milena_cluster::trust::NODE_IDENTITY_LEVEL;
 use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
-
-use crate::config::Config;
+use milena_replication::config::Config;
 
 /// Returns the records of the levels. A cluster whose id is given may have nodes of Apache Kafka,
 /// which reject these records, so it starts no higher than its settings need.

@@ -2,16 +2,16 @@
 //! to, and which node it is.
 
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_replication::config::Config;
+use milena_replication::request::ListenerScope;
 
 use super::error::StartError;
 use super::ports::endpoints;
 use super::resources::known_property;
 use crate::ca::identity::IdentityFiles;
-use crate::config::Config;
 use crate::membership::removal_notice::RemovalNotice;
 use crate::membership::{self, BootstrapRecord, JoinContext};
 use crate::network::listener::BoundListener;
-use crate::request::ListenerScope;
 
 /// Fails if an operator has removed the node from its cluster.
 pub(super) fn check_not_removed(config: &Config) -> Result<(), StartError> {

@@ -5,12 +5,12 @@
 
 use std::path::{Path, PathBuf};
 
+use milena_replication::config::Config;
 use milena_storage::LogDirectory;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
 
 use super::directory_check::check_directory;
 use super::error::StartError;
-use crate::config::Config;
 use crate::controller::metadata_log;
 
 const POINTER: &str = "metadata-log-dir";

@@ -28,4 +28,4 @@ pub use start::Node;
 pub use startup_banner::StartupBanner;
 
 #[cfg(test)]
-mod replication_tests;
+mod tests;

@@ -14,13 +14,13 @@ use milena_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
+use milena_replication::config::{Config, NODE_LISTENER};
+use milena_replication::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_replication::security::Principal;
+use milena_replication::security::sasl::SaslMechanism;
 
 use crate::broker::Broker;
-use crate::config::{Config, NODE_LISTENER};
 use crate::handlers::change_delegation_token;
-use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
-use crate::security::Principal;
-use crate::security::sasl::SaslMechanism;
 
 /// How often the removal of a token is attempted.
 const MAX_ATTEMPTS: usize = 60;

@@ -1,10 +1,10 @@
 //! Topics that the node writes itself, and creates if they are missing.
 
 use milena_cluster::controller::topics::NewTopic;
+use milena_replication::system::entropy::new_uuid;
 
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
-use crate::system::entropy::new_uuid;
 
 const LOGGER: &str = "milena_broker::background::own_topic";
 

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::EndpointImage;
+use milena_replication::config::{Config, HostPort, HttpListener, ZooKeeperListener};
+use milena_replication::request::ListenerScope;
 
 use super::error::StartError;
-use crate::config::{Config, HostPort, HttpListener, ZooKeeperListener};
 use crate::membership;
 use crate::network::advertised_address::advertised_address;
 use crate::network::listener::{self, BoundListener};
 use crate::network::zookeeper;
-use crate::request::ListenerScope;
 
 /// The listener on which controllers reach each other: their own, or that of the brokers.
 pub(super) fn controller_listener(config: &Config) -> String {

@@ -11,23 +11,23 @@ use milena_cluster::quorum::{
 };
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::{Timestamp, Uuid};
+use milena_replication::config::{Config, ConfiguredVoter, HostPort};
+use milena_replication::metadata::MetadataCache;
+use milena_replication::request::ListenerScope;
+use milena_replication::system::clock::WallClock;
+use milena_replication::system::entropy::new_uuid;
+use milena_replication::system::environment::NodeEnvironment;
+use milena_replication::system::tasks;
+use milena_replication::telemetry::metrics::Metrics;
 use tokio::task::JoinHandle;
 
 use super::error::StartError;
 use super::ports::{controller_listener, endpoints};
 use super::resources::NodeResources;
-use crate::config::{Config, ConfiguredVoter, HostPort};
 use crate::controller::active_controller::ActiveController;
 use crate::controller::{self, AppendTiming, ControllerDriver, RestoreOptions, SnapshotRules};
 use crate::membership::{self, VoterCandidacy};
-use crate::metadata::MetadataCache;
 use crate::network::advertised_address::advertised_address;
-use crate::request::ListenerScope;
-use crate::system::clock::WallClock;
-use crate::system::entropy::new_uuid;
-use crate::system::environment::NodeEnvironment;
-use crate::system::tasks;
-use crate::telemetry::metrics::Metrics;
 
 /// A joining node becomes a voter while there are fewer than this: three survive the loss of one.
 const ENOUGH_VOTERS: usize = 3;

@@ -9,6 +9,12 @@ use std::sync::Arc;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
+use milena_replication::config::Config;
+use milena_replication::request::ListenerScope;
+use milena_replication::system::descriptors::DescriptorAllocation;
+use milena_replication::system::entropy::{new_uuid, uuid_of};
+use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
+use milena_replication::system::memory;
 use milena_storage::{
     DirectoryOptions, FailureScope, LogDirectory, OpenDirectoryError, StorageFailure,
     restore_identity,
@@ -18,13 +24,7 @@ use super::directory_check::check_directory;
 use super::error::StartError;
 use super::metadata_location::point_to_metadata;
 use super::ports::endpoints;
-use crate::config::Config;
 use crate::network::listener::BoundListener;
-use crate::request::ListenerScope;
-use crate::system::descriptors::DescriptorAllocation;
-use crate::system::entropy::{new_uuid, uuid_of};
-use crate::system::environment::{NodeEnvironment, ThreadingMode};
-use crate::system::memory;
 
 /// The id of a new node for which none is configured.
 const DEFAULT_NODE_ID: NodeId = NodeId(1);
@@ -284,8 +284,9 @@ fn previous_epoch(directories: &[Arc<LogDirectory>]) -> Option<BrokerEpoch> {
 
 #[cfg(test)]
 mod tests {
+    use milena_replication::config::{ConfigSources, Secret};
+
     use super::*;
-    use crate::config::{ConfigSources, Secret};
 
     #[test]
     fn the_write_buffers_take_at_most_a_32nd_of_the_memory() {

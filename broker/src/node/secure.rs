@@ -15,25 +15,25 @@ use milena_protocol::api::alter_user_scram_credentials::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
+use milena_replication::config::{
+    ADMINISTRATOR, CLIENT_LISTENER, Config, ConfigError, ConfigSources, HostPort, NODE_LISTENER,
+    SecureFiles,
+};
+use milena_replication::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_replication::security::Principal;
+use milena_replication::security::sasl::scram_credential;
+use milena_replication::system::private_file;
 
 use super::startup_banner::LoginOptions;
 use crate::broker::Broker;
 use crate::ca::identity::{
     self, AuthorityFileError, IdentityFiles, KeystoreState, NewAdministrator, TokenJoinError,
 };
-use crate::config::{
-    ADMINISTRATOR, CLIENT_LISTENER, Config, ConfigError, ConfigSources, HostPort, NODE_LISTENER,
-    SecureFiles,
-};
 use crate::controller::has_several_voters;
 use crate::handlers::alter_user_scram_credentials;
 use crate::membership::BootstrapRecord;
 use crate::network::advertised_address::advertised_address;
 use crate::network::listener::BoundListener;
-use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
-use crate::security::Principal;
-use crate::security::sasl::scram_credential;
-use crate::system::private_file;
 
 /// The SCRAM iteration count for the administrator's password.
 const ITERATIONS: u32 = 8192;

@@ -17,6 +17,12 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
+use milena_replication::config::{Config, HttpListener, check_stored_settings};
+use milena_replication::replicas::maintenance::log_directories::maintain_directories;
+use milena_replication::security::initial_users;
+use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
+use milena_replication::system::private_file::is_open_to_all;
+use milena_replication::system::tasks;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::broker_state::{new_broker, publish_targets};
@@ -30,7 +36,6 @@ use super::resources::{NodeResources, restore_identities};
 use crate::broker::Broker;
 use crate::ca::certificates::begin_with_valid_certificates;
 use crate::ca::identity::IdentityFiles;
-use crate::config::{Config, HttpListener, check_stored_settings};
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::{MetadataPublisher, PublishTargets};
 use crate::controller::quorum_network::QuorumNetwork;
@@ -38,11 +43,6 @@ use crate::controller::{ControllerDriver, ControllerHandle, metadata_log};
 use crate::membership::VoterLocator;
 use crate::membership::registration::BrokerLifecycle;
 use crate::network::listener::BoundListener;
-use crate::replicas::maintenance::log_directories::maintain_directories;
-use crate::security::initial_users;
-use crate::system::environment::{NodeEnvironment, ThreadingMode};
-use crate::system::private_file::is_open_to_all;
-use crate::system::tasks;
 use crate::tiering::Tiering;
 
 /// A node that holds its ports and its data. It serves clients from [`Node::serve_until`] on.

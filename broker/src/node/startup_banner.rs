@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use milena_admin::format::counts::counted;
 use milena_protocol::ids::NodeId;
-
-use crate::config::{HostPort, HttpListener};
+use milena_replication::config::{HostPort, HttpListener};
 
 /// How a node started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::partition::ShareSettings;
 use milena_protocol::ids::NodeId;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::system::clock::{SteadyClock, WallClock};
 
 use super::dead_letter_writer::DeadLetterWriter;
 use super::persister::SharePersister;
-use crate::metadata::MetadataCache;
-use crate::system::clock::{SteadyClock, WallClock};
 use crate::tiering::Tiering;
 
 /// State shared by all share partitions of a broker.

@@ -7,11 +7,11 @@ use milena_coordinators::share::coordinator::{
     ShareCoordinator, ShareCoordinatorEffect, ShareCoordinatorSettings, TOPIC,
 };
 use milena_protocol::ids::Offset;
+use milena_replication::config::Config;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
 
-use crate::config::Config;
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, InternalTopic};
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
 
 const LOGGER: &str = "milena_broker::drivers::coordinator::share_states";
 const LOAD_LOGGER: &str = "milena_broker::background::coordinators";

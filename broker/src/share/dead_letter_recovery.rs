@@ -14,12 +14,12 @@ use milena_coordinators::share::letter_route::dead_letter_topic;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::LeaderEpoch;
+use milena_replication::peers::BrokerConnector;
+use milena_replication::replicas::ReplicaManager;
 use tokio::time::{sleep, timeout};
 
 use super::context::ShareContext;
 use super::partitions::SharePartitions;
-use crate::peers::BrokerConnector;
-use crate::replicas::ReplicaManager;
 
 const LOGGER: &str = "milena_broker::background::left_letters";
 

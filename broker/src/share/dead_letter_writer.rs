@@ -14,13 +14,13 @@ use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_replication::peers::BrokerConnector;
+use milena_replication::system::entropy::new_uuid;
+use milena_replication::telemetry::state::DeadLetterCounts;
 use tokio::sync::Mutex;
 
 use super::dead_letter_records::GivenUpRecord;
 use crate::controller::active_controller::ActiveController;
-use crate::peers::BrokerConnector;
-use crate::system::entropy::new_uuid;
-use crate::telemetry::state::DeadLetterCounts;
 
 /// How long delivery of a dead-letter record is retried before the share partition starts over.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);

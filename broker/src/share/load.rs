@@ -8,11 +8,11 @@ use milena_coordinators::share::partition::{SharePartition, SharePartitionStart}
 use milena_coordinators::share::state::{SharePartitionKey, ShareState, ShareStateChange};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_replication::replicas::error_codes::read_code;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::replicas::partition_waiters::WaiterRegistration;
 
 use super::context::ShareContext;
-use crate::replicas::error_codes::read_code;
-use crate::replicas::partition::Partition;
-use crate::replicas::partition_waiters::WaiterRegistration;
 
 /// Reads the state of a share partition that this broker leads in this epoch.
 ///

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use milena_coordinators::share::partition::{AcquiredRange, LogBatch};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
 use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
 use crate::tiering::TieredSlice;
 
 /// A view of the log, and the batches in it.

@@ -15,6 +15,10 @@ use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_replication::replicas::error_codes::read_code;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::replicas::partition_waiters::WaiterRegistration;
+use milena_replication::system::tasks;
 use milena_storage::{ReadError, ReadLimit, ReadSlice};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -23,10 +27,6 @@ use tokio::time::sleep_until;
 use super::context::ShareContext;
 use super::log_batches::LogBatches;
 use super::waiters::ShareWaiters;
-use crate::replicas::error_codes::read_code;
-use crate::replicas::partition::Partition;
-use crate::replicas::partition_waiters::WaiterRegistration;
-use crate::system::tasks;
 use crate::tiering::TieredSlice;
 
 /// The size of a read if the size of the records is not known.

@@ -10,6 +10,8 @@ use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::tasks;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -17,8 +19,6 @@ use tokio::time::Instant;
 use super::context::ShareContext;
 use super::load::load;
 use super::partition::LiveSharePartition;
-use crate::replicas::partition::Partition;
-use crate::system::tasks;
 
 /// The pause before the state of a share partition is read again after an error.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -15,13 +15,13 @@ use milena_coordinators::share::state::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+use milena_replication::config::Config;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::BatchingClient;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::state_clients::{ShareStateBatch, ShareStateClients};
-use crate::config::Config;
 use crate::coordinators::CoordinatorShards;
-use crate::metadata::MetadataCache;
-use crate::peers::BatchingClient;
 
 /// How long a call waits for a coordinator: longer than it takes to fence a stopped broker, and
 /// shorter than clients' request timeout.

@@ -5,6 +5,11 @@ use std::sync::Arc;
 use milena_cluster::configs::broker_keys;
 use milena_coordinators::share::coordinator::ShareCoordinator;
 use milena_protocol::ids::NodeId;
+use milena_replication::config::Config;
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::system::clock::{SteadyClock, WallClock};
+use milena_replication::system::named_task::TaskBoard;
 
 use super::context::ShareContext;
 use super::coordinators::{load_share_states, share_coordinators};
@@ -13,12 +18,7 @@ use super::dead_letter_writer::DeadLetterWriter;
 use super::partitions::SharePartitions;
 use super::persister::SharePersister;
 use super::sessions::ShareSessions;
-use crate::config::Config;
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership};
-use crate::peers::{BrokerConnector, PeerPurpose};
-use crate::replicas::ReplicaManager;
-use crate::system::clock::{SteadyClock, WallClock};
-use crate::system::named_task::TaskBoard;
 use crate::tiering::Tiering;
 
 /// The state of share groups on a broker. Their membership belongs to the group coordinators.

@@ -13,10 +13,10 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::system::tasks;
 
 use super::persister::SharePersister;
 use crate::coordinators::CoordinatorShard;
-use crate::system::tasks;
 
 const LOGGER: &str = "milena_broker::background::share_states";
 

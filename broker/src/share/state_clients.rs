@@ -12,12 +12,11 @@ use milena_protocol::api::read_share_group_state::ReadShareGroupStateRequest;
 use milena_protocol::api::read_share_group_state_summary::ReadShareGroupStateSummaryRequest;
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
 use milena_protocol::error_code::ErrorCode;
-
-use crate::config::Config;
-use crate::metadata::MetadataCache;
-use crate::peers::BatchedRequest;
-use crate::peers::BatchingClient;
-use crate::peers::{BrokerConnector, PeerPurpose};
+use milena_replication::config::Config;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::BatchedRequest;
+use milena_replication::peers::BatchingClient;
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
 
 /// Share partitions in requests of one API, one request for each group.
 #[derive(Debug)]

@@ -9,9 +9,9 @@ use milena_client::consumer::Isolation;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_replication::replicas::partition::Partition;
 
 use crate::broker::Broker;
-use crate::replicas::partition::Partition;
 
 /// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]

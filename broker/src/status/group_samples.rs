@@ -14,6 +14,8 @@ use milena_coordinators::group::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Offset;
+use milena_replication::system::tasks;
+use milena_replication::telemetry::history::{GroupSample, MAX_GROUPS};
 use tokio::time::timeout;
 
 use super::group_scrape::committed;
@@ -21,8 +23,6 @@ use super::marker_lag::clear_marker_lags;
 use super::offset_ranges::OffsetRanges;
 use super::share_lag;
 use crate::broker::{Broker, groups};
-use crate::system::tasks;
-use crate::telemetry::history::{GroupSample, MAX_GROUPS};
 
 /// Rows per request to a coordinator.
 const PAGE_ROWS: usize = 500;

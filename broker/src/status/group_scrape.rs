@@ -17,14 +17,14 @@ use milena_coordinators::group::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
+use milena_replication::system::{blocking, tasks};
+use milena_replication::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 use tokio::sync::Semaphore;
 
 use super::group_lag::{GroupOffset, local_range, read_age};
 use super::marker_lag::clear_marker_lags;
 use super::offset_ranges::OffsetRanges;
 use crate::broker::Broker;
-use crate::system::{blocking, tasks};
-use crate::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 
 /// The maximum number of rows in a scrape: one per committed offset, and one per group without any.
 const MAX_ROWS: usize = 10_000;

@@ -11,11 +11,11 @@ use milena_client::admin::TopicPartition;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
 use tokio::time::timeout;
 
 use crate::broker::Broker;
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
 
 /// The newest version of Fetch that identifies topics by name.
 const VERSION: i16 = 12;

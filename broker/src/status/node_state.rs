@@ -5,23 +5,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_admin::health::PartitionHealth;
 use milena_auth::tls::LiveIdentity;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::quorum::{QuorumRequest, QuorumResponse, ReplicaDescription, ResponseBody};
 use milena_protocol::ids::NodeId;
-use milena_storage::FailureScope;
-use milena_storage::disk::DiskSpace;
-
-use milena_admin::health::PartitionHealth;
-
-use super::group_scrape;
-use crate::broker::Broker;
-use crate::config::Config;
-use crate::telemetry::state::{
+use milena_replication::config::Config;
+use milena_replication::telemetry::state::{
     CertificateState, GroupsState, LogDirectoryState, NodeState, PartitionState,
     QuorumReplicaState, QuorumState,
 };
+use milena_storage::FailureScope;
+use milena_storage::disk::DiskSpace;
+
+use super::group_scrape;
+use crate::broker::Broker;
 
 /// Collects the current state. `address` is the node's client-facing address, if known.
 pub async fn of_node(broker: &Arc<Broker>, address: Option<String>) -> NodeState {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use milena_replication::system::blocking;
+use milena_replication::telemetry::state::NodeState;
 use serde_json::json;
 use tokio::time::MissedTickBehavior;
 
 use super::node_state;
 use crate::broker::Broker;
-use crate::system::blocking;
-use crate::telemetry::state::NodeState;
 
 /// Exports the metrics until the runtime shuts down, if a collector is configured.
 pub async fn export_metrics(broker: Arc<Broker>) {

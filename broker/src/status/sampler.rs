@@ -7,16 +7,16 @@ use std::time::{Duration, SystemTime};
 use milena_admin::health::{NodeObservations, PartitionHealth};
 use milena_admin::history::Metric;
 use milena_protocol::api::ApiKey;
+use milena_replication::telemetry::history::{GROUP_INTERVAL, INTERVAL};
+use milena_replication::telemetry::logging::problems_logged;
+use milena_replication::telemetry::metrics::DURATION_BOUNDS_US;
+use milena_replication::telemetry::topic_rates::TopicReading;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::blocked_consumers::BlockedConsumers;
 use super::group_samples::sample_groups;
 use crate::broker::Broker;
 use crate::ca::certificates::expiring_certificates;
-use crate::telemetry::history::{GROUP_INTERVAL, INTERVAL};
-use crate::telemetry::logging::problems_logged;
-use crate::telemetry::metrics::DURATION_BOUNDS_US;
-use crate::telemetry::topic_rates::TopicReading;
 
 /// Takes samples until the runtime shuts down.
 pub async fn sample(broker: Arc<Broker>) {

@@ -4,9 +4,9 @@
 use milena_admin::format::names::{Name, NameKind, rewrite_names};
 use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
+use milena_replication::security::{AclResource, Visibility, rename_keys};
+use milena_replication::telemetry::client_metrics::{ClientDetails, ClientSummary};
 
-use crate::security::{AclResource, Visibility, rename_keys};
-use crate::telemetry::client_metrics::{ClientDetails, ClientSummary};
 use crate::tiering::hide_in_tier_problems;
 
 /// Hides the names in a health report, and adds the hidden partitions that are degraded.

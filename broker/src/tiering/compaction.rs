@@ -13,6 +13,8 @@ use bytes::Bytes;
 use milena_cluster::configs::{ConfigResolver, broker_keys, topic_keys};
 use milena_cluster::tier::{Change, Manifest, ObjectId, RemoteCompaction, TierObject};
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_replication::system::clock::WallClock;
+use milena_replication::system::tasks;
 use milena_storage::{
     AbortedTransaction, CompactionBudget, DetachedCompaction, DetachedPass, FilteredBatches,
     ReadError,
@@ -27,8 +29,6 @@ use super::reader::aborted_transaction;
 use super::remote_log::RemoteLog;
 use super::state::{COMPACTION_SHARES, Tiering};
 use super::upload::aborted_range;
-use crate::system::clock::WallClock;
-use crate::system::tasks;
 
 /// A result of this size is not merged with the next.
 const MERGED_BYTES: usize = MAX_OBJECT_BYTES / 2;

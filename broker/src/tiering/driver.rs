@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use milena_client::backoff::Backoff;
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::peers::BrokerConnectionPool;
+use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_replication::system::tasks;
 
 use super::error::TieringError;
 use super::follower::TierFollower;
@@ -13,9 +16,6 @@ use super::remote_log::RemoteLog;
 use super::scrub::scrub_partitions;
 use super::state::Tiering;
 use super::switch_off;
-use crate::peers::BrokerConnectionPool;
-use crate::system::log_suppressor::LogSuppressor;
-use crate::system::tasks;
 
 /// The pause after a failed step. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);

@@ -5,10 +5,9 @@ use std::ops::Range;
 
 use milena_cluster::tier::Impasse;
 use milena_protocol::ids::{NodeId, Offset};
+use milena_replication::system::blocking;
 use milena_storage::{ReadError, StorageError};
 use milena_tier::TierError;
-
-use crate::system::blocking;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TieringError {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::Manifest;
 use milena_protocol::ids::Offset;
+use milena_replication::system::clock::WallClock;
 use milena_tier::first_lost_object;
 use tokio::time::Instant;
 
@@ -17,7 +18,6 @@ use super::error::{TieringError, on_disk};
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use super::{compare, cut};
-use crate::system::clock::WallClock;
 
 /// A long local retention needs this many reads of the manifest within its time.
 const RELOADS_PER_RETENTION: u32 = 4;

@@ -11,6 +11,8 @@ use milena_cluster::tier::{
     Verdict, Writer, has_later_epoch, reconcile,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_replication::system::clock::WallClock;
+use milena_replication::system::entropy;
 use milena_tier::backup::check_owner;
 use milena_tier::{TierError, TierWriter, load_manifest};
 use tokio::time::Instant;
@@ -24,8 +26,6 @@ use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use super::upload::Uploader;
 use super::{compare, cut, switch_off};
-use crate::system::clock::WallClock;
-use crate::system::entropy;
 
 /// How often the bucket is searched for objects whose upload took effect after it had failed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);

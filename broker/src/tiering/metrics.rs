@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use milena_replication::telemetry::scrape::MetricType;
+use milena_replication::telemetry::scrape::page::{FeatureMetrics, MetricsPage, NO_LABELS};
+use milena_replication::telemetry::scrape::partitions::{MAX_PARTITIONS, percent};
+
 use super::state::Tiering;
 use super::status::PartitionTierStatus;
-use crate::telemetry::scrape::MetricType;
-use crate::telemetry::scrape::page::{FeatureMetrics, MetricsPage, NO_LABELS};
-use crate::telemetry::scrape::partitions::{MAX_PARTITIONS, percent};
 
 /// A metric's name, its help, and its value for one partition.
 type TierMetric = (&'static str, &'static str, fn(&PartitionTierStatus) -> u64);

@@ -12,13 +12,12 @@ use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use milena_cluster::tier::TokenHolder;
+use milena_replication::system::private_file;
 use milena_tier::TierError;
 use milena_tier::store::StoreUrl;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-
-use crate::system::private_file;
 
 const FILE_NAME: &str = "bucket-writer";
 

@@ -3,6 +3,7 @@
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Manifest, ObjectId};
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_replication::system::clock::WallClock;
 use milena_tier::backup::load_checkpoints;
 use milena_tier::{
     ManifestAge, TierError, commit_unlisted, keep_unlisted, manifest_age, mark_outdated,
@@ -12,7 +13,6 @@ use milena_tier::{
 use super::error::TieringError;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
-use crate::system::clock::WallClock;
 
 /// Fails if an earlier manifest has been put back. A claim would turn the later objects into
 /// garbage.

@@ -16,6 +16,8 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{AbortedRange, Manifest};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::{blocking, tasks};
 use milena_storage::{
     AbortedTransaction, ReadError, ReadLimit, ReadSlice, StorageError, remote_batches,
 };
@@ -24,8 +26,6 @@ use super::error::TieringError;
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
-use crate::replicas::partition::Partition;
-use crate::system::{blocking, tasks};
 
 /// The pause before a failed remote read is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

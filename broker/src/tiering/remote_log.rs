@@ -9,6 +9,9 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use milena_cluster::tier::{Checkpoint, EpochStart, LocalLog, Manifest, ObjectId, TierPartition};
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::clock::WallClock;
+use milena_replication::system::log_suppressor::LogSuppressor;
 use milena_storage::EpochEntry;
 use milena_tier::store::Store;
 use milena_tier::{TierError, TierWriter};
@@ -18,9 +21,6 @@ use tokio::time::Instant;
 
 use super::error::TieringError;
 use super::status::{PartitionTierStatus, TransferCounts};
-use crate::replicas::partition::Partition;
-use crate::system::clock::WallClock;
-use crate::system::log_suppressor::LogSuppressor;
 
 /// How long a failed read is reported if no client reads that offset again.
 const FAILED_READ_MEMORY: Duration = Duration::from_secs(120);

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use milena_cluster::tier::uploaded_end;
 use milena_protocol::ids::Offset;
+use milena_replication::replicas::maintenance::UploadedCopies;
+use milena_replication::replicas::partition::Partition;
 use milena_storage::ReadLimit;
 
 use super::error::TieringError;
 use super::state::Tiering;
-use crate::replicas::maintenance::UploadedCopies;
-use crate::replicas::partition::Partition;
 
 const READ_BYTES: usize = 1 << 20;
 

@@ -7,13 +7,13 @@ use milena_admin::tier::{RestorableTopic, StoreRequests, TierProblems, TierRepor
 use milena_cluster::configs::{ConfigResolver, StaticValues, TopicTiering, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{DeletedTopic, controller_failure};
+use milena_replication::metadata::MetadataCache;
+use milena_replication::system::clock::WallClock;
+use milena_replication::telemetry::backup::{BackupBoard, BackupTask};
 use milena_tier::store::StoreCounts;
 
 use super::state::Tiering;
 use super::status::PartitionTierStatus;
-use crate::metadata::MetadataCache;
-use crate::system::clock::WallClock;
-use crate::telemetry::backup::{BackupBoard, BackupTask};
 use crate::zookeeper::ZooKeeperService;
 
 /// An upload is late when it has waited this much longer than twice the upload interval.

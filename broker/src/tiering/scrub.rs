@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
+use milena_replication::system::entropy;
 use milena_tier::TierReader;
 
 use super::audit::AUDIT_INTERVALS;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
-use crate::system::entropy;
 
 /// The pause between two rounds, in upload intervals.
 const ROUND_INTERVALS: u32 = 2 * AUDIT_INTERVALS;

@@ -9,6 +9,8 @@ use milena_cluster::tier::{Manifest, TierObject};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::run::Batches;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
 use milena_storage::{
     AbortedTransaction, FoundOffset, LogReader, ReadError, ReadLimit, StorageError, remote_batches,
 };
@@ -16,8 +18,6 @@ use milena_storage::{
 use super::error::TieringError;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
 
 /// The size of the batches that are searched for the first record that a consumer would see.
 const AGE_SEARCH_BYTES: usize = 1 << 20;

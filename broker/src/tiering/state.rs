@@ -10,6 +10,10 @@ use milena_cluster::configs::{
 use milena_cluster::tier::{BucketOwner, Checkpoint};
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::config::Config;
+use milena_replication::peers::BrokerConnectionPool;
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::replicas::partition::Partition;
 use milena_tier::layout::GroupKind;
 use milena_tier::store::{self, CountedStore, Credentials, StoreUrl};
 use milena_tier::{TierError, TierReader};
@@ -21,10 +25,6 @@ use super::origin::{DirectoryOrigin, TokenState};
 use super::quota::TransferQuota;
 use super::remote_log::RemoteLog;
 use super::status::PartitionTierStatus;
-use crate::config::Config;
-use crate::peers::BrokerConnectionPool;
-use crate::replicas::ReplicaManager;
-use crate::replicas::partition::Partition;
 
 /// The size of all objects that are being uploaded at one time, in MiB.
 const UPLOAD_BUDGET_MIB: usize = 256;

@@ -15,6 +15,7 @@ use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use milena_protocol::ids::{NodeId, Offset, Timestamp};
+use milena_replication::system::clock::WallClock;
 use milena_tier::TierWriter;
 use milena_tier::backup::check_owner;
 
@@ -23,7 +24,6 @@ use super::error::{TieringError, on_disk};
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
-use crate::system::clock::WallClock;
 
 /// The pause of a leader until its followers have confirmed its log start.
 pub(super) const CONFIRM_PAUSE: Duration = Duration::from_millis(200);

@@ -12,6 +12,7 @@ use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken, settings_revision};
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::system::{blocking, entropy};
 use milena_tier::TierError;
 use milena_tier::backup::{StoredToken, check_owner};
 use milena_tier::store::Store;
@@ -21,7 +22,6 @@ use super::origin::{TokenCheck, TokenStanding, TokenState};
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::{Bucket, Tiering};
-use crate::system::{blocking, entropy};
 
 /// The longest pause between two reads of the token.
 const MAX_POLL_PAUSE: Duration = Duration::from_secs(1);

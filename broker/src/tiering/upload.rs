@@ -9,13 +9,13 @@ use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, UploadPolicy};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
+use milena_replication::system::clock::WallClock;
 use milena_storage::{AbortedTransaction, LogReader, ProducerSnapshot, ReadLimit};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
 
 use super::error::{TieringError, on_disk};
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
-use crate::system::clock::WallClock;
 
 /// Under a quota, an object holds what the quota allows in a second, but at least this much.
 const LEAST_THROTTLED_BYTES: u64 = 1 << 20;

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::{Checkpoint, TierPartition};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::clock::WallClock;
 use milena_zookeeper::TreeBackup;
 use tokio::time::{sleep, timeout};
 
 use super::log::{self, CommitError};
 use super::roles::PARTITION;
 use super::service::{BackupState, ZooKeeperService};
-use crate::replicas::partition::Partition;
-use crate::system::clock::WallClock;
 
 /// How long a restored node may take to lead the new topic.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(120);

@@ -9,6 +9,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use milena_replication::config::Config;
+use milena_replication::limits::memory_budget::{MemoryBudget, MemoryReservation};
+use milena_replication::security::SessionWatch;
 use milena_zookeeper::wire::{DecodeError, MAX_FRAME_BYTES, frame_length};
 use milena_zookeeper::{Client, Output, SENT_REPORT_BYTES};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -17,9 +20,6 @@ use super::four_letter_words;
 use super::messages::ClientInput;
 use super::service::{ClientLink, ZooKeeperService};
 use crate::client_stream::{ClientStream, is_temporary};
-use crate::config::Config;
-use crate::limits::memory_budget::{MemoryBudget, MemoryReservation};
-use crate::security::SessionWatch;
 
 /// The limit on the first frame, which has 45 bytes.
 const MAX_FIRST_FRAME_BYTES: usize = 1024;

@@ -3,10 +3,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use milena_replication::config::Config;
 use milena_zookeeper::ServerCounters;
 
 use super::service::ZooKeeperService;
-use crate::config::Config;
 
 /// Clients choose features by the leading number. Some require a build date, which Milena lacks.
 const VERSION: &str =

@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::system::blocking;
+use milena_replication::system::clock::{SteadyClock, WallClock};
+use milena_replication::system::entropy::new_uuid;
 use milena_zookeeper::{Now, Output, Recovered, Round, Server, ServerCounters, ServerSettings};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,9 +19,6 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
 use super::messages::{self, ClientInput};
-use crate::system::blocking;
-use crate::system::clock::{SteadyClock, WallClock};
-use crate::system::entropy::new_uuid;
 
 /// How long a poll waits for output.
 const POLL_WAIT: Duration = Duration::from_millis(500);

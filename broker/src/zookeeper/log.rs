@@ -8,12 +8,14 @@ use bytes::Bytes;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_replication::replicas::partition::{
+    AppendReceipt, NotAcknowledged, Partition, ProduceError,
+};
+use milena_replication::system::blocking;
+use milena_replication::system::clock::WallClock;
 use tokio::time::sleep;
 
 use super::leader::Leader;
-use crate::replicas::partition::{AppendReceipt, NotAcknowledged, Partition, ProduceError};
-use crate::system::blocking;
-use crate::system::clock::WallClock;
 
 /// The pause between attempts to append while too few replicas are in sync.
 const ISR_RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 
+use milena_replication::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 use milena_zookeeper::Server;
 
 use super::service::ZooKeeperService;
-use crate::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 
 impl FeatureMetrics for ZooKeeperService {
     fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {

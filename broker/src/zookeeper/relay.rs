@@ -7,14 +7,14 @@ use bytes::{Bytes, BytesMut};
 use milena_client::connection::Connection;
 use milena_protocol::api::relay_zookeeper::RelayZooKeeperRequest;
 use milena_protocol::ids::NodeId;
+use milena_replication::peers::BrokerConnector;
+use milena_replication::system::entropy::random_u64;
 use milena_zookeeper::ServerCounters;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::leader::Route;
 use super::messages::{self, ClientInput};
-use crate::peers::BrokerConnector;
-use crate::system::entropy::random_u64;
 
 /// A request takes no further input once it has this size.
 const REQUEST_BYTES: usize = 512 << 10;

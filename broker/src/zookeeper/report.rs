@@ -2,9 +2,9 @@
 
 use milena_admin::zookeeper_status::{EphemeralNode, ZooKeeperSession, ZooKeeperStatus};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
+use milena_replication::security::{AclResource, Visibility};
 
 use super::service::ZooKeeperService;
-use crate::security::{AclResource, Visibility};
 
 /// The most sessions, and the most ephemeral nodes, in a report.
 const MAX_LISTED: usize = 10_000;

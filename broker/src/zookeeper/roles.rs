@@ -10,6 +10,9 @@ use milena_cluster::metadata::image::{MetadataImage, OWN_FORMATS_LEVEL, ZOOKEEPE
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::Compression;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
+use milena_replication::system::named_task::TaskBoard;
 use milena_zookeeper::{Recovered, TICK_MS};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -20,9 +23,6 @@ use super::relay::Relay;
 use super::service::{Backend, ZooKeeperService};
 use super::standby::Standby;
 use crate::coordinators::InternalTopic;
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
-use crate::system::named_task::TaskBoard;
 
 pub(super) const PARTITION: PartitionIndex = PartitionIndex(0);
 /// The bounds of the backoff after a role has failed.

@@ -7,6 +7,9 @@ use std::time::Duration;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::Checkpoint;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
+use milena_replication::config::Config;
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_replication::system::entropy::random_u64;
 use milena_zookeeper::{Client, Output, ServerCounters, ServerSettings};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -18,10 +21,7 @@ use super::messages::ClientInput;
 use super::relay::Relay;
 use super::standby::Standby;
 use super::traffic::Traffic;
-use crate::config::Config;
 use crate::coordinators::CoordinatorResources;
-use crate::peers::{BrokerConnector, PeerPurpose};
-use crate::system::entropy::random_u64;
 
 /// How long a new connection waits for a leader. Waiting is faster than a client's backoff, but a
 /// node that is cut off must let the client try another one.

@@ -3,11 +3,10 @@
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::record::record::Records;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::replicas::replay::each_batch_below;
 use milena_storage::LogReader;
 use milena_zookeeper::{Recovered, Replay, TreeBackup};
-
-use crate::replicas::partition::Partition;
-use crate::replicas::replay::each_batch_below;
 
 /// The end of the replayed records.
 #[derive(Clone, Copy)]

@@ -8,9 +8,10 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::time::Duration;
 
+use milena_replication::config::SecureFiles;
+
 use super::error::AuthorityFileError;
 use super::identity_files::{IdentityFiles, read_or_empty, remove, write};
-use crate::config::SecureFiles;
 
 /// How long the admission of another node's key is valid.
 const LIFETIME: Duration = Duration::from_secs(3600);

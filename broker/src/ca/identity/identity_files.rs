@@ -10,13 +10,13 @@ use milena_auth::rustls::ClientConfig;
 use milena_auth::tls::{CertificateStore, Identity, PinnedCa, pinned_client_config};
 use milena_auth::{properties, text};
 use milena_cluster::trust::{CaCertificate, CaState};
+use milena_replication::config::SecureFiles;
+use milena_replication::system::private_file;
 use parking_lot::Mutex;
 
 use super::damaged_files::set_aside;
 use super::error::AuthorityFileError;
 use super::protocol::CA_PROTOCOL;
-use crate::config::SecureFiles;
-use crate::system::private_file;
 
 /// Keeps an older CA state from overwriting a newer one.
 static ADOPTING: Mutex<()> = Mutex::new(());

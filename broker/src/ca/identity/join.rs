@@ -8,6 +8,8 @@ use milena_auth::authority::Authority;
 use milena_auth::join_token::JoinToken;
 use milena_auth::rustls::{CertificateError, Error as TlsError};
 use milena_auth::tls::{PinnedCa, pinned_client_config};
+use milena_replication::config::SecureFiles;
+use milena_replication::system::local_hosts::local_hosts;
 
 use super::ca_connection::CaConnection;
 use super::error::AuthorityFileError;
@@ -16,8 +18,6 @@ use super::meta_properties::{self, CLUSTER_ID};
 use super::protocol::{CA_PROTOCOL, CaRequest, CaResponse, CertificateRequest, MAX_HOSTS};
 use super::shared_join::{GRANTED, SHARED_JOIN_PROTOCOL};
 use super::store;
-use crate::config::SecureFiles;
-use crate::system::local_hosts::local_hosts;
 
 /// How long connecting, and one exchange, may take.
 const TIMEOUT: Duration = Duration::from_secs(10);

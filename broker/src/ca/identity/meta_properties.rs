@@ -1,7 +1,8 @@
 //! Reads a node's identity from `meta.properties` in its data directory.
 
+use milena_replication::config::SecureFiles;
+
 use super::error::AuthorityFileError;
-use crate::config::SecureFiles;
 
 /// The key of the directory id, which is unique to the node.
 pub(super) const DIRECTORY_ID: &str = "directory.id";

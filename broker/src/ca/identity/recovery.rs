@@ -7,14 +7,14 @@ use milena_auth::authority::RequestedKey;
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::tls::Identity;
 use milena_cluster::trust::CaState;
+use milena_replication::config::SecureFiles;
+use milena_replication::system::local_hosts::local_hosts;
 
 use super::admission::admit_key;
 use super::damaged_files::set_aside;
 use super::error::AuthorityFileError;
 use super::identity_files::{IdentityFiles, read_or_empty, write};
 use super::{meta_properties, store};
-use crate::config::SecureFiles;
-use crate::system::local_hosts::local_hosts;
 
 /// The lifetime of a certificate that a voter issues to itself. It may wait long for its admission.
 const LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);

@@ -13,13 +13,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use milena_auth::join_token::{InvalidSecret, JoinSecret};
 use milena_auth::text;
 use milena_cluster::trust::JoinRejection;
+use milena_replication::config::SecureFiles;
+use milena_replication::system::private_file;
 use parking_lot::Mutex;
 
 use super::error::AuthorityFileError;
 use super::meta_properties::{self, CLUSTER_ID, DIRECTORY_ID};
 use super::store;
-use crate::config::SecureFiles;
-use crate::system::private_file;
 
 const LOGGER: &str = "milena_broker::authority::shared_join";
 

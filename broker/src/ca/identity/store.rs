@@ -10,12 +10,12 @@ use milena_auth::client_properties::ClientProperties;
 use milena_auth::properties::write_entry;
 use milena_client::admin::generated_password;
 use milena_cluster::configs::broker_keys;
+use milena_replication::config::{ADMINISTRATOR, ClientCa, Config, HostPort, Secret, SecureFiles};
+use milena_replication::system::local_hosts::local_hosts;
+use milena_replication::system::private_file;
 
 use super::error::AuthorityFileError;
 use super::protocol::MAX_HOSTS;
-use crate::config::{ADMINISTRATOR, ClientCa, Config, HostPort, Secret, SecureFiles};
-use crate::system::local_hosts::local_hosts;
-use crate::system::private_file;
 
 /// The lifetime of a node's first certificate. The node renews it at startup.
 pub(super) const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);

@@ -4,12 +4,12 @@ use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::ca_key_fingerprint;
 use milena_auth::join_token::{JoinSecret, JoinToken, MAX_LIFETIME};
+use milena_replication::config::{HostPort, SecureFiles, parse_properties};
 
 use super::error::AuthorityFileError;
 use super::identity_files::IdentityFiles;
 use super::meta_properties::{self, DIRECTORY_ID};
 use super::store;
-use crate::config::{HostPort, SecureFiles, parse_properties};
 
 /// Why a token could not be issued.
 #[derive(Debug, thiserror::Error)]

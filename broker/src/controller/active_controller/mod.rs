@@ -11,13 +11,13 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::api::Request;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_replication::config::{Config, HostPort};
+use milena_replication::peers::{NodeDialer, PeerPurpose};
+use milena_replication::system::log_suppressor::LogSuppressor;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::config::{Config, HostPort};
 use crate::controller::{ControllerHandle, QuorumView};
-use crate::peers::{NodeDialer, PeerPurpose};
-use crate::system::log_suppressor::LogSuppressor;
 
 const LOGGER: &str = "milena_broker::drivers::active_controller";
 

@@ -9,10 +9,10 @@ use milena_protocol::api::create_topics::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::BrokerEpoch;
+use milena_replication::replicas::isr_changes::ControllerChannel;
 
 use super::ActiveController;
 use crate::controller::DecisionContext;
-use crate::replicas::isr_changes::ControllerChannel;
 
 /// How long the controller may take to create a topic.
 const TIMEOUT_MS: i32 = 30_000;

@@ -12,15 +12,15 @@ use std::collections::BTreeMap;
 use milena_cluster::quorum::{QuorumEndpoint, QuorumRequest};
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
+use milena_replication::config::{Config, HostPort};
+use milena_replication::peers::{NodeDialer, PeerPurpose};
+use outbound_request::{OutboundRequest, SenderContext};
+use peer_sender::PeerSender;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{Sender, channel, error::TrySendError};
 use tokio::task::AbortHandle;
 
-use crate::config::{Config, HostPort};
 use crate::controller::{ControllerInbox, OutgoingRequest};
-use crate::peers::{NodeDialer, PeerPurpose};
-use outbound_request::{OutboundRequest, SenderContext};
-use peer_sender::PeerSender;
 
 const LOGGER: &str = "milena_broker::quorum_network";
 

@@ -3,9 +3,9 @@
 use milena_cluster::quorum::{CorrelationId, QuorumRequest};
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
+use milena_replication::peers::NodeDialer;
 
 use crate::controller::ControllerInbox;
-use crate::peers::NodeDialer;
 
 /// A request and the address it goes to.
 pub(super) struct OutboundRequest {

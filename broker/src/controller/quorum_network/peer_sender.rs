@@ -7,11 +7,11 @@ use milena_client::error::ClientError;
 use milena_cluster::quorum::{QuorumEnvelope, QuorumMessage, QuorumRequest, QuorumResponse};
 use milena_cluster::wire::{BadQuorumResponse, WireMessage};
 use milena_protocol::ids::NodeId;
+use milena_replication::peers::is_refused;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, timeout};
 
 use super::outbound_request::{OutboundRequest, SenderContext};
-use crate::peers::is_refused;
 
 const LOGGER: &str = "milena_broker::quorum_network::peer_sender";
 

@@ -11,18 +11,18 @@ use milena_coordinators::key_migration::{
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Sequence};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_replication::config::Config;
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::replicas::error_codes::produce_code;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
+use milena_replication::system::clock::WallClock;
 use tokio::time::timeout;
 
 use super::super::load;
 use super::super::resources::CoordinatorResources;
 use super::partition_reader::PartitionReader;
-use crate::config::Config;
-use crate::peers::{BrokerConnector, PeerPurpose};
-use crate::replicas::ReplicaManager;
-use crate::replicas::error_codes::produce_code;
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
-use crate::system::clock::WallClock;
 
 const LOGGER: &str = "milena_broker::drivers::coordinator::migration::copy";
 

@@ -8,12 +8,12 @@ use milena_client::backoff::Backoff;
 use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
 use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_replication::replicas::partition::{Partition, TxnMarker};
+use milena_replication::system::clock::WallClock;
+use milena_replication::system::tasks;
 
 use super::super::shard::CoordinatorShard;
 use super::copy::PartitionMigration;
-use crate::replicas::partition::{Partition, TxnMarker};
-use crate::system::clock::WallClock;
-use crate::system::tasks;
 
 const LOGGER: &str = "milena_broker::drivers::coordinator::migration::follow_up";
 

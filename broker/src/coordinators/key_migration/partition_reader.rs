@@ -11,14 +11,14 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::record::run::Batches;
+use milena_replication::peers::BrokerConnector;
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
 use milena_storage::ReadLimit;
 use tokio::time::{Instant, sleep};
 
 use super::super::load::each_entry;
-use crate::peers::BrokerConnector;
-use crate::replicas::ReplicaManager;
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
 
 /// The number of bytes per read.
 const CHUNK_BYTES: i32 = 1 << 20;

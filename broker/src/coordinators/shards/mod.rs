@@ -12,6 +12,10 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use milena_replication::replicas::event_digest::PartitionEvent;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::system::blocking;
+use milena_replication::telemetry::stages;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
@@ -20,10 +24,6 @@ use super::key_migration::{KeyMigration, PartitionMigration, spawn_follow_up};
 use super::load;
 use super::resources::CoordinatorResources;
 use super::shard::{CoordinatorShard, EffectHandler, ShardContext};
-use crate::replicas::event_digest::PartitionEvent;
-use crate::replicas::partition::Partition;
-use crate::system::blocking;
-use crate::telemetry::stages;
 
 const LOGGER: &str = "milena_broker::drivers::coordinator::shards";
 

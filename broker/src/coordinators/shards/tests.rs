@@ -10,13 +10,13 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord, TopicRecord};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_replication::metadata::MetadataCache;
+use milena_replication::replicas::ReplicaManager;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
 
 use super::super::shard::tests::EchoMachine;
 use super::*;
 use crate::controller::active_controller::ActiveController;
-use crate::metadata::MetadataCache;
-use crate::replicas::ReplicaManager;
 
 const TOPIC: &str = "t";
 const TOPIC_ID: Uuid = Uuid::from_u128(9 << 64);

@@ -13,17 +13,17 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use milena_admin::format::names::with_names;
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::system::threads::{ThreadState, threads_of, waiting_for_devices};
+use milena_replication::system::{service_manager, tasks, thread_work};
+use milena_replication::telemetry::metrics::Metrics;
+use milena_replication::telemetry::stalls::Stall;
 use tokio::time::timeout;
 
 use self::clocks::{ClockWatch, Clocks};
 use self::threads::ThreadWatch;
 use crate::controller::ControllerHandle;
 use crate::diagnostics::flight_recorder::{FlightRecorder, OpenRequest};
-use crate::replicas::ReplicaManager;
-use crate::system::threads::{ThreadState, threads_of, waiting_for_devices};
-use crate::system::{service_manager, tasks, thread_work};
-use crate::telemetry::metrics::Metrics;
-use crate::telemetry::stalls::Stall;
 
 const LOGGER: &str = "milena_broker::background::stall_watch";
 

@@ -7,10 +7,10 @@ use milena_admin::format::counts::counted;
 use milena_admin::format::names::{Name, NameKind};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::telemetry::stalls::Stall;
 
 use crate::diagnostics::flight_recorder::{OpenRequest, Stage};
-use crate::replicas::ReplicaManager;
-use crate::telemetry::stalls::Stall;
 
 /// A request is stalled if it occupies a thread, or its records stay uncommitted, for longer than
 /// this.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::replicas::ReplicaManager;
-use crate::system::thread_work::{self, ThreadWork, Work, WorkKind};
-use crate::system::threads::waits_for_device;
-use crate::telemetry::stalls::Stall;
 use milena_admin::format::counts::counted;
 use milena_admin::format::names::{Name, NameKind};
+use milena_replication::replicas::ReplicaManager;
+use milena_replication::system::thread_work::{self, ThreadWork, Work, WorkKind};
+use milena_replication::system::threads::waits_for_device;
+use milena_replication::telemetry::stalls::Stall;
 
 /// A lock is normally held for microseconds, so one that is still held at the next check has
 /// stalled.
@@ -140,8 +140,9 @@ pub fn thread_name(id: u32) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use milena_admin::format::names::{rewrite_names, with_names};
+
+    use super::*;
 
     /// A busy lock is not a stall, and a real stall is reported for as long as it lasts.
     #[test]

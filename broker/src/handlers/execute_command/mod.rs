@@ -11,12 +11,12 @@ use milena_cluster::controller::ControllerError;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::execute_command::{ExecuteCommandRequest, ExecuteCommandResponse};
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::backup::restore_topic;
 use crate::broker::forward::try_forward;
 use crate::broker::{Broker, client_change, resolve};
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 use crate::{balancer, ca};
 
 /// Executes a command here, or forwards it to the active controller.

@@ -10,11 +10,11 @@ use milena_cluster::controller::ControllerError;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::security::AclResourceType;
+use milena_replication::security::audit::{self, AuditedChange};
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
-use crate::security::AclResourceType;
-use crate::security::audit::{self, AuditedChange};
 
 /// Executes an authorized command, and returns the change to audit.
 pub(super) fn execute(

@@ -20,23 +20,23 @@ use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
+use milena_replication::limits::quota_meters::ClientQuota;
+use milena_replication::replicas::fetch_session::{
+    FetchContext, FetchPartitionKey, FetchSessionRequest, IdlePartitions, PartitionFetchParams,
+    WantedPartition,
+};
+use milena_replication::replicas::partition::Partition;
+use milena_replication::replicas::sweep::max_follower_sweep_interval;
+use milena_replication::request::tracer::FetchTimes;
+use milena_replication::request::{ListenerScope, RequestContext, ResponseAccounting};
+use milena_replication::security::{AclOperation, AclResource};
+use milena_replication::telemetry::otlp::span::OpenSpan;
 use milena_storage::FileView;
 use tokio::time::Instant;
 
 use super::quorum;
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
 use crate::broker::{Broker, throttle};
-use crate::limits::quota_meters::ClientQuota;
-use crate::replicas::fetch_session::{
-    FetchContext, FetchPartitionKey, FetchSessionRequest, IdlePartitions, PartitionFetchParams,
-    WantedPartition,
-};
-use crate::replicas::partition::Partition;
-use crate::replicas::sweep::max_follower_sweep_interval;
-use crate::request::tracer::FetchTimes;
-use crate::request::{ListenerScope, RequestContext, ResponseAccounting};
-use crate::security::{AclOperation, AclResource};
-use crate::telemetry::otlp::span::OpenSpan;
 
 mod follower_logs;
 mod read;

@@ -5,12 +5,12 @@ use std::ops::ControlFlow;
 use milena_cluster::replica::FollowerFetch;
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_cluster::replica::read_replica::rack_aware;
+use milena_replication::replicas::error_codes::read_code;
+use milena_replication::system::blocking;
 use milena_storage::{AbortedTransaction, LogOffsets, ReadError, ReadLimit, ReadSlice};
 
 use super::throttled::{ResponseBudget, ThrottleDecision};
 use super::*;
-use crate::replicas::error_codes::read_code;
-use crate::system::blocking;
 
 /// Whether a fetch reads for the first time.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -7,10 +7,10 @@
 use std::ops::ControlFlow;
 
 use milena_cluster::configs::{TopicTiering, broker_keys};
+use milena_replication::replicas::error_codes::read_code;
 use milena_storage::{LogOffsets, ReadLimit};
 
 use super::*;
-use crate::replicas::error_codes::read_code;
 use crate::tiering::{RemoteRead, TieredSlice};
 
 impl FetchOperation {

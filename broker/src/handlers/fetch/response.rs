@@ -5,11 +5,11 @@ use milena_protocol::api::fetch::{
     FetchTopicResponse,
 };
 use milena_protocol::codec::Records;
+use milena_replication::replicas::fetch_session::{FetchSession, PartitionUpdate, SentOffsets};
 
 use super::*;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
-use crate::replicas::fetch_session::{FetchSession, PartitionUpdate, SentOffsets};
 
 /// Copying fewer bytes costs less than the system call that sends them from their file.
 const MIN_FILE_VIEW_BYTES: usize = 128 * 1024;

@@ -1,14 +1,14 @@
 //! Decides when a fetch completes: immediately, or after its partitions' offsets have advanced.
 
 use milena_cluster::replica::quota::QuotaAllowance;
+use milena_replication::replicas::fetch_session::{FetchSession, SentOffsets, WatchedLists};
+use milena_replication::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
+use milena_replication::system::task_timer;
 use milena_storage::LogOffsets;
 
 use super::read::ReadAttempt;
 use super::remote::awaits_remote;
 use super::*;
-use crate::replicas::fetch_session::{FetchSession, SentOffsets, WatchedLists};
-use crate::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
-use crate::system::task_timer;
 
 /// Why a fetch stops waiting.
 enum WaitEnd {

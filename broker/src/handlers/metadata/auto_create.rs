@@ -8,11 +8,11 @@ use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 use milena_protocol::codec::Text;
 use milena_protocol::message::Message;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::handlers::create_topics;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
 
 /// How long a Metadata request waits for the topics that it creates, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;

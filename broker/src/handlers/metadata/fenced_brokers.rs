@@ -10,10 +10,10 @@
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
+use milena_replication::request::ConnectionPeer;
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
-use crate::request::ConnectionPeer;
 
 /// The fenced brokers that this client's Metadata responses still list.
 pub(super) fn still_listed(

@@ -20,12 +20,12 @@ use milena_protocol::api::metadata::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_replication::metadata::MetadataCache;
+use milena_replication::replicas::unreachable_leaders::UnreachableLeaders;
+use milena_replication::request::RequestContext;
+use milena_replication::security::AclOperation;
 
 use crate::broker::{Broker, resolve};
-use crate::metadata::MetadataCache;
-use crate::replicas::unreachable_leaders::UnreachableLeaders;
-use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// A broken connection is noticed within this time on a busy machine.
 const CONNECTION_LOSS_DELAY: Duration = Duration::from_millis(3);

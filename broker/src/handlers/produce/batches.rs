@@ -10,9 +10,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::record::expansion::estimate_plain_bytes;
 use milena_protocol::record::{Compression, SharedBatch};
+use milena_replication::replicas::error_codes::{AppendFault, append_fault};
 use milena_storage::AppendError;
-
-use crate::replicas::error_codes::{AppendFault, append_fault};
 
 const NO_RECORDS: &str = "the partition's data contains no record batch";
 const ONE_BATCH: &str = "a produce request must contain exactly one record batch per partition";

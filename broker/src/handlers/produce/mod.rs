@@ -13,6 +13,9 @@ pub mod transaction_verification;
 
 use std::sync::Arc;
 
+use batches::{
+    FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches,
+};
 use milena_cluster::replica::rejected_batches::{BatchSequences, NamedPartition};
 use milena_protocol::api::produce::{
     ProduceBatchError, ProduceCurrentLeader, ProduceNodeEndpoint, ProducePartitionResponse,
@@ -22,29 +25,26 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::expansion::ExpansionBudget;
 use milena_protocol::record::{Batch, Compression, SharedBatch};
+use milena_replication::replicas::back_pressure;
+use milena_replication::replicas::error_codes::{AppendFault, append_fault};
+use milena_replication::replicas::partition::{
+    AckRequirement, AppendReceipt, NotAcknowledged, Partition, ProduceError,
+};
+use milena_replication::request::{ConnectionPeer, RequestContext};
+use milena_replication::security::AclOperation;
+use milena_replication::system::blocking::{run_blocking_in_place, run_in_place_if};
+use milena_replication::system::task_timer;
+use milena_replication::telemetry::stages;
 use milena_storage::{AppendError, LogReader, StorageError};
 use tokio::time::Instant;
+use transaction_verification::{
+    VerificationRequest, VerificationResults, VerificationStatus, producer_in_transaction,
+};
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
-use crate::replicas::back_pressure;
-use crate::replicas::error_codes::{AppendFault, append_fault};
-use crate::replicas::partition::{
-    AckRequirement, AppendReceipt, NotAcknowledged, Partition, ProduceError,
-};
-use crate::request::{ConnectionPeer, RequestContext};
-use crate::security::AclOperation;
-use crate::system::blocking::{run_blocking_in_place, run_in_place_if};
-use crate::system::task_timer;
-use crate::telemetry::stages;
-use batches::{
-    FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches,
-};
-use transaction_verification::{
-    VerificationRequest, VerificationResults, VerificationStatus, producer_in_transaction,
-};
 
 /// The client id that may write to Kafka's internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";

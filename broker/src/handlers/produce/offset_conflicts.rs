@@ -9,10 +9,9 @@
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::Batch;
 use milena_protocol::record::expected_offset::OffsetConflict;
-
-use crate::replicas::error_codes::AppendFault;
-use crate::replicas::partition::Partition;
-use crate::request::ClientSoftware;
+use milena_replication::replicas::error_codes::AppendFault;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::request::ClientSoftware;
 
 /// Returns the fault to report for a rejected batch. Faults other than conflicts are unchanged.
 pub(super) fn adapt_to_client(

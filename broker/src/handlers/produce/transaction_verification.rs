@@ -19,14 +19,14 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::Batch;
+use milena_replication::replicas::partition::Partition;
+use milena_replication::request::RequestContext;
+use milena_replication::security::{AclOperation, AclResource};
+use milena_replication::telemetry::stages;
 
 use super::batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches};
 use crate::broker::resolve::{self, TopicKey};
 use crate::broker::{Broker, transactions};
-use crate::replicas::partition::Partition;
-use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
-use crate::telemetry::stages;
 
 /// The first version of Produce that comes without AddPartitionsToTxn.
 const FIRST_IMPLICIT: i16 = 12;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use failed_directories::UnreportedFailures;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
@@ -18,17 +19,15 @@ use milena_cluster::wire::broker_epoch;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
+use milena_replication::config::{is_cordoned, unknown_cordoned_dirs};
+use milena_replication::metadata::MetadataCache;
+use milena_replication::telemetry::names::TruncatedList;
 use milena_storage::{LogDirectory, StorageError};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::config::{is_cordoned, unknown_cordoned_dirs};
 use crate::controller::active_controller::ActiveController;
 use crate::controller::{ControllerHandle, QuorumView};
 use crate::membership::removal_notice::{NodeMembership, RemovalNotice};
-use crate::metadata::MetadataCache;
-use crate::telemetry::names::TruncatedList;
-
-use failed_directories::UnreportedFailures;
 
 pub use error::{EndOfLife, JoinError, StaleRegistration};
 

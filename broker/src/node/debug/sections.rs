@@ -8,13 +8,13 @@ use milena_cluster::configs::{
     ConfigDescription, ConfigType, ConfigValueSource, ValueConstraint, describe_broker,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::system::named_task::TaskState;
+use milena_replication::system::thread_work::{self, ThreadWork, WorkKind};
 use serde::{Deserialize, Serialize};
 
 use crate::broker::Broker;
 use crate::diagnostics::flight_recorder::{RecordedRequest, Stage};
 use crate::diagnostics::stall_watch::threads::{locked, on_disk, thread_name};
-use crate::system::named_task::TaskState;
-use crate::system::thread_work::{self, ThreadWork, WorkKind};
 
 /// The time between the two samples. Work that is unchanged in both has stalled, at least briefly.
 const DEBUG_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);

@@ -27,6 +27,22 @@ use milena_protocol::metadata_record::{
     TopicRecord,
 };
 use milena_protocol::record::{Batch, BatchBuilder, BatchOptions};
+use milena_replication::config::Config;
+use milena_replication::limits::ClientLimits;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
+use milena_replication::replicas::fetch_session::FetchSessionCache;
+use milena_replication::replicas::fetcher::FetchRules;
+use milena_replication::replicas::fetcher::network::{
+    LeaderChannel, LeaderConnector, LeaderUnreachable,
+};
+use milena_replication::replicas::isr_changes::ControllerChannel;
+use milena_replication::replicas::partition::{AppendReceipt, Partition};
+use milena_replication::replicas::{ReplicaManager, fetcher, isr_changes};
+use milena_replication::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_replication::security::SecurityState;
+use milena_replication::system::clock::WallClock;
+use milena_replication::telemetry::metrics::Metrics;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -35,27 +51,13 @@ use crate::balancer::Balancer;
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
-use crate::config::Config;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::{ControllerHandle, Controllers};
 use crate::coordinators::{CoordinatorResources, Coordinators};
 use crate::diagnostics::Diagnostics;
 use crate::handlers;
-use crate::limits::ClientLimits;
-use crate::metadata::MetadataCache;
 use crate::network::listener;
-use crate::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
-use crate::replicas::fetch_session::FetchSessionCache;
-use crate::replicas::fetcher::FetchRules;
-use crate::replicas::fetcher::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
-use crate::replicas::isr_changes::ControllerChannel;
-use crate::replicas::partition::{AppendReceipt, Partition};
-use crate::replicas::{ReplicaManager, fetcher, isr_changes};
-use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
-use crate::security::SecurityState;
 use crate::share::{ShareGroups, state_changes};
-use crate::system::clock::WallClock;
-use crate::telemetry::metrics::Metrics;
 use crate::zookeeper::ZooKeeperService;
 
 pub const TOPIC: &str = "t";

@@ -11,10 +11,10 @@ use milena_protocol::ids::PartitionIndex;
 use milena_protocol::metadata_record::{
     MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
+use milena_replication::replicas::ReplicaManager;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
 
 use super::*;
-use crate::replicas::ReplicaManager;
 
 const NODE: NodeId = NodeId(1);
 

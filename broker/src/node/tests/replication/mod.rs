@@ -18,9 +18,8 @@ use milena_protocol::metadata_record::{
     FeatureLevelRecord, PartitionChangeRecord, RemoveTopicRecord,
 };
 use milena_protocol::record::{BatchBuilder, BatchOptions};
-
-use crate::replicas::error_codes::append_fault;
-use crate::replicas::partition::{NotAcknowledged, ProduceError};
+use milena_replication::replicas::error_codes::append_fault;
+use milena_replication::replicas::partition::{NotAcknowledged, ProduceError};
 
 const DURABLE: (&str, &str) = ("flush.messages", "1");
 const MIN_TWO: (&str, &str) = ("min.insync.replicas", "2");

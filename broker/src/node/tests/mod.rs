@@ -1,0 +1,3 @@
+//! Tests of several brokers in one process.
+
+mod replication;
