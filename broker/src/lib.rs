@@ -8,6 +8,9 @@
 
 #![forbid(unsafe_code)]
 
+#[macro_use]
+extern crate milena_replication;
+
 mod backup;
 mod balancer;
 mod broker;

@@ -6,6 +6,9 @@
 
 #![forbid(unsafe_code)]
 
+#[macro_use]
+pub mod log_macros;
+
 pub mod config;
 pub mod limits;
 pub mod metadata;

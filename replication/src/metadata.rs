@@ -160,7 +160,7 @@ impl UncleanElection {
         let own = elections.iter().filter(|it| it.leader == node);
         let partitions: Vec<_> = own.map(|it| PartitionName(&it.topic, it.partition)).collect();
         if !partitions.is_empty() {
-            tracing::warn!(
+            warn!(
                 partitions = partitions.len(),
                 which = %TruncatedList(&partitions),
                 leader = node.0,

@@ -82,7 +82,7 @@ pub async fn flush_before_stopping(broker: &Broker) {
     let _ = timeout(limit, flushing).await;
     let partitions = pending().count();
     if partitions > 0 {
-        tracing::warn!(partitions, "stopping with records that are not in the bucket yet");
+        warn!(partitions, "stopping with records that are not in the bucket yet");
     }
 }
 

@@ -25,7 +25,6 @@ use tokio::time::{Instant, sleep};
 use super::switch_off::SwitchOffWatch;
 use crate::broker::Broker;
 
-const LOGGER: &str = "milena_broker::background::backup";
 /// The longest pause between two checks for changes.
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest pause between two checks that the bucket still has the saved metadata.
@@ -195,7 +194,7 @@ async fn purge(
                 maintain(broker, vec![topic_id]).await;
             }
             Ok(objects) => {
-                tracing::info!(target: LOGGER, %topic_id, objects, "purged a deleted topic");
+                info!(%topic_id, objects, "purged a deleted topic");
             }
             Err(error) => result = Err(error),
         }
@@ -223,6 +222,6 @@ async fn maintain(broker: &Broker, purged: Vec<Uuid>) {
     let (local, fresh_id) = (&broker.controllers.local, new_uuid());
     let call = local.call(move |controller, now| controller.maintain_tier(now, fresh_id, &purged));
     if let Err(error) = call.await {
-        tracing::debug!(target: LOGGER, %error, "cannot update the metadata about the bucket");
+        debug!(%error, "cannot update the metadata about the bucket");
     }
 }

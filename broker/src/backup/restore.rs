@@ -28,7 +28,6 @@ use super::offsets::save_changed;
 use super::zookeeper::restore_tree;
 use crate::broker::{Broker, groups};
 
-const LOGGER: &str = "milena_broker::background::backup";
 /// The number of records, topics or offsets in one batch.
 const BATCH_SIZE: usize = 200;
 /// How long a coordinator may take to become available.
@@ -92,7 +91,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
     let directory = std::fs::File::open(&broker.config.metadata_log_dir);
     directory.and_then(|directory| directory.sync_all()).map_err(about_file)?;
     let (topics, group_offsets) = (saved.topics.len(), plan.offsets.len());
-    tracing::info!(target: LOGGER, topics, group_offsets, "restored the cluster from the bucket");
+    info!(topics, group_offsets, "restored the cluster from the bucket");
     Ok(())
 }
 

@@ -89,7 +89,7 @@ async fn run_round(
     if let Some(BalanceHold::Unmeasured(brokers)) = &hold
         && missing_reports.is_news()
     {
-        tracing::warn!(
+        warn!(
             ?brokers,
             "the balancer waits for brokers to report their disk usage; a dedicated controller \
              needs their inter.broker.listener.name and its security settings to request it"
@@ -111,7 +111,7 @@ async fn run_round(
         Ok(true) => SHORT_PAUSE,
         Ok(false) => WAITING_PAUSE,
         Err(error) => {
-            tracing::debug!(%error, "a step of the balancer failed; it plans again");
+            debug!(%error, "a step of the balancer failed; it plans again");
             WAITING_PAUSE
         }
     }
@@ -130,18 +130,18 @@ async fn apply(balancer: &Balancer, step: BalanceStep) -> Result<bool, ErrorCode
         let image = balancer.metadata.image();
         let now = image.topic(&partition.topic).and_then(|it| it.partition(partition.partition));
         if now.is_some_and(|it| !it.is_reassigning()) {
-            tracing::warn!(%partition, "cancelled a move that made no progress");
+            warn!(%partition, "cancelled a move that made no progress");
         }
     }
     let mut by_reason: BTreeMap<MoveReason, (usize, u64)> = BTreeMap::new();
     for step in &started {
         let (partition, reason) = (&step.id, step.reason.name());
-        tracing::debug!(%partition, from = ?step.before, to = ?step.after, reason, "moving");
+        debug!(%partition, from = ?step.before, to = ?step.after, reason, "moving");
         let (partitions, bytes) = by_reason.entry(step.reason).or_default();
         (*partitions, *bytes) = (*partitions + 1, *bytes + step.copied_bytes());
     }
     for (reason, (partitions, bytes)) in &by_reason {
-        tracing::info!(partitions, bytes, reason = reason.name(), "the balancer starts moves");
+        info!(partitions, bytes, reason = reason.name(), "the balancer starts moves");
     }
     if has_ended || by_reason.contains_key(&MoveReason::Leaders) {
         // Elects the new preferred leaders now, rather than at the next check.

@@ -35,7 +35,7 @@ pub(super) async fn remove(balancer: &Balancer, node: NodeId) -> Result<(), Erro
     // In a secure cluster, only this lets the unregistration revoke the node's certificate.
     controller.call(move |controller, _| controller.forget_vote(node)).await?;
     if controller.call(move |controller, _| controller.finish_removal(node)).await? {
-        tracing::info!(node = node.0, "removed a drained node from the cluster");
+        info!(node = node.0, "removed a drained node from the cluster");
     }
     Ok(())
 }

@@ -20,8 +20,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
 
-const LOGGER: &str = "milena_broker::handlers::forward";
-
 /// How long a change waits for an active controller: longer than an election, and shorter than
 /// clients' request timeout.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -74,8 +72,8 @@ pub async fn try_forward<R: Request>(
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
-        tracing::debug!(
-            target: LOGGER, api = ?R::KEY, %error, "cannot forward to the active controller"
+        debug!(
+            api = ?R::KEY, %error, "cannot forward to the active controller"
         );
         if error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
             broker.controllers.active.log_forwarding_rejection();

@@ -14,8 +14,6 @@ use tokio::time::Instant;
 use super::identity::renew_shared_certificate;
 use crate::broker::Broker;
 
-const LOGGER: &str = "milena_broker::background::certificates";
-
 /// How often keystores are reloaded.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// How often the warning about a certificate that must be replaced is repeated.
@@ -34,12 +32,10 @@ pub async fn keep_certificates(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         match run_blocking_in_place(|| reload(config, None)) {
-            Ok(true) => tracing::info!(target: LOGGER, "new connections use a new certificate"),
+            Ok(true) => info!("new connections use a new certificate"),
             Ok(false) => {}
             Err(error) if failures.is_news() => {
-                tracing::warn!(
-                    target: LOGGER, error, "cannot renew a certificate; the old one stays in use"
-                );
+                warn!(error, "cannot renew a certificate; the old one stays in use");
             }
             Err(_) => {}
         }
@@ -69,7 +65,7 @@ impl UnfitCertificate {
             ValidityProblem::Ended => "a certificate has expired, so peers reject it",
             ValidityProblem::EndsSoon => "a certificate expires soon",
         };
-        tracing::warn!(target: LOGGER, file = place, valid = %validity, advice, "{what}");
+        warn!(file = place, valid = %validity, advice, "{what}");
     }
 }
 
@@ -151,7 +147,7 @@ pub fn begin_with_valid_certificates(config: &Config) {
             .map_err(|error| error.to_string())
             .and_then(|()| reload(config, Some(files)))
     {
-        tracing::warn!(target: LOGGER, error, "this node keeps using its old certificate");
+        warn!(error, "this node keeps using its old certificate");
     }
     unfit_certificates(config, SystemTime::now()).iter().for_each(UnfitCertificate::log);
 }

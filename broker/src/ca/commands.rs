@@ -143,7 +143,7 @@ pub async fn on_voter_removed(broker: &Broker, context: &RequestContext, node: N
         Ok(Some(change)) => broker.security.audit.changed(context.origin(), change),
         Ok(None) => {}
         // A leader that has removed its own vote resigns. The command then asks its successor.
-        Err(error) => tracing::info!(
+        Err(error) => info!(
             node = node.0,
             %error,
             "if this former voter is not a broker, `milena cluster remove` revokes its certificate"

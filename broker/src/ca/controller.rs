@@ -103,7 +103,7 @@ pub async fn lead(broker: &Broker, files: &SecureFiles) -> Result<bool, String> 
             ControllerDecision { records, response }
         };
         broker.controllers.local.call(initialize).await.map_err(|code| code.to_string())?;
-        tracing::info!("issuing a separate identity to each node");
+        info!("issuing a separate identity to each node");
         return Ok(true);
     };
     let mut reconciled = view.registry.clone();

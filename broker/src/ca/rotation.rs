@@ -29,8 +29,6 @@ use crate::broker::Broker;
 use crate::ca::{self, CaPeers, CaStatus};
 use crate::controller::QuorumView;
 
-const LOGGER: &str = "milena_broker::background::node_identity";
-
 /// The time between passes while nothing is pending.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The first and the longest time between passes while something is.
@@ -75,7 +73,7 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
     let mut failures = LogSuppressor::default();
     let token_key = TokenKeyFile::default();
     if let Some(advice) = admission_advice(&broker, &files) {
-        tracing::warn!(target: LOGGER, "{advice}");
+        warn!("{advice}");
     }
     loop {
         let view = registry.borrow_and_update().clone();
@@ -105,15 +103,9 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
                 let has_lasted =
                     failing_since.get_or_insert_with(Instant::now).elapsed() >= LOG_AFTER;
                 if has_lasted && failures.is_news() {
-                    tracing::warn!(
-                        target: LOGGER,
-                        error,
-                        "cannot update this node's certificate or keys; retrying"
-                    );
+                    warn!(error, "cannot update this node's certificate or keys; retrying");
                 } else {
-                    tracing::debug!(
-                        target: LOGGER, error, "cannot update this node's certificate or keys yet"
-                    );
+                    debug!(error, "cannot update this node's certificate or keys yet");
                 }
                 true
             }
@@ -146,9 +138,7 @@ pub async fn await_certificate(broker: &Broker, files: &SecureFiles, is_new: boo
         }
     };
     if timeout(START_TIMEOUT, waiting).await.is_err() {
-        tracing::warn!(
-            target: LOGGER, "this node serves clients with its previous certificate for now"
-        );
+        warn!("this node serves clients with its previous certificate for now");
     }
 }
 
@@ -210,7 +200,7 @@ impl Pass<'_> {
         if self.has_contact && self.view.is_committed {
             let (_, certificate) = IdentityFiles(self.files).identity()?;
             if let Err(error) = self.token_key.fetch(&self.peers(&certificate)).await {
-                tracing::debug!(target: LOGGER, error, "cannot fetch delegation-token.key");
+                debug!(error, "cannot fetch delegation-token.key");
             }
         }
         Ok(token_key::is_missing(self.broker))
@@ -247,7 +237,7 @@ impl Pass<'_> {
             |ca: &CaState| ca.stage == RotationStage::Stable && !ca.accepts_shared_identity;
         let lasting = if status.ca.as_ref().is_some_and(is_settled) { warnings } else { own };
         for warning in lasting.iter().filter(|warning| !previous.contains(warning)) {
-            tracing::warn!(target: LOGGER, "{warning}");
+            warn!("{warning}");
         }
     }
 
@@ -386,9 +376,7 @@ impl Pass<'_> {
             })?;
             self.use_files()?;
             let generation = ca.signer().generation;
-            tracing::info!(
-                target: LOGGER, ca = generation, needs_new_key, "this node has a new certificate"
-            );
+            info!(ca = generation, needs_new_key, "this node has a new certificate");
             if needs_new_key {
                 self.broker.config.identities().for_each(|it| it.retire_connections());
                 if is_serving && self.view.registry.nodes.len() > 1 {

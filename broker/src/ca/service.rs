@@ -90,7 +90,7 @@ fn audit_join(
         Err(reason) => {
             // The audit log only counts repetitions. Someone has a copy of a real token here.
             if *reason == JoinRejection::Used.to_string() {
-                tracing::warn!(%address, token, "a join token was presented a second time");
+                warn!(%address, token, "a join token was presented a second time");
             }
             let reason = format!("token {token}: {reason}");
             broker.guard(NODE_LISTENER, address).failed("JOIN_TOKEN", None, &reason);
@@ -124,7 +124,7 @@ struct Service<'a> {
 impl Service<'_> {
     fn ca(&self) -> Outcome<CaState> {
         let state = trusted_cas(self.broker, self.files).map_err(|error| {
-            tracing::debug!(%error, "the CA service is not available");
+            debug!(%error, "the CA service is not available");
             retry("the node cannot use its files; see its log")
         })?;
         state.ok_or_else(|| retry("the nodes do not have their own identities yet"))

@@ -75,6 +75,6 @@ impl TokenKeyFile {
         for key in of_listeners.chain([&broker.security.token_key]) {
             key.get_or_init(|| TokenKey::new(secret));
         }
-        tracing::info!("delegation-token.key is restored, and this node accepts delegation tokens");
+        info!("delegation-token.key is restored, and this node accepts delegation tokens");
     }
 }

@@ -10,8 +10,6 @@ use super::driver::ControllerDriver;
 use super::error::FatalError;
 use super::handle::{DecisionContext, DecisionJob, DecisionReply, ReplyTiming};
 
-const LOGGER: &str = "milena_broker::drivers::controller::decisions";
-
 impl ControllerDriver {
     /// Runs a controller decision and appends its records, which the next
     /// [`ControllerDriver::commit`] syncs.
@@ -104,7 +102,7 @@ impl ControllerDriver {
                 Err(FatalError(format!("cannot append to the metadata log: {error}")))
             }
             Err(error) => {
-                tracing::warn!(target: LOGGER, %error, "no disk space for a metadata change");
+                warn!(%error, "no disk space for a metadata change");
                 Ok(Err(ErrorCode::KAFKA_STORAGE_ERROR))
             }
         }

@@ -10,8 +10,6 @@ use tokio::time::timeout;
 
 use super::handle::ControllerHandle;
 
-const LOGGER: &str = "milena_broker::background::decoy_secret";
-
 /// The longest wait before another attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -27,8 +25,8 @@ pub async fn keep_decoy_secret(controller: ControllerHandle, metadata: Arc<Metad
             let stored =
                 controller.call(|controller, _| controller.create_decoy_secret(random.into()));
             if let Err(error) = stored.await {
-                tracing::debug!(
-                    target: LOGGER, %error, "the secret for SCRAM decoys is not stored yet"
+                debug!(
+                    %error, "the secret for SCRAM decoys is not stored yet"
                 );
             }
         }

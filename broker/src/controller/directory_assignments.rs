@@ -9,8 +9,6 @@ use milena_replication::replicas::ReplicaManager;
 
 use super::active_controller::ActiveController;
 
-const LOGGER: &str = "milena_broker::background::log_directories";
-
 /// The pause before a report is repeated.
 const REPORT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of replicas per report; Apache Kafka's controller rejects more.
@@ -33,13 +31,11 @@ pub async fn publish_directory_assignments(
             continue;
         };
         if code == ErrorCode::UNSUPPORTED_VERSION {
-            tracing::debug!(
-                target: LOGGER, "this metadata.version does not support directory assignments"
-            );
+            debug!("this metadata.version does not support directory assignments");
             continue;
         }
-        tracing::debug!(
-            target: LOGGER, %code, "the controller did not accept the directory assignments"
+        debug!(
+            %code, "the controller did not accept the directory assignments"
         );
         assignments.into_iter().for_each(|assignment| shared.retry_report(assignment));
         tokio::time::sleep(REPORT_RETRY_INTERVAL).await;

@@ -23,8 +23,6 @@ use tokio::time::{sleep_until, timeout};
 use super::handle::{ControllerHandle, QuorumView};
 use crate::controller::active_controller::listener_address;
 
-const LOGGER: &str = "milena_broker::background::failure_detection";
-
 /// The timeout of a probe. It is shorter than the connection's own timeouts, so that silence can be
 /// distinguished from an error.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -152,9 +150,7 @@ impl PeerWatch {
             }
             (DetectorOutput::Unresponsive(peer), WatchedPeers::Leader(..)) => {
                 if controller.quorum().leader == peer {
-                    tracing::debug!(
-                        target: LOGGER, node = peer.0, "the active controller does not respond"
-                    );
+                    debug!(node = peer.0, "the active controller does not respond");
                     controller.report_unresponsive_leader(peer);
                 }
             }
@@ -165,7 +161,7 @@ impl PeerWatch {
     /// Runs a probe. An error counts as a response: only silence shows that a peer is frozen, while
     /// a wrong address or password shows nothing about it.
     fn probe(&self, peer: NodeId, connect: impl Future<Output = ()> + Send + 'static) {
-        tracing::debug!(target: LOGGER, node = peer.0, "probing an unresponsive node");
+        debug!(node = peer.0, "probing an unresponsive node");
         let controller = self.controller.clone();
         tasks::spawn(async move {
             if timeout(PROBE_TIMEOUT, connect).await.is_ok() {

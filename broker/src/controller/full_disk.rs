@@ -7,8 +7,6 @@ use std::time::{Duration, Instant};
 
 use milena_storage::{AppendError, StorageError};
 
-const LOGGER: &str = "milena_broker::drivers::controller::full_disk";
-
 /// How long the only voter waits for space before it exits.
 pub(super) const SPACE_TIMEOUT: Duration = Duration::from_secs(3600);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -24,8 +22,7 @@ pub(super) fn append_when_there_is_space<T>(
     if !is_full(&result) || timeout.is_zero() {
         return result;
     }
-    tracing::error!(
-        target: LOGGER,
+    error!(
         "the disk of the metadata log is full: no metadata can change until space is freed there"
     );
     let deadline = Instant::now() + timeout;
@@ -33,9 +30,5 @@ pub(super) fn append_when_there_is_space<T>(
         std::thread::sleep(RETRY_INTERVAL);
         result = append();
     }
-    result.inspect(|_| {
-        tracing::warn!(
-            target: LOGGER, "the disk of the metadata log has free space again"
-        )
-    })
+    result.inspect(|_| warn!("the disk of the metadata log has free space again"))
 }

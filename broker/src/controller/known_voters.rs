@@ -11,8 +11,6 @@ use milena_storage::checkpoint::DurabilityLevel;
 use milena_storage::disk::state_file::{Frame, trailer_path};
 use milena_storage::{Disk, LogDirectory};
 
-const LOGGER: &str = "milena_broker::drivers::controller::known_voters";
-
 const NAME: &str = "quorum-voters";
 
 /// Whether the file in a directory that is not open yet names more than one voter.
@@ -78,8 +76,8 @@ impl KnownVoters {
         let ids: Vec<String> = self.ids.iter().map(ToString::to_string).collect();
         let (text, level) = (format!("{}\n", ids.join(",")), DurabilityLevel::PowerLoss);
         if let Err(error) = Frame::Detached.replace(&*self.disk, &self.path, &text, level) {
-            tracing::warn!(
-                target: LOGGER, path = %self.path.display(), %error, "cannot persist the voter set"
+            warn!(
+                path = %self.path.display(), %error, "cannot persist the voter set"
             );
         }
     }

@@ -8,8 +8,6 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::metadata_record::MetadataRecord;
 
-const LOGGER: &str = "milena_broker::drivers::controller::leader_duties";
-
 /// The state of the active controller's duties during one epoch.
 pub(super) struct LeaderDuties {
     epoch: LeaderEpoch,
@@ -70,11 +68,9 @@ impl LeaderDuties {
             controller.fence_expired_broker(now, &self.sessions);
         let broker = response?;
         if self.sessions.has_ended(broker) {
-            tracing::warn!(target: LOGGER, broker = broker.0, "fenced: its process has exited");
+            warn!(broker = broker.0, "fenced: its process has exited");
         } else {
-            tracing::warn!(
-                target: LOGGER, broker = broker.0, "fenced: no heartbeat within the session timeout"
-            );
+            warn!(broker = broker.0, "fenced: no heartbeat within the session timeout");
         }
         Some(records)
     }
@@ -91,11 +87,7 @@ impl LeaderDuties {
         let ControllerDecision { records, response: partitions } = controller.run_maintenance();
         self.next_leader_check = now.plus(controller.maintenance_interval(partitions));
         if partitions > 0 {
-            tracing::info!(
-                target: LOGGER,
-                partitions,
-                "elected preferred leaders, or leaders for offline partitions"
-            );
+            info!(partitions, "elected preferred leaders, or leaders for offline partitions");
         }
         records
     }
@@ -113,7 +105,7 @@ impl LeaderDuties {
             controller.remove_expired_tokens(now.wall);
         self.next_token_check = now.instant.plus(controller.token_check_interval(tokens));
         if tokens > 0 {
-            tracing::info!(target: LOGGER, tokens, "expired delegation tokens were removed");
+            info!(tokens, "expired delegation tokens were removed");
         }
         records
     }

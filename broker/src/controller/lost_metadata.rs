@@ -10,8 +10,6 @@ use super::error::FatalError;
 use super::known_voters::KnownVoters;
 use super::metadata_log;
 
-const LOGGER: &str = "milena_broker::drivers::controller::lost_metadata";
-
 /// Whether a node has kept metadata in this directory before.
 pub(super) fn has_had_metadata(directory: &LogDirectory, voters: &KnownVoters) -> bool {
     directory.may_have_registered() || !voters.ids().is_empty() || voters.is_damaged()
@@ -67,7 +65,7 @@ pub(super) fn repair_locally(
         }
         repair.commit()?;
         let (path, cause) = (damage.path.display(), damage.kind);
-        tracing::warn!(target: LOGGER, %path, %cause, "repaired the metadata log");
+        warn!(%path, %cause, "repaired the metadata log");
     }
 }
 
@@ -78,8 +76,8 @@ pub(super) fn truncate_at_damage(
     now: Timestamp,
 ) -> Result<(), StorageError> {
     let (path, cause, start) = (damage.path.display(), damage.kind, damage.offsets.start);
-    tracing::error!(
-        target: LOGGER, %path, %cause, start_offset = start.0,
+    error!(
+        %path, %cause, start_offset = start.0,
         "the metadata log is damaged; its records from there on are quarantined"
     );
     log.expect_current_end()?;
@@ -105,8 +103,7 @@ pub(super) fn explain_damage(directory: &LogDirectory, damage: &DamagedRange) ->
 
 /// Logs how the node handles an incomplete metadata log.
 pub(super) fn log_incomplete(log: &Log, cause: IncompleteLog) {
-    tracing::warn!(
-        target: LOGGER,
+    warn!(
         path = %log.path().display(),
         end_offset = log.log_end_offset().0,
         %cause,
@@ -124,8 +121,7 @@ pub(super) fn complete(log: &mut Log, led_from: Option<Offset>) -> Result<(), St
         && from < end
     {
         let loss = format!("offsets {from} to {} are lost, and any later ones", end.plus(-1));
-        tracing::error!(
-            target: LOGGER,
+        error!(
             partition = metadata_log::DIRECTORY,
             report = %log.loss_report_path().display(),
             "{loss}: no voter has them. Restore the data directory from a backup, or recreate the \

@@ -17,8 +17,6 @@ use milena_storage::LogDirectory;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
 use milena_storage::disk::{Disk, OpenMode};
 
-const LOGGER: &str = "milena_broker::drivers::metadata_log";
-
 /// The metadata log's name as a topic.
 pub const TOPIC: &str = "__cluster_metadata";
 /// The directory of the log.
@@ -90,8 +88,8 @@ impl QuorumFiles {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(error) => {
                     let path = path.display();
-                    tracing::error!(
-                        target: LOGGER, %path, %error, "skipping a damaged metadata snapshot"
+                    error!(
+                        %path, %error, "skipping a damaged metadata snapshot"
                     );
                 }
             }

@@ -18,8 +18,6 @@ use milena_replication::system::descriptors::DescriptorAllocation;
 use milena_replication::telemetry::metrics::Metrics;
 use tokio::sync::mpsc::UnboundedSender;
 
-const LOGGER: &str = "milena_broker::drivers::metadata_publisher";
-
 /// The parts of a broker to which metadata is applied.
 #[derive(Clone)]
 pub struct PublishTargets {
@@ -102,7 +100,7 @@ impl MetadataPublisher {
                 && !error.is_offline()
             {
                 let path = directory.path().display();
-                tracing::error!(target: LOGGER, %path, %error, "cannot write the broker epoch");
+                error!(%path, %error, "cannot write the broker epoch");
             }
         }
     }

@@ -20,8 +20,6 @@ use tokio::time::sleep;
 use super::handle::ControllerHandle;
 use super::metadata_log;
 
-const LOGGER: &str = "milena_broker::background::scrubber";
-
 /// How many times a pass tries to replace damaged metadata, and the pause after each attempt.
 const METADATA_ATTEMPTS: usize = 10;
 const METADATA_PAUSE: Duration = Duration::from_secs(1);
@@ -42,8 +40,8 @@ pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: Contro
                 damage.append(&mut found);
                 throttle(&context, bytes).await;
             }
-            Ok(Err(error)) => tracing::warn!(
-                target: LOGGER, %error, "cannot scrub the metadata snapshots"
+            Ok(Err(error)) => warn!(
+                %error, "cannot scrub the metadata snapshots"
             ),
             Err(_) => return,
         }
@@ -56,14 +54,14 @@ pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: Contro
         };
         if damage.is_empty() && !board.reports_of(key).is_empty() {
             board.repairs.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(target: LOGGER, "a new snapshot has replaced the damaged metadata");
+            warn!("a new snapshot has replaced the damaged metadata");
         }
         board.publish(key, damage.iter().map(report).collect());
         let Some(DamagedRange { path, bytes, kind, .. }) = damage.first() else { return };
         if attempt == 0 {
             let (path, position) = (path.display(), bytes.start);
-            tracing::error!(
-                target: LOGGER, %path, position, cause = %kind, "metadata is damaged on this disk"
+            error!(
+                %path, position, cause = %kind, "metadata is damaged on this disk"
             );
         }
         controller.replace_damaged_metadata();

@@ -28,8 +28,6 @@ use super::full_disk::append_when_there_is_space;
 use super::known_voters::KnownVoters;
 use super::metadata_log::QuorumFiles;
 
-const LOGGER: &str = "milena_broker::drivers::controller::metadata_store";
-
 /// The metadata log with its snapshots, and the metadata that they hold.
 pub(super) struct MetadataStore {
     pub log: Log,
@@ -164,8 +162,7 @@ impl MetadataStore {
             // The replica fetches again, and then gets the snapshot that replaces these records.
             Err(error @ ReadError::Corrupt { .. }) if from <= self.image().offset() => {
                 if !self.is_damaged.replace(true) {
-                    tracing::error!(
-                        target: LOGGER,
+                    error!(
                         %error,
                         "the metadata log is damaged; a snapshot replaces it"
                     );
@@ -191,8 +188,8 @@ impl MetadataStore {
             Ok(None) => false,
             Err(error) => {
                 let end_offset = piece.snapshot.end_offset.0;
-                tracing::warn!(
-                    target: LOGGER, end_offset, %error, "cannot read a metadata snapshot"
+                warn!(
+                    end_offset, %error, "cannot read a metadata snapshot"
                 );
                 false
             }
@@ -260,8 +257,7 @@ impl MetadataStore {
                 Ok(snapshot) => snapshot,
                 Err(error) => {
                     let end_offset = id.end_offset.0;
-                    tracing::warn!(
-                        target: LOGGER,
+                    warn!(
                         end_offset,
                         %error,
                         "received a damaged snapshot; fetching it again"

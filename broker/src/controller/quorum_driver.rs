@@ -23,8 +23,6 @@ use super::pending_decisions::PendingDecisions;
 use super::quorum_meter::QuorumMeter;
 use super::snapshot_schedule::{SnapshotRules, SnapshotSchedule};
 
-const LOGGER: &str = "milena_broker::drivers::controller::quorum_driver";
-
 /// Sends a request to another member, without waiting. The quorum retries lost requests.
 pub type QuorumOutbox = Box<dyn FnMut(OutgoingRequest) + Send>;
 
@@ -158,13 +156,11 @@ impl QuorumDriver {
         self.snapshots.restart();
         match written {
             Ok((newest, base)) => {
-                tracing::info!(
-                    target: LOGGER, end_offset = end_offset.0, "metadata snapshot written"
-                );
+                info!(end_offset = end_offset.0, "metadata snapshot written");
                 Some(QuorumInput::SnapshotTaken { newest, base })
             }
             Err(error) => {
-                tracing::warn!(target: LOGGER, %error, "cannot write a metadata snapshot");
+                warn!(%error, "cannot write a metadata snapshot");
                 None
             }
         }
@@ -228,23 +224,19 @@ impl QuorumDriver {
                 .write_state(&state)
                 .map_err(|error| FatalError(format!("cannot persist the vote: {error}")))?,
             QuorumOutput::BecomeLeader { epoch, .. } => {
-                tracing::info!(target: LOGGER, epoch = epoch.0, "leading the metadata quorum");
+                info!(epoch = epoch.0, "leading the metadata quorum");
             }
             QuorumOutput::ResignLeader => {
                 self.meter.resigned();
-                tracing::info!(target: LOGGER, "no longer leading the metadata quorum");
+                info!("no longer leading the metadata quorum");
                 self.decisions.give_up();
             }
             QuorumOutput::BecomeFollower { epoch, leader: Some(leader) } => {
                 let (epoch, leader) = (epoch.0, leader.0);
-                tracing::info!(target: LOGGER, epoch, leader, "following the metadata quorum");
+                info!(epoch, leader, "following the metadata quorum");
             }
             QuorumOutput::BecomeFollower { epoch, leader: None } => {
-                tracing::info!(
-                    target: LOGGER,
-                    epoch = epoch.0,
-                    "the metadata quorum has no known leader"
-                );
+                info!(epoch = epoch.0, "the metadata quorum has no known leader");
             }
             QuorumOutput::Append(append) => {
                 let waits = self.may_block && self.view.borrow().members.len() == 1;
@@ -264,7 +256,7 @@ impl QuorumDriver {
             }
             QuorumOutput::TrimLog(start_offset) => {
                 if let Err(error) = self.store.trim(start_offset, (self.clock)()) {
-                    tracing::warn!(target: LOGGER, %error, "cannot trim the metadata log");
+                    warn!(%error, "cannot trim the metadata log");
                 }
             }
             // `step` reports this to its caller.
@@ -342,9 +334,7 @@ impl QuorumDriver {
         let Some((membership, changes)) = self.store.install(snapshot, (self.clock)())? else {
             return Ok(QuorumInput::SnapshotDamaged(snapshot));
         };
-        tracing::info!(
-            target: LOGGER, end_offset = snapshot.end_offset.0, "metadata snapshot installed"
-        );
+        info!(end_offset = snapshot.end_offset.0, "metadata snapshot installed");
         self.snapshots.restart();
         self.reply_to_committed(Some(changes));
         Ok(QuorumInput::SnapshotInstalled(snapshot, membership))

@@ -30,8 +30,6 @@ use super::metadata_log::{self, QuorumFiles};
 use super::metadata_store::MetadataStore;
 use super::snapshot_schedule::SnapshotRules;
 
-const LOGGER: &str = "milena_broker::drivers::controller::restore";
-
 /// The inputs that a driver needs besides its state on disk.
 pub struct RestoreOptions<'a> {
     pub node: NodeId,
@@ -90,7 +88,7 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
                 let advice = "No other voter depends on its vote: remove the file and start again";
                 return Err(FatalError(format!("{error}. {advice}")));
             }
-            tracing::error!(target: LOGGER, %error, "this voter has lost its vote, and catches up");
+            error!(%error, "this voter has lost its vote, and catches up");
             // The rules for a voter that has lost records keep it from voting twice.
             log.mark_incomplete().map_err(|error| damaged(&error))?;
             None
@@ -171,8 +169,8 @@ pub(super) fn open_log(
         .open_log(metadata_log::TOPIC, Uuid::METADATA_TOPIC, PartitionIndex(0), config)
         .map_err(|error| FatalError(error.to_string()))?;
     if let Some(damage) = log.damage().filter(|damage| damage.may_be_missed) {
-        tracing::error!(
-            target: LOGGER, topic = metadata_log::TOPIC, %damage, "damaged metadata was removed"
+        error!(
+            topic = metadata_log::TOPIC, %damage, "damaged metadata was removed"
         );
     }
     Ok(log)

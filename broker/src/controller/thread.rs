@@ -15,8 +15,6 @@ use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerHandle};
 use super::work_queue::{self, ReceiveOutcome, WorkReceiver};
 
-const LOGGER: &str = "milena_broker::drivers::controller::thread";
-
 /// The maximum number of events that share one sync.
 const MAX_BATCH: usize = 256;
 /// A thread that handled no events for this long has stalled, on the disk or with its whole
@@ -77,8 +75,7 @@ impl ControllerDriver {
     /// Terminates the process after an error. The next start recovers from disk.
     fn end_process_on_error(&self, result: Result<(), FatalError>) {
         if let Err(error) = result {
-            tracing::error!(
-                target: LOGGER,
+            error!(
                 path = %self.quorum.store.log.path().display(),
                 %error,
                 "the metadata log cannot be used, so the node exits; fix the cause or replace the \
@@ -134,7 +131,7 @@ impl ControllerDriver {
             // Heartbeats, fetches and responses from the stall are still in the queue.
             if let Some(duties) = &mut self.duties {
                 let stalled_ms = stall.as_millis();
-                tracing::warn!(target: LOGGER, stalled_ms, "the controller thread was delayed");
+                warn!(stalled_ms, "the controller thread was delayed");
                 duties.extend_sessions(began, stall);
             }
             self.step(QuorumInput::Stalled)?;
@@ -199,8 +196,7 @@ impl ControllerDriver {
         }
         let partitions = self.decide(|controller| controller.demote_broker(broker))?;
         if partitions > 0 {
-            tracing::warn!(
-                target: LOGGER,
+            warn!(
                 broker = broker.0,
                 partitions,
                 "demoted: the broker does not respond, so its partitions continue without it; it \

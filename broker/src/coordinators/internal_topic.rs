@@ -12,8 +12,6 @@ use milena_replication::system::entropy::new_uuid;
 
 use super::resources::CoordinatorResources;
 
-const LOGGER: &str = "milena_broker::drivers::coordinator::internal_topic";
-
 /// A topic that coordinators write.
 #[derive(Clone, Debug)]
 pub struct InternalTopic {
@@ -90,8 +88,10 @@ impl InternalTopic {
             }
             Err(error) => {
                 let (name, reason) = (self.name, error.message);
-                tracing::error!(
-                    target: LOGGER, topic = name, reason, "cannot create a coordinator's internal \
+                error!(
+                    topic = name,
+                    reason,
+                    "cannot create a coordinator's internal \
                         topic"
                 );
                 Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)

@@ -15,8 +15,6 @@ use tokio::time::timeout;
 
 use super::shards::CoordinatorShards;
 
-const LOGGER: &str = "milena_broker::background::coordinators";
-
 /// The backoff bounds for retrying coordinators that failed to load.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -25,8 +23,8 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// still needs its markers written.
 pub async fn load_transactions(transactions: Arc<CoordinatorShards<TransactionCoordinator>>) {
     if let Some(code) = transactions.all().await.missing {
-        tracing::warn!(
-            target: LOGGER, %code, "cannot load some transactions; the next request retries"
+        warn!(
+            %code, "cannot load some transactions; the next request retries"
         );
     }
 }
@@ -37,7 +35,7 @@ pub async fn maintain_groups(
     mut deleted: UnboundedReceiver<Vec<Text>>,
 ) {
     if let Some(code) = groups.all().await.missing {
-        tracing::warn!(target: LOGGER, %code, "cannot load some groups; the next request retries");
+        warn!(%code, "cannot load some groups; the next request retries");
     }
     while let Some(topics) = deleted.recv().await {
         // A coordinator that cannot be loaded now removes the offsets when it loads.
@@ -46,8 +44,7 @@ pub async fn maintain_groups(
             if let Err(code) = requested {
                 // They are not served for a new topic with the same name, because its id differs.
                 let partition = shard.partition();
-                tracing::debug!(
-                    target: LOGGER,
+                debug!(
                     %partition, %code,
                     "cannot remove the offsets of deleted topics yet"
                 );

@@ -40,8 +40,6 @@ use super::shard::CoordinatorShard;
 use super::shards::CoordinatorShards;
 use super::txn_marker_batch::TxnMarkerBatch;
 
-const LOGGER: &str = "milena_broker::background::txn_markers";
-
 /// The topic of the group coordinators.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// How long a marker may wait to be committed before it counts as failed.
@@ -283,8 +281,7 @@ impl MarkerWriter {
         for (at, outcome) in &outcomes {
             if let MarkerOutcome::Failed(code) = outcome {
                 let partition = PartitionName(&at.topic, at.partition);
-                tracing::debug!(
-                    target: LOGGER,
+                debug!(
                     transactional_id = %id, %partition, %code,
                     "cannot write a transaction marker"
                 );
@@ -295,8 +292,7 @@ impl MarkerWriter {
         if let Err(code) = self.shard.ask(TransactionRequest::Report(report)).await {
             // The next coordinator of this partition writes the markers again.
             let partition = self.shard.partition();
-            tracing::debug!(
-                target: LOGGER,
+            debug!(
                 %partition, %code,
                 "the coordinator did not accept the result of writing transaction markers"
             );

@@ -9,8 +9,6 @@ use milena_protocol::api::add_partitions_to_txn::{
 use milena_protocol::codec::Text;
 use milena_replication::peers::BatchedRequest;
 
-const LOGGER: &str = "milena_broker::inter_broker::txn_partitions";
-
 /// Partitions that are added to transactions, or checked to be in them.
 #[derive(Debug)]
 pub enum TxnPartitionBatch {}
@@ -35,8 +33,8 @@ impl BatchedRequest for TxnPartitionBatch {
     ) -> BTreeMap<Text, Self::Reply> {
         if !response.error_code.is_none() {
             let code = response.error_code;
-            tracing::warn!(
-                target: LOGGER, %code, "a broker failed to add partitions to transactions"
+            warn!(
+                %code, "a broker failed to add partitions to transactions"
             );
         }
         let results = response.results_by_transaction.into_iter();

@@ -109,7 +109,7 @@ pub async fn handle(
                 Ok(found.map_or(NOT_FOUND, |it| (it.timestamp, it.offset, it.leader_epoch)))
             }
             Err(error) => {
-                tracing::error!(%partition, %error, "cannot search the log for a timestamp");
+                error!(%partition, %error, "cannot search the log for a timestamp");
                 Err(ErrorCode::KAFKA_STORAGE_ERROR)
             }
         };

@@ -56,7 +56,7 @@ fn accept_metrics(
         Ok(report) => clients.keep(id, report),
         Err(error) => {
             let (client, address) = (&context.client_id, context.peer.remote);
-            tracing::debug!(?client, %address, %error, "rejected a client's metrics");
+            debug!(?client, %address, %error, "rejected a client's metrics");
             clients.reject(id, error);
             return Err(error);
         }

@@ -34,7 +34,7 @@ pub async fn keep_registered(
             && !is_registered(&metadata.image(), &registration);
         if is_due {
             if let Err(code) = channel.decided(registration.to_request()).await {
-                tracing::debug!(%code, "the controller is not registered yet");
+                debug!(%code, "the controller is not registered yet");
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         } else if view.changed().await.is_err() {

@@ -240,7 +240,7 @@ impl FormationWait {
             let silent = node.servers.iter().zip(responses);
             let silent = silent.filter(|(_, response)| **response == BootstrapResponse::Silence);
             let silent: Vec<String> = silent.map(|(server, _)| server.to_string()).collect();
-            tracing::warn!(
+            warn!(
                 no_answer = silent.join(", "),
                 why,
                 "waiting for a majority of controller.quorum.bootstrap.servers to form a cluster"

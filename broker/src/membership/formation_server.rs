@@ -96,7 +96,7 @@ impl FormationDesk {
         let is_node = self.authorizer.allows(origin, operation, resource);
         if !is_node && self.rejections.lock().is_news() {
             let principal = &peer.requester.principal;
-            tracing::warn!(
+            warn!(
                 client = %peer.remote,
                 "ignoring a request from a new node: if it belongs to this cluster, add \
                  {principal} to super.users"
@@ -168,7 +168,7 @@ async fn serve(stream: TcpStream, peer: ConnectionPeer, desk: Arc<FormationDesk>
     match timeout(CONNECTION_TIMEOUT, converse(stream, peer, &desk)).await {
         Ok(Ok(()) | Err(AdmissionError::Closed)) | Err(_) => {}
         Ok(Err(error)) => {
-            tracing::debug!(%remote, %error, "ignoring a request from another new node")
+            debug!(%remote, %error, "ignoring a request from another new node")
         }
     }
 }

@@ -81,7 +81,7 @@ pub async fn replicate_internal_topics(broker: Arc<Broker>) {
             refused = begin(&broker, topics).await.err().unwrap_or(ErrorCode::NONE);
         } else {
             let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-            tracing::warn!(
+            warn!(
                 partitions,
                 %refused,
                 "partitions of internal topics still have too few replicas: reassign them to more \
@@ -113,7 +113,7 @@ async fn begin(
     let codes: Vec<ErrorCode> = each.map(|partition| partition.error_code).collect();
     let partitions = codes.iter().filter(|code| code.is_none()).count();
     if partitions > 0 {
-        tracing::info!(
+        info!(
             partitions,
             "adding this node as a replica of internal topics that have too few replicas"
         );

@@ -15,8 +15,6 @@ use crate::broker::Broker;
 use crate::broker::readiness::CHECK_INTERVAL;
 use crate::controller::QuorumView;
 
-const LOGGER: &str = "milena_broker::background::reachability";
-
 /// The initial backoff after a failed check. It doubles up to [`CHECK_INTERVAL`].
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a node stays ready without a quorum leader: longer than an election takes.
@@ -49,7 +47,7 @@ async fn check_repeatedly(network: BrokerConnector, node: NodeId) {
                 CHECK_INTERVAL
             }
             Err(error) => {
-                tracing::debug!(target: LOGGER, broker = node.0, %error, "cannot reach a broker");
+                debug!(broker = node.0, %error, "cannot reach a broker");
                 backoff.next_delay()
             }
         };
@@ -66,8 +64,7 @@ pub async fn watch_leader_contact(broker: Arc<Broker>) {
         if timeout(MAX_TIME_WITHOUT_LEADER, view.wait_for(has_contact)).await.is_err() {
             broker.readiness.set_cut_off(true);
             if view.borrow().is_catching_up {
-                tracing::warn!(
-                    target: LOGGER,
+                warn!(
                     "this node started with an empty disk and cannot find the leader of the \
                      metadata quorum; unless the cluster is new, it cannot vote until it has \
                      caught up or all other voters are running: start them"

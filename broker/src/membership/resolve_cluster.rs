@@ -81,7 +81,7 @@ pub async fn resolve_cluster(
         // A node whose `--join` names itself is the first node.
         config.join = None;
         if joining.cluster_id.is_none() {
-            tracing::warn!(
+            warn!(
                 "--join points to this node itself, so it creates a new cluster; if it belonged to \
                  a cluster and lost its data, stop it and --join another node of that cluster"
             );
@@ -108,7 +108,7 @@ pub async fn resolve_cluster(
         }
         match agree_on_founder(config, &mut joining, &servers).await? {
             FormationDecision::Begin => {
-                tracing::info!("this node is creating a new cluster");
+                info!("this node is creating a new cluster");
                 config.quorum.has_begun = true;
                 return Ok(None);
             }
@@ -191,7 +191,7 @@ async fn check_cluster(config: &Config, ours: &str) -> Result<(), JoinError> {
         Ok(Ok(_)) => Ok(()),
         // The node knows other servers of its cluster.
         Ok(Err(error)) => {
-            tracing::info!(%server, %error, "the server in --join does not respond");
+            info!(%server, %error, "the server in --join does not respond");
             Ok(())
         }
         Err(_) => Ok(()),
@@ -247,7 +247,7 @@ async fn learn_cluster(
             }
         }
     };
-    tracing::info!(cluster_id = cluster.id, node_id = id.0, "joining a cluster");
+    info!(cluster_id = cluster.id, node_id = id.0, "joining a cluster");
     // Configured voters need no record.
     if config.join.is_some() || config.quorum.voters.is_empty() {
         keep(config, joining, &cluster)?;
@@ -317,7 +317,7 @@ impl<'a> ServerSearch<'a> {
             return Err(JoinError::Unreachable { servers: self.servers.to_vec(), why });
         }
         if now >= self.log_at {
-            tracing::warn!(server = %self.server(), why, "cannot join yet; retrying");
+            warn!(server = %self.server(), why, "cannot join yet; retrying");
             self.log_at = now + LOG_INTERVAL;
         }
         self.requested_count += 1;

@@ -77,16 +77,16 @@ async fn apply(candidacy: VoterCandidacy, is_missed: &AtomicBool) -> Result<(), 
         }
         match outcome {
             Ok(true) => {
-                tracing::info!("this node is a voter of the metadata quorum");
+                info!("this node is a voter of the metadata quorum");
                 candidacy.record_vote();
                 return Ok(());
             }
             Ok(false) | Err(ErrorCode::DUPLICATE_VOTER | ErrorCode::REQUEST_TIMED_OUT) => {}
             Err(ErrorCode::UNSUPPORTED_VERSION) => {
-                tracing::info!("this cluster has static voters: this node stays an observer");
+                info!("this cluster has static voters: this node stays an observer");
                 return Ok(());
             }
-            Err(code) => tracing::debug!(%code, "not a voter yet"),
+            Err(code) => debug!(%code, "not a voter yet"),
         }
         // Jitter keeps nodes that started together from retrying in lockstep.
         let random = u32::from(new_uuid().0[0]);
@@ -223,7 +223,7 @@ impl VoterCandidacy {
                 VoterAction::StepDown => {
                     progress.has_left = true;
                     self.remove(self.me.key).await?;
-                    tracing::info!(
+                    info!(
                         limit,
                         "the quorum had more voters than necessary: this node is now an observer"
                     );
@@ -281,7 +281,7 @@ impl VoterCandidacy {
             _ => Ok(()),
         });
         if let Err(error) = written {
-            tracing::warn!(
+            warn!(
                 %error,
                 "cannot record that this node is a voter: if it is removed from the quorum, it \
                  tries to rejoin after a restart"

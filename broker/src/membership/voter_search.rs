@@ -103,7 +103,7 @@ impl VoterLocator {
             }
             let voters = self.addresses_in_use();
             for (voter, address) in search.relocations(&voters) {
-                tracing::info!(node = voter.id.0, %address, "found a voter at a new address");
+                info!(node = voter.id.0, %address, "found a voter at a new address");
                 let (name, HostPort { host, port }) = (self.link.listener.clone(), address);
                 self.controller.locate(voter, vec![QuorumEndpoint { name, host, port }]);
             }
@@ -157,7 +157,7 @@ impl VoterLocator {
             outcome = self.visit_broker(&address, &mut visit).await;
         }
         if let Err(error) = outcome {
-            tracing::debug!(%address, %error, "no voter was found at an address");
+            debug!(%address, %error, "no voter was found at an address");
         }
         (address, visit)
     }

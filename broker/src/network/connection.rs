@@ -136,17 +136,17 @@ fn log_closed(
 ) {
     match closed {
         DisconnectReason::ByPeer => {
-            tracing::debug!(%address, listener, "connection closed by the client")
+            debug!(%address, listener, "connection closed by the client")
         }
-        DisconnectReason::Idle => tracing::debug!(%address, listener, "idle connection closed"),
+        DisconnectReason::Idle => debug!(%address, listener, "idle connection closed"),
         DisconnectReason::Displaced => {
-            tracing::debug!(%address, listener, "idle connection closed for a new client");
+            debug!(%address, listener, "idle connection closed for a new client");
         }
         DisconnectReason::PartialFrame => {
-            tracing::debug!(%address, listener, "connection closed: incomplete frame");
+            debug!(%address, listener, "connection closed: incomplete frame");
         }
         DisconnectReason::UnreadResponses => {
-            tracing::debug!(
+            debug!(
                 %address, listener,
                 "connection closed: the client does not read its responses"
             );
@@ -160,25 +160,25 @@ fn log_closed(
             rejected.log(address, listener, error);
         }
         DisconnectReason::BadFrame(frame) => {
-            tracing::debug!(
+            debug!(
                 %address, listener, %frame,
                 "connection closed: invalid request length"
             );
         }
         DisconnectReason::BadRequest(refusal) => {
-            tracing::debug!(%address, listener, %refusal, "connection closed: bad request");
+            debug!(%address, listener, %refusal, "connection closed: bad request");
         }
         DisconnectReason::SessionExpired => {
-            tracing::debug!(%address, listener, "connection closed: the session has expired");
+            debug!(%address, listener, "connection closed: the session has expired");
         }
         DisconnectReason::SessionEnded(end) => {
-            tracing::debug!(%address, listener, "connection closed: {end}");
+            debug!(%address, listener, "connection closed: {end}");
         }
         DisconnectReason::OutOfMemory => {
-            tracing::debug!(%address, listener, "connection closed: no memory for requests");
+            debug!(%address, listener, "connection closed: no memory for requests");
         }
         DisconnectReason::Failed(error) => {
-            tracing::debug!(%address, listener, %error, "connection failed");
+            debug!(%address, listener, %error, "connection failed");
         }
     }
 }

@@ -150,7 +150,7 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
             }
             Err(error) => {
                 if failures.is_news() {
-                    tracing::warn!(%error, listener = &*context.name, "cannot accept connections");
+                    warn!(%error, listener = &*context.name, "cannot accept connections");
                 }
                 if descriptors::are_exhausted(&error) {
                     broker.limits.connections().close_one();
@@ -197,7 +197,7 @@ async fn start(
         && let Err(rejected) = broker.limits.quotas().connect(remote.ip())
     {
         broker.metrics.connection_refused();
-        tracing::debug!(
+        debug!(
             %remote,
             "connection rejected: the address has exceeded connection_creation_rate"
         );
@@ -209,7 +209,7 @@ async fn start(
     else {
         broker.metrics.connection_refused();
         let listener = &*context.name;
-        tracing::debug!(%remote, listener, "connection rejected: max.connections.per.ip reached");
+        debug!(%remote, listener, "connection rejected: max.connections.per.ip reached");
         return;
     };
     // The client may have closed the connection already.

@@ -80,7 +80,7 @@ impl NodeGate {
             return ca::handle_shared_join(&self.broker, address, request);
         }
         let Ok(request) = serde_json::from_slice(request) else {
-            tracing::debug!(%address, "a malformed request to the CA service");
+            debug!(%address, "a malformed request to the CA service");
             let response = CaResponse::Rejected("the request is malformed".to_owned());
             return serde_json::to_vec(&response).unwrap_or_default();
         };

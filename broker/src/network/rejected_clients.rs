@@ -40,9 +40,9 @@ impl RejectedClients {
     /// Logs why a client was not admitted, unless that was logged recently.
     pub fn log(&self, client: SocketAddr, listener: &str, error: &dyn Display) {
         if let Some(repeated) = self.news(client.ip(), &error.to_string()) {
-            tracing::info!(%client, listener, %error, repeated, "rejected a client connection");
+            info!(%client, listener, %error, repeated, "rejected a client connection");
         } else {
-            tracing::debug!(%client, listener, %error, "rejected a client connection");
+            debug!(%client, listener, %error, "rejected a client connection");
         }
     }
 

@@ -11,8 +11,6 @@ use milena_replication::system::blocking::run_blocking_in_place;
 
 use crate::broker::Broker;
 
-const LOGGER: &str = "milena_broker::background::truststores";
-
 /// How often the files are checked for changes.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The same where a change can revoke a peer, which has to take effect within a second.
@@ -33,9 +31,7 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
             let generation: u64 = config.truststores().map(|store| store.generation()).sum();
             if generation != checked_generation {
                 checked_generation = generation;
-                tracing::info!(
-                    target: LOGGER, "a truststore or certificate revocation list has changed"
-                );
+                info!("a truststore or certificate revocation list has changed");
                 broker.security.sessions.recheck(CredentialKind::Certificate);
                 // A secure cluster revokes nodes through the metadata. After its CA rotation, open
                 // connections may still rest on a server certificate of the previous CA.
@@ -45,11 +41,7 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
                 }
             }
             for problem in problems.difference(&reported) {
-                tracing::warn!(
-                    target: LOGGER,
-                    problem,
-                    "the previous truststore or revocation list stays in use"
-                );
+                warn!(problem, "the previous truststore or revocation list stays in use");
             }
             reported = problems;
         });

@@ -42,7 +42,7 @@ pub async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 if failures.is_news() {
-                    tracing::warn!(%error, listener = LISTENER_NAME, "cannot accept connections");
+                    warn!(%error, listener = LISTENER_NAME, "cannot accept connections");
                 }
                 if descriptors::are_exhausted(&error) {
                     broker.limits.connections().close_one();

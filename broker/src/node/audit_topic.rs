@@ -19,8 +19,6 @@ use super::own_topic;
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
 
-const LOGGER: &str = "milena_broker::background::audit_topic";
-
 /// The maximum number of events per write.
 const MAX_BATCH: usize = 500;
 /// How long events are retried: longer than a rolling restart of a cluster takes.
@@ -79,8 +77,8 @@ impl AuditTopicWriter {
             self.producer = None;
             if self.failures.is_news() {
                 let (topic, waiting) = (&self.topic, events.len());
-                tracing::warn!(
-                    target: LOGGER, %topic, waiting, %error, "cannot write to the audit topic yet"
+                warn!(
+                    %topic, waiting, %error, "cannot write to the audit topic yet"
                 );
             }
             if Instant::now() >= deadline {
@@ -125,8 +123,8 @@ impl AuditTopicWriter {
         let lost = self.broker.metrics.lost_audit_events();
         if lost > self.reported_losses {
             let events = lost - self.reported_losses;
-            tracing::warn!(
-                target: LOGGER, topic = %self.topic, events, "events are missing from the audit \
+            warn!(
+                topic = %self.topic, events, "events are missing from the audit \
                     topic"
             );
             self.reported_losses = lost;

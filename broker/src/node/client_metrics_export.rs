@@ -19,8 +19,6 @@ use super::own_topic;
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
 
-const LOGGER: &str = "milena_broker::background::client_metrics";
-
 /// The maximum size of a batch.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 /// The pause after a small message to the collector, so that the next one batches more.
@@ -70,8 +68,8 @@ pub async fn write_to_topic(broker: Arc<Broker>) {
             producer = None;
             outbox.lose(batch.len());
             if failures.is_news() {
-                tracing::warn!(
-                    target: LOGGER, %topic, %error, "cannot write client metrics to their topic"
+                warn!(
+                    %topic, %error, "cannot write client metrics to their topic"
                 );
             }
         }

@@ -66,7 +66,7 @@ fn locate_outside(config: &mut Config) -> Result<PathBuf, StartError> {
             metadata_log::DIRECTORY,
         ))),
         Some(holder) => {
-            tracing::warn!(
+            warn!(
                 path = %holder.display(),
                 "the metadata log stays in a directory of log.dirs, because it was created there; \
                  metadata.log.dir applies to a new node (docs/operate/upgrade.md)"

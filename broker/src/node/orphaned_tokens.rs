@@ -81,7 +81,7 @@ async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) {
         error = change_delegation_token::expire(broker.clone(), context, request).await.error_code;
         match error {
             ErrorCode::NONE => {
-                tracing::info!(
+                info!(
                     %owner,
                     "expired a delegation token whose user's password was removed"
                 );
@@ -92,7 +92,7 @@ async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) {
             _ => tokio::time::sleep(RETRY_BACKOFF).await,
         }
     }
-    tracing::error!(
+    error!(
         token = %id,
         %error,
         "cannot expire a delegation token whose user's password was removed; run `milena token \

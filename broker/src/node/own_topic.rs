@@ -6,8 +6,6 @@ use milena_replication::system::entropy::new_uuid;
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
 
-const LOGGER: &str = "milena_broker::background::own_topic";
-
 /// Creates a single-partition topic if it does not exist. A failure surfaces in the write that
 /// follows.
 pub(super) async fn ensure(
@@ -29,10 +27,10 @@ pub(super) async fn ensure(
         configs: vec![("retention.ms".into(), Some(retention_ms.into()))],
     };
     match controller.create_topic(topic).await {
-        Ok(()) => tracing::info!(target: LOGGER, topic = name, "topic created"),
+        Ok(()) => info!(topic = name, "topic created"),
         Err(rejected) => {
             let (code, error) = (rejected.code, rejected.message);
-            tracing::debug!(target: LOGGER, topic = name, %code, error, "topic not created");
+            debug!(topic = name, %code, error, "topic not created");
         }
     }
 }

@@ -122,7 +122,7 @@ pub(super) fn restore_identities(config: &Config, environment: &NodeEnvironment)
     let configured = (config.node_id, config.cluster_id.as_deref());
     for path in config.log_dirs.iter().chain([&config.metadata_log_dir]) {
         if restore_identity(&*environment.disk, path, configured) {
-            tracing::warn!(
+            warn!(
                 path = %path.display(),
                 "meta.properties was missing or changed, and is restored from milena-identity"
             );
@@ -232,24 +232,24 @@ fn open_directory(
     let directory = LogDirectory::open(path, options, environment.disk.clone())?;
     for name in directory.quarantined() {
         let path = path.display();
-        tracing::warn!(%path, name, "ignoring an unknown entry in the data directory");
+        warn!(%path, name, "ignoring an unknown entry in the data directory");
     }
     if directory.has_lost_buffer() {
-        tracing::error!(
+        error!(
             path = %path.display(),
             "the write buffer of the previous process is missing or damaged, so the newest records \
              may be lost; other replicas restore them, or `milena cluster health` reports the loss"
         );
     }
     if directory.has_damaged_journal() {
-        tracing::error!(
+        error!(
             path = %path.display(),
             "the sync journal of the previous process is missing or damaged; if that has lost \
              records, other replicas restore them, or `milena cluster health` reports the loss"
         );
     }
     if !directory.is_kernel_known() {
-        tracing::warn!(
+        warn!(
             path = %path.display(),
             "cannot distinguish a kill from a reboot, so a start after a kill counts as one after \
              a power failure; let the node read /proc/sys and /sys (systemd: ProcSubset=all), and \

@@ -106,7 +106,7 @@ pub fn make_secure_by_token(sources: &ConfigSources, token: &JoinToken) -> Resul
         && !files.revocation_notice().exists()
         && matches!(identity::mirror_keystore(&files), Ok(KeystoreState::Restored))
     {
-        tracing::warn!(%error, "this node keeps its previous identity");
+        warn!(%error, "this node keeps its previous identity");
         return Ok(());
     }
     Err(SecureError::Join(error))
@@ -153,7 +153,7 @@ pub(super) fn address_writer(config: &Config, bound: &[BoundListener]) -> impl F
             && let Err(error) =
                 identity::write_client_files(files, &clients, &nodes, config.client_ca())
         {
-            tracing::error!(%error, "commands on this machine cannot authenticate");
+            error!(%error, "commands on this machine cannot authenticate");
         }
     }
 }
@@ -164,12 +164,12 @@ pub(super) async fn add_administrator(broker: &Arc<Broker>, files: &SecureFiles)
     let Some(new) = NewAdministrator::find(files) else { return };
     for mechanism in ScramMechanism::ALL {
         if let Err(error) = set_password(broker, mechanism, new.password.reveal()).await {
-            tracing::error!(%error, "cannot add the administrator; restart this node to retry");
+            error!(%error, "cannot add the administrator; restart this node to retry");
             return;
         }
     }
     if let Err(error) = NewAdministrator::is_added(files) {
-        tracing::warn!(%error, "the administrator is added again at the next start");
+        warn!(%error, "the administrator is added again at the next start");
     }
 }
 
@@ -194,12 +194,12 @@ pub(super) async fn complete_administrator(broker: Arc<Broker>) {
         };
         let Some(password) = password_in(&properties).filter(is_current) else { return };
         if let Err(error) = set_password(&broker, ScramMechanism::Sha512, &password).await {
-            tracing::warn!(%error, "the administrator gets SCRAM-SHA-512 at the next start");
+            warn!(%error, "the administrator gets SCRAM-SHA-512 at the next start");
             return;
         }
     }
     if let Err(error) = private_file::replace(&marker, "") {
-        tracing::warn!(%error, path = %marker.display(), "cannot write the file");
+        warn!(%error, path = %marker.display(), "cannot write the file");
     }
 }
 

@@ -260,7 +260,7 @@ fn open_debug_socket(broker: &Arc<Broker>) -> Option<DebugSocket> {
     let opened = debug::socket::open(&broker.config.metadata_log_dir, broker);
     opened
         .inspect_err(|error| {
-            tracing::debug!(%error, "`milena debug` will only show what the kernel reports");
+            debug!(%error, "`milena debug` will only show what the kernel reports");
         })
         .ok()
 }
@@ -359,7 +359,7 @@ async fn hand_over_with_notice(
 ) {
     let mut handed_over = pin!(hand_over(broker, registration));
     if timeout(SILENT_HAND_OVER, &mut handed_over).await.is_err() {
-        tracing::info!(
+        info!(
             "stopping: waiting a few seconds for other nodes to take over leadership; send the \
              signal again to exit immediately"
         );
@@ -388,11 +388,11 @@ async fn stop_directories(broker: &Broker) {
             let path = directory.path().display();
             match directory.stop() {
                 Ok(true) => {}
-                Ok(false) => tracing::info!(
+                Ok(false) => info!(
                     %path,
                     "a log is offline, not open yet or being moved, so this stop counts as a kill"
                 ),
-                Err(error) => tracing::warn!(
+                Err(error) => warn!(
                     %path, %error, "cannot sync the logs, so this stop counts as a kill"
                 ),
             }

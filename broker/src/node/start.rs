@@ -207,7 +207,7 @@ impl Node {
 fn warn_of_open_metadata(resources: &NodeResources, image: &MetadataImage) {
     let directory = resources.metadata_directory.path().join(metadata_log::DIRECTORY);
     if image.credentials().next().is_some() && is_open_to_all(&directory) {
-        tracing::warn!(
+        warn!(
             directory = %directory.display(),
             "every user of this machine can read the password hashes: restrict the directory's \
              permissions with chmod o="

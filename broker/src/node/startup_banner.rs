@@ -145,7 +145,7 @@ impl StartupBanner {
 
     /// Logs that clients are served, in Kafka's words, because tools wait for them.
     pub fn log_ready(&self) {
-        tracing::info!(
+        info!(
             node_id = self.node_id.0,
             cluster_id = %self.cluster_id,
             took_ms = self.took.as_millis() as u64,

@@ -13,7 +13,6 @@ use milena_replication::system::blocking;
 
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, InternalTopic};
 
-const LOGGER: &str = "milena_broker::drivers::coordinator::share_states";
 const LOAD_LOGGER: &str = "milena_broker::background::coordinators";
 
 /// Creates this broker's share coordinators, without loading any.
@@ -70,8 +69,8 @@ pub async fn load_share_states(coordinators: Arc<CoordinatorShards<ShareCoordina
 
 fn delete_records(partition: &Partition, offset: Offset) {
     if let Err(error) = partition.delete_records_before(offset) {
-        tracing::warn!(
-            target: LOGGER, %partition, ?error, "cannot reclaim the space of old share partition \
+        warn!(
+            %partition, ?error, "cannot reclaim the space of old share partition \
                 states"
         );
     }

@@ -21,8 +21,6 @@ use tokio::time::{sleep, timeout};
 use super::context::ShareContext;
 use super::partitions::SharePartitions;
 
-const LOGGER: &str = "milena_broker::background::left_letters";
-
 /// The delay between a leadership change and the scan, so that one scan covers many changes and the
 /// group's members can go first.
 const SETTLING: Duration = Duration::from_secs(2);
@@ -51,7 +49,7 @@ pub async fn write_pending_dead_letters(
             false => read_all(&partitions, &replicas, &network, groups, &mut read).await,
         };
         if let Err(error) = looked {
-            tracing::debug!(target: LOGGER, %error, "cannot check for unwritten dead letters");
+            debug!(%error, "cannot check for unwritten dead letters");
             // The error may clear before the leadership changes again.
             let _ = timeout(RETRY_AFTER, leadership.changed()).await;
         } else if leadership.changed().await.is_err() {

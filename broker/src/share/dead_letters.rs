@@ -53,7 +53,7 @@ impl LiveSharePartition {
     fn note_letters(&self, why: Option<String>) {
         let mut held_by = self.letters_held_by.lock();
         if let Some(why) = why.as_ref().filter(|why| held_by.as_ref() != Some(*why)) {
-            tracing::warn!(share_partition = %self.key(), why, "dead letters cannot be written");
+            warn!(share_partition = %self.key(), why, "dead letters cannot be written");
         }
         *held_by = why;
     }

@@ -80,7 +80,7 @@ async fn first_offset(
         // Without such a record the group starts with the next one.
         Ok(found) => Ok(found.map_or(latest, |found| found.offset)),
         Err(error) => {
-            tracing::error!(%partition, %error, "cannot search the log for a timestamp");
+            error!(%partition, %error, "cannot search the log for a timestamp");
             Err(read_code(&error))
         }
     }

@@ -179,7 +179,7 @@ impl LiveSharePartition {
                 }
                 Err(error) => {
                     let code = read_code(&error);
-                    tracing::error!(partition = %self.partition, %error, "cannot read the log");
+                    error!(partition = %self.partition, %error, "cannot read the log");
                     return Err(code);
                 }
             };

@@ -123,7 +123,7 @@ impl SharePartitions {
                     Some(live)
                 }
                 Err(code) => {
-                    tracing::debug!(share_partition = %key, %code, "the state cannot be read");
+                    debug!(share_partition = %key, %code, "the state cannot be read");
                     table.entries.remove(&key);
                     if is_wanted {
                         let failed = ShareEntry::Failed(code, Instant::now() + RETRY_AFTER);

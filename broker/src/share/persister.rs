@@ -136,7 +136,7 @@ impl SharePersister {
                 response => return response,
             };
             if Instant::now() >= deadline {
-                tracing::warn!(share_partition = %name, %code, "no share coordinator responds");
+                warn!(share_partition = %name, %code, "no share coordinator responds");
                 return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             }
             pause = match timeout(pause, self.moved(&name, leader)).await {

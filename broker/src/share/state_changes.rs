@@ -18,8 +18,6 @@ use milena_replication::system::tasks;
 use super::persister::SharePersister;
 use crate::coordinators::CoordinatorShard;
 
-const LOGGER: &str = "milena_broker::background::share_states";
-
 /// The maximum number of concurrent state changes per group.
 const MAX_CONCURRENT: usize = 1000;
 
@@ -65,16 +63,15 @@ async fn change(
     }
     if let Some((_, code)) = failed.first_key_value() {
         let count = failed.len();
-        tracing::warn!(
-            target: LOGGER, %group, count, %code, "cannot update share partition states"
+        warn!(
+            %group, count, %code, "cannot update share partition states"
         );
     }
     let report = ShareStatesReport { group, failed };
     if let Err(code) = shard.ask(GroupRequest::ShareStatesChanged(report)).await {
         // The group's next coordinator repeats the change if it is still needed.
         let partition = shard.partition();
-        tracing::debug!(
-            target: LOGGER,
+        debug!(
             %partition, %code,
             "the coordinator did not accept the result of a share state update"
         );

@@ -67,6 +67,6 @@ pub fn read_age(
     let hides_aborted = isolation == Isolation::ReadCommitted;
     match broker.tiering.first_timestamp_from(partition, (next, range.end), hides_aborted) {
         Ok(oldest) => lag.set_oldest(oldest, broker.clock.now()),
-        Err(error) => tracing::debug!(%partition, %error, "cannot determine the age of a lag"),
+        Err(error) => debug!(%partition, %error, "cannot determine the age of a lag"),
     }
 }

@@ -79,7 +79,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     let requested = Arc::clone(broker);
     let loading = tasks::spawn(async move { requested.coordinators.groups.all().await.missing });
     if let Ok(Ok(Some(code))) = tokio::time::timeout_at(deadline, loading).await {
-        tracing::debug!(%code, "a coordinator cannot be loaded for a scrape");
+        debug!(%code, "a coordinator cannot be loaded for a scrape");
     }
     let shards = broker.coordinators.groups.loaded();
     let mut state = GroupsState {

@@ -74,7 +74,7 @@ impl Auditor {
         let (mut finding, mut intact_end) = (None, None);
         for (object, error) in faults {
             if error.is_damage() && upload_again(tiering, log, writer, &object).await? {
-                tracing::warn!(partition = %log.partition, %error, "uploaded lost records again");
+                warn!(partition = %log.partition, %error, "uploaded lost records again");
                 continue;
             }
             let offsets = log.partition.reader().offsets();
@@ -87,7 +87,7 @@ impl Auditor {
         }
         let before = std::mem::replace(&mut log.state.lock().audit, finding.clone());
         if let Some(error) = finding.filter(|error| before.as_ref() != Some(error)) {
-            tracing::error!(partition = %log.partition, %error, "uploaded records are unreadable");
+            error!(partition = %log.partition, %error, "uploaded records are unreadable");
         }
         self.is_unfinished = false;
         (self.audited_at, self.intact_end) = (Some(Instant::now()), intact_end);
@@ -106,7 +106,7 @@ impl Auditor {
             Err(error) if error.is_damage() => {
                 check_owner(&*bucket.store, tiering.owner()).await?;
                 writer.rewrite_manifest().await?;
-                tracing::warn!(partition = %log.partition, %error, "wrote the manifest again");
+                warn!(partition = %log.partition, %error, "wrote the manifest again");
             }
             checked => checked?,
         }

@@ -31,7 +31,7 @@ pub(super) async fn start_follower(
     let unbacked = first_unbacked(tiering, log, manifest).await?;
     let partition = Arc::clone(&log.partition);
     if on_disk(move || Ok(partition.follow_from_cut(&cut, unbacked)?)).await? {
-        tracing::debug!(partition = %log.partition, %end, "following after the uploaded records");
+        debug!(partition = %log.partition, %end, "following after the uploaded records");
     }
     Ok(())
 }

@@ -139,13 +139,13 @@ fn note_result(log: &RemoteLog, failure: Option<&TieringError>, warning: &Shared
     }
     if error.delays_switch_off() {
         if before.as_ref() != Some(error) {
-            tracing::warn!(%partition, %error, "switching tiering off is delayed");
+            warn!(%partition, %error, "switching tiering off is delayed");
         }
     } else if error.is_damage() || error.is_conflict() {
         if before.as_ref() != Some(error) {
-            tracing::error!(%partition, %error, "tiering has stopped for this partition");
+            error!(%partition, %error, "tiering has stopped for this partition");
         }
     } else if warning.lock().is_news() {
-        tracing::warn!(%partition, %error, "tiering is delayed; records stay on the local disk");
+        warn!(%partition, %error, "tiering is delayed; records stay on the local disk");
     }
 }

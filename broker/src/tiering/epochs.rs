@@ -47,7 +47,7 @@ pub(super) fn repair(
     let convert = |EpochStart { epoch, start_offset }| EpochEntry { epoch, start_offset };
     let entries: Vec<EpochEntry> = epochs.into_iter().chain([own]).map(convert).collect();
     partition.replace_epochs(leading, &entries);
-    tracing::warn!(%partition, "replaced damaged leader epochs with those in the bucket");
+    warn!(%partition, "replaced damaged leader epochs with those in the bucket");
     Ok(())
 }
 

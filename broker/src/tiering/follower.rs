@@ -93,7 +93,7 @@ impl TierFollower {
         }
         let before = std::mem::replace(&mut log.state.lock().audit, finding.clone());
         if let Some(error) = finding.filter(|error| before.as_ref() != Some(error)) {
-            tracing::error!(
+            error!(
                 partition = %log.partition, %error,
                 "this follower keeps records that the bucket has lost; make it the leader to \
                  upload them again"

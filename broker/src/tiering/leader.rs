@@ -175,7 +175,7 @@ impl TierLeader {
                 Some(Err(error)) if failed_for < OVERRIDE_TIMEOUT => return Err(error),
                 _ => {
                     self.has_skipped_bucket = true;
-                    tracing::warn!(
+                    warn!(
                         %partition,
                         "leading without the bucket, because milena.tier.wait.for.store is false; \
                          new records will replace the uploaded ones that this log lacks"

@@ -160,7 +160,7 @@ impl DirectoryOrigin {
         });
         if let Err(error) = &written {
             let file = self.file();
-            tracing::warn!(file = %file.display(), %error, "a copy of this node may go unnoticed");
+            warn!(file = %file.display(), %error, "a copy of this node may go unnoticed");
         }
         written.is_ok()
     }

@@ -66,14 +66,14 @@ async fn keep(
     if !tiering.overrules_rival(log)
         && commit_unlisted(&*store, (manifest, id), used_end, WallClock.now()).await?
     {
-        tracing::warn!(%partition, "committed an upload that the manifest did not list");
+        warn!(%partition, "committed an upload that the manifest did not list");
         return Ok(());
     }
     let held_end = held_end.max(manifest.end_offset);
     let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
     let until = Timestamp(WallClock.now().0.saturating_add(grace_ms));
     if let Some(copy) = keep_unlisted(&*store, (log.id(), id), held_end, Some(until)).await? {
-        tracing::warn!(
+        warn!(
             %partition, %copy,
             "the manifest does not list the last upload, whose records this log may lack; a copy \
              stays for milena.tier.deleted.topic.retention.ms"

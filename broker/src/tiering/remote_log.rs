@@ -224,10 +224,10 @@ impl RemoteLog {
                 state.failed_read = Some((offset, Instant::now(), error.clone()));
             }
             if state.read_warning.is_news() {
-                tracing::warn!(%partition, %error, "cannot read from the remote tier; retrying");
+                warn!(%partition, %error, "cannot read from the remote tier; retrying");
             }
         } else if state.damage.replace((offset, error.clone())).is_none_or(|it| it.1 != *error) {
-            tracing::error!(%partition, %error, "records in the remote tier are unreadable");
+            error!(%partition, %error, "records in the remote tier are unreadable");
         }
     }
 

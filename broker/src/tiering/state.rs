@@ -124,7 +124,7 @@ impl Tiering {
         if *current != credentials {
             bucket.store.replace(store::open(&bucket.url, &credentials)?);
             *current = credentials;
-            tracing::info!("using new keys for the object store");
+            info!("using new keys for the object store");
         }
         Ok(())
     }

@@ -129,7 +129,7 @@ pub(super) async fn release_objects(
         let disks: Vec<ReplicaDisk> = offsets.into_iter().map(describe).collect();
         let start = start_without_tiering(&manifest, &disks, settings, WallClock.now());
         if start > reader.offsets().log_start_offset {
-            tracing::info!(%partition, %start, "tiering is off; deleting the earlier records");
+            info!(%partition, %start, "tiering is off; deleting the earlier records");
         }
         Ok(partition.raise_log_start(start)?)
     })

@@ -142,7 +142,7 @@ impl Tiering {
         });
         if accepting.await.unwrap_or(false) {
             bucket.token.holder.lock().await.0 = TokenHolder::new(Vec::new());
-            tracing::info!("this data directory replaces its original in the bucket");
+            info!("this data directory replaces its original in the bucket");
         }
     }
 
@@ -251,7 +251,7 @@ impl Tiering {
             return;
         }
         if !is_held {
-            tracing::error!(error = %bucket.origin.rival_error(), "tiering has stopped");
+            error!(error = %bucket.origin.rival_error(), "tiering has stopped");
         }
         let mut logs: Vec<_> = self.partitions.read().values().cloned().collect();
         // A simulation must wake them in the same order in every run.

@@ -97,7 +97,7 @@ async fn append(
 fn delete_records_before(partition: Arc<Partition>, offset: Offset) {
     drop(blocking::spawn(move || {
         if let Err(error) = partition.delete_records_before(offset) {
-            tracing::warn!(
+            warn!(
                 %partition, ?error,
                 "cannot delete the records before a ZooKeeper snapshot; the next snapshot retries"
             );

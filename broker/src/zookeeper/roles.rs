@@ -120,7 +120,7 @@ impl ZooKeeperService {
                     standby.follow(&partition)
                 });
                 if let Ok(Err(cause)) = followed.await {
-                    tracing::debug!(cause, "cannot replay the ZooKeeper log on this follower");
+                    debug!(cause, "cannot replay the ZooKeeper log on this follower");
                     sleep(STANDBY_RETRY_PAUSE).await;
                 }
             }
@@ -137,14 +137,14 @@ impl ZooKeeperService {
         loop {
             let began_at = Instant::now();
             if let Err(cause) = self.take_role(placement).await {
-                tracing::debug!(cause, "the ZooKeeper service is unavailable");
+                debug!(cause, "the ZooKeeper service is unavailable");
                 let mut outage = self.outage.lock();
                 let since = outage.take().map_or_else(Instant::now, |(_, since)| since);
                 *outage = Some((cause, since));
             }
             let outage = self.lasting_outage();
             if let Some(cause) = outage.as_ref().filter(|_| outage != logged) {
-                tracing::warn!(cause, "ZooKeeper clients are not served");
+                warn!(cause, "ZooKeeper clients are not served");
             }
             logged = outage;
             if began_at.elapsed() > MAX_RETRY_PAUSE {
@@ -217,7 +217,7 @@ impl ZooKeeperService {
         }
         let leader = Arc::new(self.load(&partition).await?);
         let counters = leader.counters().unwrap_or_default();
-        tracing::info!(
+        info!(
             nodes = counters.nodes,
             sessions = counters.sessions,
             load_ms = began_at.elapsed().as_millis() as u64,

@@ -241,13 +241,13 @@ impl ConfigWarning {
     pub fn log(&self) {
         match self {
             Self::Unknown { key, source, nearest: Some(nearest) } => {
-                tracing::warn!(key, %source, nearest, "unknown configuration key is ignored");
+                warn!(key, %source, nearest, "unknown configuration key is ignored");
             }
             Self::Unknown { key, source, nearest: None } => {
-                tracing::warn!(key, %source, "unknown configuration key is ignored");
+                warn!(key, %source, "unknown configuration key is ignored");
             }
             Self::Removed { key, source } => {
-                tracing::warn!(
+                warn!(
                     key, %source,
                     "configuration key was removed in Kafka 4 and is ignored"
                 );
@@ -256,9 +256,9 @@ impl ConfigWarning {
             | Self::NotASetting { .. }
             | Self::Weak { .. }
             | Self::Variable { .. } => {
-                tracing::warn!("{self}");
+                warn!("{self}");
             }
-            Self::WithoutEffect { .. } => tracing::info!("{self}"),
+            Self::WithoutEffect { .. } => info!("{self}"),
         }
     }
 }

@@ -82,7 +82,7 @@ impl ClientLimits {
             }
         });
         if let Err(error) = looked_up {
-            tracing::warn!(%error, "cannot resolve the hosts in max.connections.per.ip.overrides");
+            warn!(%error, "cannot resolve the hosts in max.connections.per.ip.overrides");
         }
     }
 
@@ -167,7 +167,7 @@ fn addresses(limit: &HostLimit) -> Vec<(IpAddr, usize)> {
         Ok(found) => found.map(|address| (address.ip().to_canonical(), limit.count)).collect(),
         Err(error) => {
             let host = &limit.host;
-            tracing::warn!(%error, host, "cannot resolve host in max.connections.per.ip.overrides");
+            warn!(%error, host, "cannot resolve host in max.connections.per.ip.overrides");
             Vec::new()
         }
     }

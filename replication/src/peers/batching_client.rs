@@ -16,8 +16,6 @@ use super::batched_request::BatchedRequest;
 use super::broker_connector::BrokerConnector;
 use crate::system::tasks;
 
-const LOGGER: &str = "milena_broker::inter_broker::batching_client";
-
 /// The maximum number of items per request.
 const MAX_BATCH_ITEMS: usize = 500;
 /// The maximum number of queued items per broker. Further ones are rejected, and their callers
@@ -145,14 +143,14 @@ async fn send_items<J: BatchedRequest>(
     let connection = match known.take().filter(|known| !known.is_lost()) {
         Some(connection) => connection,
         None => network.dial(broker).await.map_err(|error| {
-            tracing::debug!(
-                target: LOGGER, broker = broker.0, %error, "cannot connect to a broker"
+            debug!(
+                broker = broker.0, %error, "cannot connect to a broker"
             );
             MissingResponse::NotSent
         })?,
     };
     let pending = |error: ClientError| {
-        tracing::debug!(target: LOGGER, broker = broker.0, %error, "a broker did not respond");
+        debug!(broker = broker.0, %error, "a broker did not respond");
         MissingResponse::NoResponse
     };
     let version = connection.version_of::<J::Request>().map_err(pending)?;

@@ -10,8 +10,6 @@ use parking_lot::Mutex;
 
 use super::broker_connector::BrokerConnector;
 
-const LOGGER: &str = "milena_broker::inter_broker::connection_pool";
-
 /// One connection to each broker. Clones share the connections.
 #[derive(Clone, Debug)]
 pub struct BrokerConnectionPool {
@@ -48,8 +46,8 @@ impl BrokerConnectionPool {
         };
         response
             .inspect_err(|error| {
-                tracing::debug!(
-                    target: LOGGER, broker = broker.0, %error, "a broker did not respond"
+                debug!(
+                    broker = broker.0, %error, "a broker did not respond"
                 )
             })
             .ok()
@@ -68,8 +66,8 @@ impl BrokerConnectionPool {
         let connection = self.network.dial(broker).await;
         let connection = connection
             .inspect_err(|error| {
-                tracing::debug!(
-                    target: LOGGER, broker = broker.0, %error, "cannot connect to a broker"
+                debug!(
+                    broker = broker.0, %error, "cannot connect to a broker"
                 )
             })
             .ok()?;

@@ -139,7 +139,7 @@ impl NodeDialer {
 
     fn wrong_peer(&self, address: &str, node: NodeId) -> ClientError {
         if self.wrong_peers.lock().is_news() {
-            tracing::warn!(
+            warn!(
                 node = node.0,
                 address,
                 "a node's address leads to another node or cluster; retrying. If this persists, \

@@ -14,8 +14,6 @@ use milena_protocol::ids::NodeId;
 
 use crate::metadata::MetadataCache;
 
-const LOGGER: &str = "milena_broker::inter_broker::former_leaders";
-
 /// How often the client's metadata is refreshed for one change: the broker that serves the refresh
 /// may learn of the change later than this one.
 const MAX_REFRESHES: usize = 10;
@@ -38,8 +36,8 @@ pub(super) async fn leave_former_leaders(
             leaders.into_iter().for_each(|leader| client.disconnect(leader));
             let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
             if let Err(error) = client.refresh(Topics::Named(&names), false).await {
-                tracing::debug!(
-                    target: LOGGER, %error, "cannot refresh the metadata of forwarded records"
+                debug!(
+                    %error, "cannot refresh the metadata of forwarded records"
                 );
             }
             tokio::time::sleep(REFRESH_PAUSE).await;

@@ -148,7 +148,7 @@ impl DataDirectories {
                 @ (OpenLogError::TopicIdMismatch { .. } | OpenLogError::TopicIdMissing { .. }),
             ) => {
                 let partition = PartitionName(topic, index);
-                tracing::warn!(
+                warn!(
                     %partition, %error,
                     "set aside a log that belongs to another topic id"
                 );
@@ -170,22 +170,22 @@ impl DataDirectories {
         }
         let partition = PartitionName(topic, index);
         for repair in log.repairs_at_open() {
-            tracing::warn!(%partition, "repaired the log: {repair}");
+            warn!(%partition, "repaired the log: {repair}");
         }
         match log.damage() {
             Some(damage) if damage.may_be_missed => {
-                tracing::error!(%partition, %damage, "damaged records were removed from the log");
+                error!(%partition, %damage, "damaged records were removed from the log");
             }
-            Some(damage) => tracing::info!(%partition, %damage, "removed an incomplete write"),
+            Some(damage) => info!(%partition, %damage, "removed an incomplete write"),
             None => {}
         }
         if let Some(cause) = log.incomplete().filter(|it| *it != IncompleteLog::default()) {
             let (path, end_offset) = (log.path().display(), log.log_end_offset().0);
-            tracing::warn!(%partition, %path, end_offset, %cause, "the log is shorter than it was");
+            warn!(%partition, %path, end_offset, %cause, "the log is shorter than it was");
         }
         if is_orphan {
             let path = directory.path().display();
-            tracing::error!(
+            error!(
                 %partition, %path,
                 "the log is lost; it is replaced by the copy from an unfinished log directory \
                  move, which may lack the newest records"
@@ -228,7 +228,7 @@ impl DataDirectories {
         let deleted = self.find(id).map(|directory| directory.delete_log(topic, index));
         if let Some(Err(error)) = deleted {
             let partition = PartitionName(topic, index);
-            tracing::error!(%partition, %error, "cannot delete the log");
+            error!(%partition, %error, "cannot delete the log");
         }
     }
 
@@ -250,8 +250,8 @@ impl DataDirectories {
                 }
                 let partition = PartitionName(&name, index);
                 match directory.quarantine_log(&name, index) {
-                    Ok(()) => tracing::warn!(%partition, "set aside a stray log"),
-                    Err(error) => tracing::error!(%partition, %error, "ignoring a stray log"),
+                    Ok(()) => warn!(%partition, "set aside a stray log"),
+                    Err(error) => error!(%partition, %error, "ignoring a stray log"),
                 }
             }
             directory.forget_absent_logs(&is_kept);
@@ -261,7 +261,7 @@ impl DataDirectories {
                     && let Err(error) = directory.remove_future_log(&name, index)
                 {
                     let partition = PartitionName(&name, index);
-                    tracing::error!(%partition, %error, "ignoring the copy of a stray log");
+                    error!(%partition, %error, "ignoring the copy of a stray log");
                 }
             }
         }

@@ -41,14 +41,14 @@ pub(super) fn log_failure(failure: &StorageFailure) {
     let StorageFailure { scope, path, operation, cause } = failure;
     let path = path.display();
     match scope {
-        FailureScope::Directory => tracing::error!(
+        FailureScope::Directory => error!(
             %path,
             operation,
             cause,
             "a data directory is offline, and other replicas take over its partitions; fix the \
              cause or replace the disk, then restart the node (docs/operate/disk-failures.md)"
         ),
-        FailureScope::Log => tracing::error!(
+        FailureScope::Log => error!(
             %path,
             operation,
             cause,

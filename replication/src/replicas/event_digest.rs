@@ -42,7 +42,7 @@ pub struct PartitionEventDigest {
 impl PartitionEventDigest {
     /// Records an event for a partition.
     pub fn note(&self, event: PartitionEvent, partition: &impl fmt::Display) {
-        tracing::debug!(%partition, %event, "a partition has changed");
+        debug!(%partition, %event, "a partition has changed");
         self.events.lock().entry(event).or_default().insert(partition.to_string());
         self.noted.notify_one();
     }
@@ -54,7 +54,7 @@ impl PartitionEventDigest {
             tokio::time::sleep(MOMENT).await;
             for (event, partitions) in std::mem::take(&mut *self.events.lock()) {
                 let (count, which) = (partitions.len(), TruncatedList(&partitions));
-                tracing::info!(partitions = count, %which, "{event}");
+                info!(partitions = count, %which, "{event}");
             }
         }
     }

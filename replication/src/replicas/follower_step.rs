@@ -203,7 +203,7 @@ impl<'a> FollowerStep<'a> {
                     format!("it lacks the committed records from offset {offset} on")
                 }
             };
-            tracing::error!(
+            error!(
                 partition = %self.partition(), why,
                 "the leader's log is damaged, and this follower keeps its own. If that lasts, stop \
                  the leader's broker so that another replica leads"
@@ -234,7 +234,7 @@ impl<'a> FollowerStep<'a> {
         if admitted.map_err(|error| self.storage_failed(&error))? {
             return Ok(());
         }
-        tracing::warn!(
+        warn!(
             partition = %self.partition(),
             leader = leader.0,
             "the leader may have removed tombstones that this replica lacks; copying the log again"
@@ -258,7 +258,7 @@ impl<'a> FollowerStep<'a> {
             // The bytes were damaged in transit; the batches before them are in the log.
             Err(AppendError::Corrupt { reason }) => {
                 let partition = self.partition();
-                tracing::warn!(
+                warn!(
                     %partition, reason,
                     "a leader's fetch response is corrupt; retrying"
                 );
@@ -278,7 +278,7 @@ impl<'a> FollowerStep<'a> {
         let (partition, directory) = (self.partition(), self.log.path().display());
         let (from, last) = (kept.from, kept.end.plus(-1));
         if self.following.machine.as_ref().is_some_and(|it| it.has_invalid_epoch()) {
-            tracing::warn!(
+            warn!(
                 %partition, %directory,
                 "the leader epoch at offset {from} is damaged: offsets {from} to {last} are \
                  quarantined, and fetched again"
@@ -286,7 +286,7 @@ impl<'a> FollowerStep<'a> {
             return Ok(());
         }
         if !kept.is_committed {
-            tracing::warn!(
+            warn!(
                 %partition, %directory,
                 "the leader does not have offsets {from} to {last}, which were not known to be \
                  committed: they are truncated, and quarantined for at least a day"
@@ -298,9 +298,9 @@ impl<'a> FollowerStep<'a> {
              and are quarantined",
             high_watermark.plus(-1)
         );
-        tracing::warn!(%partition, %directory, "{loss}");
+        warn!(%partition, %directory, "{loss}");
         if let Err(error) = self.log.report_loss(&loss) {
-            tracing::error!(%partition, %error, "cannot write the report of lost records");
+            error!(%partition, %error, "cannot write the report of lost records");
         }
         Ok(())
     }
@@ -332,7 +332,7 @@ impl<'a> FollowerStep<'a> {
             return self.failed(error);
         }
         let partition = self.partition();
-        tracing::warn!(%partition, %error, "a follower is waiting for disk space");
+        warn!(%partition, %error, "a follower is waiting for disk space");
         self.schedule_refetch();
         StepEnd::Retry
     }
@@ -343,7 +343,7 @@ impl<'a> FollowerStep<'a> {
     }
 
     fn log_failure(&self, why: &dyn std::fmt::Display) {
-        tracing::error!(
+        error!(
             partition = %self.partition(), %why,
             "a follower cannot continue replicating"
         );

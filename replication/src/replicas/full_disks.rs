@@ -28,7 +28,7 @@ impl FullDisks {
             return None;
         }
         let path = directory.path().display();
-        tracing::warn!(%path, "a disk is full: rejecting produced records that do not fit");
+        warn!(%path, "a disk is full: rejecting produced records that do not fit");
         let (full_disks, directory) = (Arc::clone(self), Arc::clone(directory));
         Some(tasks::spawn(async move { full_disks.wait_for_free_space(&directory).await }))
     }
@@ -41,7 +41,7 @@ impl FullDisks {
             // quota may be exhausted.
             if !has_rejected && directory.usage().space.is_some_and(|space| !space.is_full()) {
                 let path = directory.path().display();
-                tracing::warn!(%path, "a disk has free space again: accepting produced records");
+                warn!(%path, "a disk has free space again: accepting produced records");
                 self.0.lock().remove(&directory.id());
                 return;
             }

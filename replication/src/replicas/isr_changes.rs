@@ -44,7 +44,7 @@ async fn carry<C: ControllerChannel>(replicas: &ReplicaManager, controller: &C) 
         let reply = controller.alter_partition(request).await;
         let reply = reply.and_then(|response| responses(&response));
         if let Err(code) = &reply {
-            tracing::debug!(%code, proposals = proposals.len(), "no response from the controller");
+            debug!(%code, proposals = proposals.len(), "no response from the controller");
         }
         for proposed in &proposals {
             notify(replicas, proposed, verdict(proposed, &reply));
@@ -128,7 +128,7 @@ fn notify(
     // A partition that is gone needs no result.
     let Ok(partition) = replicas.hosting(&proposed.topic_id, proposed.index) else { return };
     if let Err(code) = &verdict {
-        tracing::debug!(%partition, %code, "the controller rejected an ISR change");
+        debug!(%partition, %code, "the controller rejected an ISR change");
         replicas.shared().count_failed_isr_change();
     }
     partition.on_response(proposed.proposal.id, verdict);

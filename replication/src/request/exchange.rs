@@ -342,7 +342,7 @@ impl RequestContext {
         match writer.into_chunks() {
             Ok(chunks) => ResponseAction::Send(chunks),
             Err(error) => {
-                tracing::error!(api = ?key, version, %error, "cannot encode a response");
+                error!(api = ?key, version, %error, "cannot encode a response");
                 ResponseAction::Close(RequestRejection::Unwritable(key, error))
             }
         }

@@ -121,7 +121,7 @@ impl Authorizer {
         let Some(enforced) = &self.enforced else { return true };
         let request = question(origin.requester, operation, resource);
         let is_allowed = enforced.allows(&request);
-        if !is_allowed || tracing::enabled!(tracing::Level::DEBUG) {
+        if !is_allowed || tracing::enabled!(target: logger!(), tracing::Level::DEBUG) {
             enforced.log(origin, &request);
         }
         is_allowed

@@ -168,7 +168,7 @@ impl TokenVerifier {
                     && failures.is_news()
                 {
                     let source = verifier.source.to_string();
-                    tracing::warn!(source, error, "cannot fetch the OAuth key set; retrying");
+                    warn!(source, error, "cannot fetch the OAuth key set; retrying");
                 }
             }
         }
@@ -190,13 +190,13 @@ impl TokenVerifier {
     fn log_key_set(&self, keys: &KeySet) {
         let source = self.source.to_string();
         if keys.is_empty() {
-            tracing::warn!(
+            warn!(
                 source,
                 "the OAuth key set has no usable signing key (RSA of 2048 to 8192 bits, P-256, \
                  P-384, P-521, Ed25519, Ed448); all bearer tokens are rejected"
             );
         } else {
-            tracing::info!(source, ?keys, "loaded the OAuth key set");
+            info!(source, ?keys, "loaded the OAuth key set");
         }
     }
 

@@ -38,7 +38,7 @@ fn notify(message: &[u8]) {
         return;
     };
     if let Err(error) = send(&socket, message) {
-        tracing::warn!(%error, "cannot notify the service manager of the state of this node");
+        warn!(%error, "cannot notify the service manager of the state of this node");
     }
 }
 

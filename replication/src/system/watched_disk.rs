@@ -99,7 +99,7 @@ impl<D: Disk> Disk for WatchedDisk<D> {
     }
 
     fn report_damaged_file(&self, DamagedFile { path, cause }: &DamagedFile) {
-        tracing::warn!(
+        warn!(
             path = %path.display(), %cause,
             "a state file cannot be used, so the node assumes the worst that it could have said; \
              check the disk (docs/internals/storage-format.md, \"State files\")"

@@ -41,12 +41,12 @@ impl BackupBoard {
         match error {
             Some(error) => {
                 if errors.insert(task, format!("cannot {work}: {error}")).is_none() {
-                    tracing::warn!(error, "cannot {work}; retrying");
+                    warn!(error, "cannot {work}; retrying");
                 }
             }
             None => {
                 if errors.remove(&task).is_some() {
-                    tracing::info!("no longer failing to {work}");
+                    info!("no longer failing to {work}");
                 }
             }
         }

@@ -13,8 +13,6 @@ use milena_protocol::ids::NodeId;
 use crate::telemetry::levels::{LOGGERS, LogLevel, ROOT};
 use crate::telemetry::logging;
 
-const LOGGER: &str = "milena_broker::handlers::broker_loggers";
-
 /// The type of the resource.
 pub const BROKER_LOGGER: i8 = 8;
 /// The source that DescribeConfigs names for a log level.
@@ -65,7 +63,7 @@ pub fn alter(
     };
     for (logger, level) in &changes {
         let level = level.map_or("startup level", LogLevel::name);
-        tracing::warn!(target: LOGGER, logger, level, "log level changed");
+        warn!(logger, level, "log level changed");
         report(format!("{logger}={level}"));
     }
     levels.change(&changes);

@@ -3,9 +3,7 @@
 //! A logger is a prefix of the targets of log lines. [`ROOT`] is everything that has no level of
 //! its own. A changed level holds until the process ends; the others come from the filter at start.
 //!
-//! Logger names are a stable interface. The target of a line is the path of its module, so a file
-//! that moves to another folder keeps its former path in a constant `LOGGER`, and passes
-//! `target: LOGGER` to every log macro.
+//! Logger names are a stable interface, which `log_macros` keeps when a file moves.
 
 use std::collections::BTreeMap;
 
@@ -192,6 +190,7 @@ mod tests {
     use std::path::{Path, PathBuf};
 
     use super::*;
+    use crate::log_macros::LoggerName;
 
     fn display(levels: &LoggerLevels, logger: &str) -> LogLevel {
         levels.all().into_iter().find(|(name, _)| *name == logger).unwrap().1
@@ -230,22 +229,17 @@ mod tests {
     /// Otherwise the level of the line could not be changed.
     #[test]
     fn every_log_line_belongs_to_a_listed_logger() {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
         let mut unlisted = BTreeSet::new();
-        for (file, code) in product_code(&source) {
-            let module = file.strip_prefix(&source).unwrap().iter().next().unwrap();
-            let module = module.to_str().unwrap().trim_end_matches(".rs");
-            let declared = code.split("LOGGER: &str = \"").skip(1);
-            let mut targets: Vec<String> =
-                declared.map(|rest| rest.split('"').next().unwrap().to_owned()).collect();
-            if has_line_without_target(&code) {
-                assert!(targets.is_empty(), "{}: a line lacks `target: LOGGER`", file.display());
-                targets.push(format!("milena_broker::{module}"));
-            }
-            for target in targets {
-                let logger = target.split("::").take(2).collect::<Vec<_>>().join("::");
-                if !LOGGERS.contains(&logger.as_str()) {
-                    unlisted.insert((logger, file.clone()));
+        for folder in ["src", "../broker/src"] {
+            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+            for (file, code) in product_code(&source) {
+                let path = file.strip_prefix(&source).unwrap().to_str().unwrap();
+                assert!(!has_line_without_target(&code, "tracing::"), "{path}: use `log_macros`");
+                let module = path.trim_end_matches(".rs").trim_end_matches("/mod");
+                let target = LoggerName::of(&format!("any::{}", module.replace('/', "::")));
+                let logger = target.as_str().split("::").take(2).collect::<Vec<_>>().join("::");
+                if has_line_without_target(&code, " ") && !LOGGERS.contains(&logger.as_str()) {
+                    unlisted.insert((logger, file));
                 }
             }
         }
@@ -266,9 +260,9 @@ mod tests {
         vec![(path.to_owned(), code.to_owned())]
     }
 
-    fn has_line_without_target(code: &str) -> bool {
+    fn has_line_without_target(code: &str, prefix: &str) -> bool {
         ["error", "warn", "info", "debug", "trace"].iter().any(|level| {
-            let call = format!("tracing::{level}!(");
+            let call = format!("{prefix}{level}!(");
             code.split(&call).skip(1).any(|rest| !rest.trim_start().starts_with("target:"))
         })
     }

@@ -18,7 +18,7 @@ pub(super) fn set_aside(path: &Path) -> Result<(), AuthorityFileError> {
     let kept = kept.ok_or("it is damaged, and so are many earlier ones; move *.damaged-* away");
     let kept = kept.map_err(AuthorityFileError::at(path))?;
     std::fs::rename(path, &kept).map_err(AuthorityFileError::at(path))?;
-    tracing::warn!(file = %kept.display(), "a damaged key file is kept under this name");
+    warn!(file = %kept.display(), "a damaged key file is kept under this name");
     Ok(())
 }
 

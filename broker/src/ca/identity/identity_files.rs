@@ -74,7 +74,7 @@ impl IdentityFiles<'_> {
         let is_lost = state.trusted().any(|ca| !stored.contains(ca.certificate.trim()));
         if is_lost {
             write(&path, &state.truststore())?;
-            tracing::warn!(file = %path.display(), "restored a lost or damaged file");
+            warn!(file = %path.display(), "restored a lost or damaged file");
         }
         Ok(is_lost)
     }

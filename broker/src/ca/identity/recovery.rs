@@ -57,7 +57,7 @@ pub fn mirror_keystore(files: &SecureFiles) -> Result<KeystoreState, AuthorityFi
         return Ok(KeystoreState::Lost);
     }
     write(&path, &backup)?;
-    tracing::warn!(file = %path.display(), "restored a lost or damaged file");
+    warn!(file = %path.display(), "restored a lost or damaged file");
     Ok(KeystoreState::Restored)
 }
 

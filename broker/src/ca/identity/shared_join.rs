@@ -21,8 +21,6 @@ use super::error::AuthorityFileError;
 use super::meta_properties::{self, CLUSTER_ID, DIRECTORY_ID};
 use super::store;
 
-const LOGGER: &str = "milena_broker::authority::shared_join";
-
 /// The protocol's name in the TLS handshake (ALPN).
 pub const SHARED_JOIN_PROTOCOL: &[u8] = b"milena-join";
 /// The first byte of a response with the CA.
@@ -38,7 +36,7 @@ static USED_TOKENS: Mutex<()> = Mutex::new(());
 /// The reason for the rejection, for the new node's operator.
 pub fn redeem_shared_token(files: &SecureFiles, secret: &JoinSecret) -> Result<String, String> {
     let failed = |error: AuthorityFileError| {
-        tracing::error!(target: LOGGER, %error, "cannot admit a new node");
+        error!(%error, "cannot admit a new node");
         "it cannot use its own files; see its log".to_owned()
     };
     let authority = store::read(files).map_err(failed)?;

@@ -19,8 +19,6 @@ use tokio::time::Instant;
 
 use crate::controller::{ControllerHandle, QuorumView};
 
-const LOGGER: &str = "milena_broker::drivers::active_controller";
-
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -108,7 +106,7 @@ impl ActiveController {
         };
         *is_sent = true;
         connection.ask(request).await.map_err(|error| {
-            tracing::debug!(target: LOGGER, %error, "the active controller did not respond");
+            debug!(%error, "the active controller did not respond");
             ErrorCode::BROKER_NOT_AVAILABLE
         })
     }
@@ -129,7 +127,7 @@ impl ActiveController {
         }
         let opened = self.dialer.dial_controller(&address, view.leader, &self.link).await;
         let opened = opened.map_err(|error| {
-            tracing::debug!(target: LOGGER, %error, "cannot connect to the active controller");
+            debug!(%error, "cannot connect to the active controller");
             ErrorCode::BROKER_NOT_AVAILABLE
         })?;
         let connection = Arc::new(opened);
@@ -141,8 +139,7 @@ impl ActiveController {
     /// member and rejects its forwarded requests.
     pub fn log_forwarding_rejection(&self) {
         if self.rejections.lock().is_news() {
-            tracing::error!(
-                target: LOGGER,
+            error!(
                 "the active controller rejects the client requests that this node forwards: add \
                  this node's principal to super.users on every controller"
             );

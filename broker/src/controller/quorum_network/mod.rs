@@ -22,8 +22,6 @@ use tokio::task::AbortHandle;
 
 use crate::controller::{ControllerInbox, OutgoingRequest};
 
-const LOGGER: &str = "milena_broker::quorum_network";
-
 /// The maximum number of queued requests per task. The quorum retries requests that get no
 /// response.
 const MAX_QUEUED_REQUESTS: usize = 16;
@@ -80,7 +78,7 @@ impl QuorumNetwork {
     pub fn send(&mut self, outgoing: OutgoingRequest) {
         let OutgoingRequest { to, endpoints, correlation, request } = outgoing;
         let Some(address) = self.address(to, &endpoints) else {
-            tracing::debug!(target: LOGGER, node = to.0, "no address of a quorum member is known");
+            debug!(node = to.0, "no address of a quorum member is known");
             return;
         };
         let lane = RequestLane::of(&request);
@@ -96,9 +94,7 @@ impl QuorumNetwork {
         match sender.queue.try_send(OutboundRequest { to, address, correlation, request }) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => {
-                tracing::debug!(
-                    target: LOGGER, node = to.0, "request dropped: a quorum member is slow"
-                );
+                debug!(node = to.0, "request dropped: a quorum member is slow");
             }
             Err(TrySendError::Closed(_)) => {
                 self.senders.remove(&(to, lane));

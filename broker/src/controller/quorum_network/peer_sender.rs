@@ -13,8 +13,6 @@ use tokio::time::{Instant, timeout};
 
 use super::outbound_request::{OutboundRequest, SenderContext};
 
-const LOGGER: &str = "milena_broker::quorum_network::peer_sender";
-
 /// How many times a lost member's address is probed: an exiting process does not close all its
 /// sockets at once.
 const PROBES: usize = 3;
@@ -56,8 +54,8 @@ impl PeerSender {
                 Ok(response) => {
                     let (error, epoch) = (response.error, response.epoch.0);
                     let node = outbound.to.0;
-                    tracing::trace!(
-                        target: LOGGER, node, %error, epoch, "a quorum member responded"
+                    trace!(
+                        node, %error, epoch, "a quorum member responded"
                     );
                     // A bootstrap server may be any node, so it cannot be verified: its name may
                     // lead to another cluster, or to this node itself.
@@ -74,8 +72,7 @@ impl PeerSender {
                     });
                 }
                 Err(error) => {
-                    tracing::debug!(
-                        target: LOGGER,
+                    debug!(
                         node = outbound.to.0,
                         %error,
                         "a quorum member did not respond"

@@ -24,8 +24,6 @@ use super::super::load;
 use super::super::resources::CoordinatorResources;
 use super::partition_reader::PartitionReader;
 
-const LOGGER: &str = "milena_broker::drivers::coordinator::migration::copy";
-
 /// The size at which a batch is closed, so that no batch is much larger than those that the records
 /// came from.
 const BATCH_BYTES: usize = 16 << 10;
@@ -108,8 +106,8 @@ impl PartitionMigration {
             self.append(&records)?;
             self.sync().await?;
             let (partition, source, records) = (&self.partition, self.paired.0, records.len());
-            tracing::info!(
-                target: LOGGER, %partition, source, records, "migrated coordinator state of 0.1.0"
+            info!(
+                %partition, source, records, "migrated coordinator state of 0.1.0"
             );
         }
         if is_final && let Err(reason) = self.append(&[completion_record(WallClock.now())]) {

@@ -15,8 +15,6 @@ use milena_replication::system::tasks;
 use super::super::shard::CoordinatorShard;
 use super::copy::PartitionMigration;
 
-const LOGGER: &str = "milena_broker::drivers::coordinator::migration::follow_up";
-
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// The longest pause between reads while consumers wait for the outcome of a transaction.
 const MAX_OUTCOME_PAUSE: Duration = Duration::from_secs(1);
@@ -110,7 +108,7 @@ async fn clean_up(migration: &PartitionMigration) {
 
 fn log_retry(migration: &PartitionMigration, reason: &str) {
     let partition = &migration.partition;
-    tracing::debug!(
-        target: LOGGER, %partition, reason, "the migration of coordinator state continues later"
+    debug!(
+        %partition, reason, "the migration of coordinator state continues later"
     );
 }

@@ -32,8 +32,6 @@ use tokio::time::timeout;
 
 use super::append_error::coordinator_code;
 
-const LOGGER: &str = "milena_broker::drivers::coordinator::shard";
-
 /// Executes a coordinator's effects other than appends and responses. It must not block.
 pub type EffectHandler<M> =
     Arc<dyn Fn(&Arc<CoordinatorShard<M>>, <M as CoordinatorMachine>::Effect) + Send + Sync>;
@@ -233,8 +231,8 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                     Err(code) if append.on_failure == OnFailure::Reject => rejected = Some(code),
                     Err(code) => {
                         let partition = &self.partition;
-                        tracing::warn!(
-                            target: LOGGER, %partition, %code, "reloading a coordinator"
+                        warn!(
+                            %partition, %code, "reloading a coordinator"
                         );
                         self.stop(state);
                         return;
@@ -279,8 +277,8 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         let placed = self.partition.append_as_coordinator(&batch, self.epoch, now);
         let placed = placed.map_err(|error| {
             let code = produce_code(&error);
-            tracing::debug!(
-                target: LOGGER, partition = %self.partition, %code, "a coordinator cannot append"
+            debug!(
+                partition = %self.partition, %code, "a coordinator cannot append"
             );
             coordinator_code(code)
         })?;
@@ -330,8 +328,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                 Ok(()) => shard.release_all(releases),
                 Err(error) => {
                     let partition = &shard.partition;
-                    tracing::warn!(
-                        target: LOGGER,
+                    warn!(
                         %partition,
                         %error,
                         "a coordinator's records are not committed"

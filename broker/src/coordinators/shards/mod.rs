@@ -25,8 +25,6 @@ use super::load;
 use super::resources::CoordinatorResources;
 use super::shard::{CoordinatorShard, EffectHandler, ShardContext};
 
-const LOGGER: &str = "milena_broker::drivers::coordinator::shards";
-
 /// Creates the machine for a partition, before its records are replayed.
 type MachineFactory<M> = Box<dyn Fn(&Partition) -> M + Send + Sync>;
 type ShardSlot<M> = Arc<OnceCell<Arc<CoordinatorShard<M>>>>;
@@ -289,14 +287,13 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         let mut failed = self.failed.lock();
         if failed.get(&partition.index()).is_none_or(|before| before.reason != reason) {
             if is_waiting {
-                tracing::warn!(
-                    target: LOGGER,
+                warn!(
                     %partition,
                     reason,
                     "a coordinator is waiting to migrate state of 0.1.0"
                 );
             } else {
-                tracing::error!(target: LOGGER, %partition, reason, "cannot load a coordinator");
+                error!(%partition, reason, "cannot load a coordinator");
             }
         }
         let (topic_id, tried_at) = (partition.topic_id(), tokio::time::Instant::now());

@@ -25,8 +25,6 @@ use self::threads::ThreadWatch;
 use crate::controller::ControllerHandle;
 use crate::diagnostics::flight_recorder::{FlightRecorder, OpenRequest};
 
-const LOGGER: &str = "milena_broker::background::stall_watch";
-
 /// The interval between stall checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long without progress counts as a stall.
@@ -65,7 +63,7 @@ pub fn start(node: WatchedNode) {
     let started =
         std::thread::Builder::new().name("stall-watch".to_owned()).spawn(move || watch.run());
     if let Err(error) = started {
-        tracing::warn!(target: LOGGER, %error, "stall detection is disabled");
+        warn!(%error, "stall detection is disabled");
     }
 }
 
@@ -151,11 +149,11 @@ impl StallWatch {
             let changes = node.metrics.observed.stalls.observe(stalls);
             for stall in changes.begun {
                 let what = with_names(&stall.reported(stall.since.elapsed()));
-                tracing::error!(target: LOGGER, "{what}; run `milena debug` for details");
+                error!("{what}; run `milena debug` for details");
             }
             for stall in changes.ended.iter().filter(|stall| stall.lasts) {
                 let what = with_names(&stall.reported(stall.since.elapsed()));
-                tracing::warn!(target: LOGGER, "no longer stalled: {what}");
+                warn!("no longer stalled: {what}");
             }
         }
     }

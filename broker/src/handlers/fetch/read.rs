@@ -320,7 +320,7 @@ impl FetchOperation {
         // The repair logs damage once.
         let is_logged = error.is_offline() || matches!(error, ReadError::Corrupt { .. });
         if code == ErrorCode::KAFKA_STORAGE_ERROR && !is_logged {
-            tracing::error!(%partition, %error, "cannot read the log");
+            error!(%partition, %error, "cannot read the log");
         }
         code
     }

@@ -63,7 +63,7 @@ async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSe
     }
     for (topic, made) in made {
         if let Err(code) = made {
-            tracing::debug!(topic, %code, "topic not auto-created");
+            debug!(topic, %code, "topic not auto-created");
         }
     }
     let topics: Vec<CreateTopicsTopic> = missing
@@ -86,10 +86,10 @@ async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSe
     let response = create_topics::handle(broker.clone(), context.clone(), request).await;
     for topic in &response.topics {
         if topic.error_code.is_none() {
-            tracing::info!(topic = %topic.name, client = %context.client_id, "topic auto-created");
+            info!(topic = %topic.name, client = %context.client_id, "topic auto-created");
         } else {
             let code = topic.error_code;
-            tracing::debug!(topic = %topic.name, %code, "topic not auto-created");
+            debug!(topic = %topic.name, %code, "topic not auto-created");
         }
     }
 }

@@ -208,7 +208,7 @@ impl PendingAppends {
                 Some(Ok(())) => continue,
                 Some(Err(NotAcknowledged::Storage(error))) => {
                     if !error.is_offline() {
-                        tracing::error!(partition = %append.partition, %error, "sync failed");
+                        error!(partition = %append.partition, %error, "sync failed");
                     }
                     ErrorCode::KAFKA_STORAGE_ERROR
                 }
@@ -369,7 +369,7 @@ impl ProduceAppender<'_> {
     }
 
     fn log_fault(&self, partition: &Partition, error: &AppendError) -> AppendFault {
-        tracing::debug!(%partition, %error, client = %self.context.client_id, "produce rejected");
+        debug!(%partition, %error, client = %self.context.client_id, "produce rejected");
         if *error == AppendError::Storage(StorageError::Full) {
             self.broker.replicas.note_full(partition.directory_id());
         }

@@ -31,8 +31,6 @@ use crate::membership::removal_notice::{NodeMembership, RemovalNotice};
 
 pub use error::{EndOfLife, JoinError, StaleRegistration};
 
-const LOGGER: &str = "milena_broker::registration";
-
 /// The pause before the next heartbeat while the broker is fenced, or finds no controller.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a stopping broker checks whether all its partitions have new leaders.
@@ -105,8 +103,8 @@ impl BrokerLifecycle {
         if self.cordoned().is_some_and(|cordoned| !cordoned.is_empty())
             && let Err(code) = self.send_heartbeat(epoch, false).await
         {
-            tracing::debug!(
-                target: LOGGER, %code, "the next heartbeat reports the cordoned directories"
+            debug!(
+                %code, "the next heartbeat reports the cordoned directories"
             );
         }
         Ok(epoch)
@@ -155,9 +153,7 @@ impl BrokerLifecycle {
                     Ok(Err(ErrorCode::NOT_CONTROLLER | ErrorCode::BROKER_NOT_AVAILABLE)) => {}
                     // After any other error, the registration itself will succeed or be rejected.
                     Ok(Ok(_) | Err(_)) => may_register = true,
-                    Err(_) => tracing::debug!(
-                        target: LOGGER, "this node has not read the metadata yet"
-                    ),
+                    Err(_) => debug!("this node has not read the metadata yet"),
                 }
             }
             let registered = if may_register {
@@ -183,8 +179,8 @@ impl BrokerLifecycle {
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION => JoinError::Refused(code),
                     code => JoinError::NoController(code),
                 };
-                tracing::warn!(
-                    target: LOGGER, %why, "the broker is not registered yet; retrying"
+                warn!(
+                    %why, "the broker is not registered yet; retrying"
                 );
                 log_at = Instant::now() + LOG_INTERVAL;
             }
@@ -226,8 +222,8 @@ impl BrokerLifecycle {
                 Ok(NodeMembership::Broker(known)) if known == epoch => {}
                 Ok(NodeMembership::Broker(_) | NodeMembership::Voter) => break,
                 Err(code) => {
-                    tracing::debug!(
-                        target: LOGGER, %code, "cannot determine yet why this broker's \
+                    debug!(
+                        %code, "cannot determine yet why this broker's \
                             registration was removed"
                     )
                 }
@@ -303,10 +299,7 @@ impl BrokerLifecycle {
             let pause = match beat {
                 Ok(response) => {
                     if response.is_fenced {
-                        tracing::warn!(
-                            target: LOGGER,
-                            "this broker is fenced: it leads no partition until it is unfenced"
-                        );
+                        warn!("this broker is fenced: it leads no partition until it is unfenced");
                     }
                     self.heartbeat_interval
                 }
@@ -360,12 +353,9 @@ impl BrokerLifecycle {
         let is_own = |path: &Path| self.directories.iter().any(|own| own.path() == path);
         let unknown = unknown_cordoned_dirs(&cordon, is_own);
         if unknown.is_empty() {
-            tracing::info!(
-                target: LOGGER, value = cordon.join(","), "cordoned.log.dirs has changed"
-            );
+            info!(value = cordon.join(","), "cordoned.log.dirs has changed");
         } else {
-            tracing::warn!(
-                target: LOGGER,
+            warn!(
                 unknown = %TruncatedList(&unknown),
                 "cordoned.log.dirs contains paths that are not log directories of this broker"
             );
@@ -376,11 +366,11 @@ impl BrokerLifecycle {
     fn pause_after(&self, code: ErrorCode) -> Duration {
         match code {
             ErrorCode::NOT_CONTROLLER | ErrorCode::BROKER_NOT_AVAILABLE => {
-                tracing::debug!(target: LOGGER, %code, "no response to a heartbeat");
+                debug!(%code, "no response to a heartbeat");
                 self.heartbeat_interval.min(RETRY_INTERVAL)
             }
             code => {
-                tracing::warn!(target: LOGGER, %code, "the controller rejected a heartbeat");
+                warn!(%code, "the controller rejected a heartbeat");
                 self.heartbeat_interval
             }
         }
@@ -401,12 +391,12 @@ impl BrokerLifecycle {
                 Ok(_) => {}
                 // Another run of this broker is registered.
                 Err(ErrorCode::STALE_BROKER_EPOCH) => return,
-                Err(code) => tracing::debug!(target: LOGGER, %code, "no response to a heartbeat"),
+                Err(code) => debug!(%code, "no response to a heartbeat"),
             }
             // Other brokers first have to read that they lead.
             tokio::time::sleep(HAND_OVER_INTERVAL).await;
         }
-        tracing::warn!(target: LOGGER, "some partitions did not get a new leader in time");
+        warn!("some partitions did not get a new leader in time");
     }
 
     fn failed_directories(&self) -> Vec<Uuid> {

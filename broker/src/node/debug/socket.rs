@@ -19,8 +19,6 @@ use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 use super::sections::NodeReport;
 use crate::broker::Broker;
 
-const LOGGER: &str = "milena_broker::debug::socket";
-
 /// The socket's file name.
 const NAME: &str = "debug.sock";
 /// The listen backlog.
@@ -81,7 +79,7 @@ fn serve(listener: &UnixListener, broker: &Weak<Broker>) {
     while let Ok((stream, _)) = listener.accept() {
         let Some(broker) = broker.upgrade() else { return };
         if let Err(error) = respond(stream, &NodeReport::of(&broker)) {
-            tracing::debug!(target: LOGGER, %error, "`milena debug` did not read its report");
+            debug!(%error, "`milena debug` did not read its report");
         }
     }
 }

@@ -214,7 +214,7 @@ impl ConnectionQuotas {
                 }
             };
             if let Some(allowed) = shortage {
-                tracing::warn!(
+                warn!(
                     listener = &**listener,
                     connections = allowed.all.count,
                     "the connection limit is reached: each new client closes the longest-idle \

@@ -75,7 +75,7 @@ impl ClientMeter {
     }
 
     pub(super) fn log_wait(&self, wait_ms: u64) {
-        tracing::info!(
+        info!(
             quota = self.kind.key(),
             limit = f64::from_bits(self.per_second.load(Ordering::Relaxed)),
             user = ?self.user.as_deref().unwrap_or_default(),

@@ -149,7 +149,7 @@ impl ReplicaMove {
             && let Err(error) = relocation.finish()
         {
             let partition = &*self.partition;
-            tracing::warn!(
+            warn!(
                 %partition, %error,
                 "a replica's old log will be deleted at the next start"
             );
@@ -185,7 +185,7 @@ impl ReplicaMove {
         self.given_up.notify_one();
         if let Err(error) = removed {
             let partition = &*self.partition;
-            tracing::warn!(%partition, %error, "the copy of a replica stays until the next start");
+            warn!(%partition, %error, "the copy of a replica stays until the next start");
         }
         true
     }

@@ -80,7 +80,7 @@ impl RequestedDirectories {
         let disk = &**directory.disk();
         let survives = DurabilityLevel::PowerLoss;
         if let Err(error) = Frame::OptionalTrailer.replace(disk, path, &text, survives) {
-            tracing::warn!(
+            warn!(
                 %error,
                 "cannot persist the pending log directory moves; they are lost on restart"
             );

@@ -77,7 +77,7 @@ pub async fn run<N: LeaderConnector>(
             opened = lanes.opened() => opened,
             Some(ended) = tasks.join_next() => {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "a fetcher stopped");
+                    error!(%error, "a fetcher stopped");
                 }
                 continue;
             }
@@ -200,7 +200,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         let (leader, absent) = (self.leader(), self.shared.absent());
         absent.mark_lost(leader);
         if absent.is_news(leader) {
-            tracing::warn!(leader = leader.0, error = lost.0, "cannot fetch from a leader");
+            warn!(leader = leader.0, error = lost.0, "cannot fetch from a leader");
         }
         self.is_in_trouble = true;
         due.fetched().for_each(|partition| partition.rest(self.rules.backoff));
@@ -209,11 +209,11 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
     async fn take(&mut self, due: &mut FetchPlan, response: FetchResponse) {
         let code = response.error_code;
         if !self.session.on_response(&response) {
-            tracing::debug!(leader = self.leader().0, %code, "a leader rejected a fetch");
+            debug!(leader = self.leader().0, %code, "a leader rejected a fetch");
             return;
         }
         if std::mem::take(&mut self.is_in_trouble) && self.shared.absent().settle(self.leader()) {
-            tracing::info!(leader = self.leader().0, "fetching from the leader again");
+            info!(leader = self.leader().0, "fetching from the leader again");
         }
         let appending = stages::begin("append");
         let truncations = truncations(&response);

@@ -19,8 +19,6 @@ use super::context::MaintenanceContext;
 use crate::replicas::directory_moves::ReplicaMove;
 use crate::system::blocking;
 
-const LOGGER: &str = "milena_broker::background::directory_moves";
-
 /// Bounds on the bytes copied per step. Within them, a step copies one second's worth.
 const MOST_STEP_BYTES: usize = 4 << 20;
 const LEAST_STEP_BYTES: usize = 4 << 10;
@@ -66,8 +64,8 @@ enum NextStep {
 impl RunningMove {
     async fn until_it_ends(self) {
         let (partition, path) = (self.moving.partition(), self.moving.target().path().display());
-        tracing::info!(
-            target: LOGGER, %partition, to = %path, "moving a replica to another log directory"
+        info!(
+            %partition, to = %path, "moving a replica to another log directory"
         );
         let began = Instant::now();
         let (mut attempts, mut is_announced, mut is_waiting) = (1, false, false);
@@ -76,8 +74,8 @@ impl RunningMove {
                 Ok(next) => next,
                 Err(error) if error.is_transient() => {
                     if !std::mem::replace(&mut is_waiting, true) {
-                        tracing::warn!(
-                            target: LOGGER, %partition, %error, "a log directory move is paused"
+                        warn!(
+                            %partition, %error, "a log directory move is paused"
                         );
                     }
                     NextStep::After(RETRY_INTERVAL)
@@ -85,15 +83,14 @@ impl RunningMove {
                 // The partition was deleted, which is logged elsewhere.
                 Err(MoveError::Log(ReadError::Storage(StorageError::Deleted))) => break,
                 Err(error @ MoveError::Copy(_)) if attempts < MAX_ATTEMPTS => {
-                    tracing::warn!(
-                        target: LOGGER, %partition, %error, "restarting a log directory move"
+                    warn!(
+                        %partition, %error, "restarting a log directory move"
                     );
                     attempts += 1;
                     NextStep::Now
                 }
                 Err(error) => {
-                    tracing::error!(
-                        target: LOGGER,
+                    error!(
                         %partition, to = %path, %error,
                         "a log directory move was abandoned"
                     );
@@ -111,8 +108,7 @@ impl RunningMove {
                 NextStep::Never => {
                     self.context.replicas.moves().counts.completed.fetch_add(1, Ordering::Relaxed);
                     let took_ms = began.elapsed().as_millis() as u64;
-                    tracing::info!(
-                        target: LOGGER,
+                    info!(
                         %partition, to = %path, took_ms,
                         "moved a replica to another log directory"
                     );

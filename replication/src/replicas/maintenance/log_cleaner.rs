@@ -31,8 +31,6 @@ use crate::replicas::replica_positions::query_replica_positions;
 use crate::system::blocking;
 use crate::telemetry::names::PartitionName;
 
-const LOGGER: &str = "milena_broker::background::log_cleaner";
-
 /// The largest number of threads.
 const MAX_THREADS: usize = 64;
 /// The shortest pause of a thread that found no log to compact.
@@ -109,8 +107,8 @@ pub async fn compact(context: Arc<MaintenanceContext>) {
         tokio::time::sleep(settings.backoff).await;
         while let Some(ended) = threads.try_join_next() {
             if let Err(error) = ended {
-                tracing::error!(
-                    target: LOGGER, %error, "compaction has stopped until the node restarts"
+                error!(
+                    %error, "compaction has stopped until the node restarts"
                 );
                 return;
             }
@@ -133,8 +131,8 @@ async fn run_cleaner_thread(
             Ok(true) => {}
             Ok(false) => tokio::time::sleep(settings.backoff).await,
             Err(error) => {
-                tracing::error!(
-                    target: LOGGER, %error, "compaction has stopped until the node restarts"
+                error!(
+                    %error, "compaction has stopped until the node restarts"
                 );
                 return;
             }
@@ -271,8 +269,7 @@ impl CleanerState {
         self.retained.insert(key, records);
         if !replicated.unconfirmed.is_empty() && self.warned.insert(key) {
             let replicas: Vec<i32> = replicated.unconfirmed.iter().map(|node| node.0).collect();
-            tracing::warn!(
-                target: LOGGER,
+            warn!(
                 partition = %PartitionName(log.topic(), log.partition()),
                 records,
                 ?replicas,
@@ -293,23 +290,22 @@ impl CleanerState {
         match error {
             CompactError::Damaged { .. } | CompactError::TooLarge { .. } => {
                 self.uncleanable.insert(key);
-                tracing::warn!(target: LOGGER, %partition, %error, "the log cannot be compacted");
+                warn!(%partition, %error, "the log cannot be compacted");
             }
             // An offline directory is logged once, not for each of its logs.
             CompactError::Storage(StorageError::Deleted | StorageError::Offline { .. }) => {}
             CompactError::Disturbed | CompactError::Stopped => {
-                tracing::debug!(target: LOGGER, %partition, %error, "compaction was interrupted");
+                debug!(%partition, %error, "compaction was interrupted");
             }
             CompactError::Storage(_) => {
-                tracing::warn!(target: LOGGER, %partition, %error, "compaction failed");
+                warn!(%partition, %error, "compaction failed");
             }
         }
     }
 }
 
 fn log_compaction(compaction: &CompactionHandle, done: &CompactionStats, took: Duration) {
-    tracing::info!(
-        target: LOGGER,
+    info!(
         partition = %PartitionName(compaction.topic(), compaction.partition()),
         first_dirty_offset = done.first_dirty_offset.0,
         keys = done.keys,

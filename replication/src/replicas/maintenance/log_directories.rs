@@ -10,8 +10,6 @@ use tokio::time::{Instant, timeout};
 use super::context::MaintenanceContext;
 use crate::system::blocking;
 
-const LOGGER: &str = "milena_broker::background::log_directories";
-
 /// How often directories without threads of their own are synced, as those threads would.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to retry logs that could not be opened for lack of space.
@@ -28,7 +26,7 @@ pub async fn maintain_directories(directories: Vec<Arc<LogDirectory>>) {
         tokio::time::sleep(MAINTENANCE_INTERVAL).await;
         for directory in &directories {
             if let Err(error) = directory.maintain() {
-                tracing::debug!(target: LOGGER, %error, "maintenance of a data directory failed");
+                debug!(%error, "maintenance of a data directory failed");
             }
         }
     }
@@ -44,15 +42,15 @@ pub async fn open_remaining_logs(context: Arc<MaintenanceContext>) {
             let opener = context.clone();
             let opened = blocking::spawn(move || opener.replicas.open_next());
             if let Err(error) = opened.await {
-                tracing::error!(
-                    target: LOGGER, %error, "some logs stay closed until the node restarts"
+                error!(
+                    %error, "some logs stay closed until the node restarts"
                 );
                 return;
             }
         }
         if count >= MIN_LOGS_TO_REPORT {
             let took_ms = began.elapsed().as_millis() as u64;
-            tracing::info!(target: LOGGER, count, took_ms, "the remaining logs are open");
+            info!(count, took_ms, "the remaining logs are open");
         }
         if timeout(REOPEN_INTERVAL, context.replicas.has_unopened()).await.is_err() {
             context.replicas.retry_failed_logs();

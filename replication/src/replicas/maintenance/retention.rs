@@ -12,8 +12,6 @@ use super::context::MaintenanceContext;
 use crate::system::blocking;
 use crate::telemetry::names::TruncatedList;
 
-const LOGGER: &str = "milena_broker::background::retention";
-
 /// How often retention is applied to logs on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often disks with free space are checked. It is long so that an idle node can sleep.
@@ -37,8 +35,8 @@ pub async fn enforce_retention(context: Arc<MaintenanceContext>) {
         match blocking::spawn(move || apply_retention(&context, is_due)).await {
             Ok(has_full_disk) => is_full = has_full_disk,
             Err(error) => {
-                tracing::error!(
-                    target: LOGGER, %error, "retention has stopped until the node restarts"
+                error!(
+                    %error, "retention has stopped until the node restarts"
                 );
                 return;
             }
@@ -67,13 +65,13 @@ fn apply_retention(context: &MaintenanceContext, to_all: bool) -> bool {
                 partitions.insert(partition.to_string());
             }
             Err(error) if error.is_offline() => {}
-            Err(error) => tracing::warn!(target: LOGGER, %partition, %error, "retention failed"),
+            Err(error) => warn!(%partition, %error, "retention failed"),
         }
     }
     if segments > 0 {
         let (count, which) = (partitions.len(), TruncatedList(&partitions));
-        tracing::info!(
-            target: LOGGER, segments, partitions = count, %which, "retention deleted segments"
+        info!(
+            segments, partitions = count, %which, "retention deleted segments"
         );
     }
     !full.is_empty()

@@ -15,8 +15,6 @@ use super::context::MaintenanceContext;
 use super::log_repair::adopted_offsets::compare_offsets;
 use crate::system::blocking;
 
-const LOGGER: &str = "milena_broker::background::scrubber";
-
 /// The delay between startup and the first pass, unless the interval is shorter.
 const FIRST_PASS_DELAY: Duration = Duration::from_secs(30);
 /// How often a waiting scrubber checks for changed settings.
@@ -77,7 +75,7 @@ async fn confirm_logs(context: &MaintenanceContext) {
         let Ok(partition) = context.replicas.hosting(&topic_id, index) else { continue };
         let pause = |bytes| pause(context, bytes, ADOPTION_SPEEDUP);
         if let Err(error) = compare_offsets(context, &partition, pause).await {
-            tracing::debug!(target: LOGGER, %partition, %error, "cannot confirm the offsets yet");
+            debug!(%partition, %error, "cannot confirm the offsets yet");
         }
     }
 }
@@ -125,8 +123,8 @@ async fn run_pass(context: &MaintenanceContext) {
         match scrub_log(context, partition.reader()).await {
             // An offline directory is logged once, not for each of its logs.
             Ok(_) | Err(StorageError::Deleted | StorageError::Offline { .. }) => {}
-            Err(error) => tracing::warn!(
-                target: LOGGER, %partition, %error, "cannot scrub the log"
+            Err(error) => warn!(
+                %partition, %error, "cannot scrub the log"
             ),
         }
     }

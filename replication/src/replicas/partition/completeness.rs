@@ -29,7 +29,7 @@ impl Partition {
     pub fn mark_incomplete(&self) {
         self.may_lack_records.store(true, Ordering::Release);
         if let Err(error) = self.state.lock(Work::ChangeRole).log.mark_incomplete() {
-            tracing::error!(partition = %self, %error, "cannot mark the log as incomplete");
+            error!(partition = %self, %error, "cannot mark the log as incomplete");
         }
     }
 
@@ -53,7 +53,7 @@ impl Partition {
     pub fn mark_complete(&self) {
         self.may_lack_records.store(false, Ordering::Release);
         if let Err(error) = self.state.lock(Work::ChangeRole).log.mark_complete() {
-            tracing::warn!(partition = %self, %error, "cannot mark the log as complete");
+            warn!(partition = %self, %error, "cannot mark the log as complete");
         }
     }
 
@@ -65,7 +65,7 @@ impl Partition {
         }
         let mut state = self.state.lock(Work::ChangeRole);
         if let Err(error) = state.log.skip_lost_offsets(epoch, now) {
-            tracing::error!(partition = %self, %error, "the offsets of lost records may be reused");
+            error!(partition = %self, %error, "the offsets of lost records may be reused");
         }
         state.log_changed();
     }
@@ -84,7 +84,7 @@ impl Partition {
         // The reservation has to outlast a power cut that undoes the skip.
         match skipped.and_then(|()| Ok(log.flush()?)) {
             Ok(()) => log.release_offsets(),
-            Err(error) => tracing::error!(partition = %self, %error, "lost offsets may be reused"),
+            Err(error) => error!(partition = %self, %error, "lost offsets may be reused"),
         }
         state.log_changed();
     }
@@ -97,7 +97,7 @@ impl Partition {
     /// Counts committed records that a restart of the machine has taken as lost.
     pub(crate) fn expect_end_before_reboot(&self) {
         if let Err(error) = self.state.lock(Work::ChangeRole).log.expect_end_before_reboot() {
-            tracing::error!(partition = %self, %error, "cannot mark the log as incomplete");
+            error!(partition = %self, %error, "cannot mark the log as incomplete");
         }
     }
 
@@ -118,7 +118,7 @@ impl Partition {
                 );
             }
             if let Err(error) = state.log.append_salvaged(&batches, now) {
-                tracing::error!(partition = %self, %error, "cannot restore the newest records");
+                error!(partition = %self, %error, "cannot restore the newest records");
                 break;
             }
         }
@@ -193,7 +193,7 @@ impl Partition {
         let leadership = machine.leadership();
         match log.truncate_fully_and_start_at(leader_start, now) {
             Ok(()) => log.accept_start(),
-            Err(error) => tracing::error!(partition = %self, %error, "cannot empty the log"),
+            Err(error) => error!(partition = %self, %error, "cannot empty the log"),
         }
         *following = FollowerState::begin(log, leadership);
         state.log_changed();
@@ -237,20 +237,20 @@ impl Partition {
 
     /// Reports damage that no repair can undo, until an operator deletes the report. Blocks.
     pub(crate) fn report_damage(&self, description: &str) -> Result<(), StorageError> {
-        tracing::error!(partition = %self, "{description}");
+        error!(partition = %self, "{description}");
         self.state.lock(Work::Describe).log.report_loss(description)
     }
 
     fn write_report(&self, log: &Log, loss: &str) {
         let (partition, report) = (self.to_string(), log.loss_report_path());
-        tracing::error!(
+        error!(
             partition,
             report = %report.display(),
             "{loss}: no available replica has them. Restore them from their source if you can, \
              then delete the report"
         );
         if let Err(error) = log.report_loss(&format!("{loss}: {LOST_EVERYWHERE}")) {
-            tracing::error!(partition, %error, "cannot write the report of lost records");
+            error!(partition, %error, "cannot write the report of lost records");
         }
     }
 }

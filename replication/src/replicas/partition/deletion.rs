@@ -91,7 +91,7 @@ impl Partition {
     /// keep the space of a segment that they share. Blocks.
     pub(super) fn free_space(&self, start: &StartHandle) {
         if let Err(error) = start.remove_below_start(WallClock.now()) {
-            tracing::warn!(
+            warn!(
                 partition = %self, %error,
                 "cannot reclaim the space of deleted records yet"
             );

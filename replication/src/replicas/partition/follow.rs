@@ -100,7 +100,7 @@ impl Partition {
             && responded.high_watermark > end_before
             && let Err(error) = state.log.reserve_offsets(responded.high_watermark)
         {
-            tracing::error!(partition = %self, %error, "a restart may reuse lost offsets");
+            error!(partition = %self, %error, "a restart may reuse lost offsets");
         }
         state.log_changed();
         state.high_watermark_moved();
@@ -148,7 +148,7 @@ impl Partition {
         if follow_up.syncs_marks {
             let handle = self.state.lock(Work::Follow).log.flush_handle();
             if let Ok(Err(error)) = blocking::spawn(move || handle.flush_marks()).await {
-                tracing::warn!(partition = %self, %error, "a follower cannot sync its marks");
+                warn!(partition = %self, %error, "a follower cannot sync its marks");
             }
         }
         let Some(start) = follow_up.start_at else { return };
@@ -161,7 +161,7 @@ impl Partition {
         });
         let advanced = advanced.await;
         if let Ok(Err(error)) = advanced {
-            tracing::warn!(
+            warn!(
                 partition = %self, %error,
                 "a follower cannot advance its log start offset"
             );
@@ -177,14 +177,14 @@ impl Partition {
             // The log was truncated for a new leader, which is being fetched from now.
             Ok(()) | Err(NotSynced::Cut { .. }) => {}
             Err(NotSynced::Storage(error)) if error.is_transient() => {
-                tracing::warn!(
+                warn!(
                     partition = %self, %error,
                     "a follower is waiting until it can sync"
                 );
             }
             Err(NotSynced::Storage(error)) => {
                 if !error.is_offline() {
-                    tracing::error!(partition = %self, %error, "a follower cannot sync");
+                    error!(partition = %self, %error, "a follower cannot sync");
                 }
                 if let Some(following) = self.state.lock(Work::Follow).following_mut() {
                     following.failed = Some(ErrorCode::KAFKA_STORAGE_ERROR);

@@ -190,7 +190,7 @@ impl Partition {
         let Some(kept) = log.quarantine_from(from, WallClock.now())? else { return Ok(()) };
         let (from, last) = (kept.from, kept.end.plus(-1));
         let loss = format!("offsets {from} to {last} differ from the bucket, and are quarantined");
-        tracing::warn!(partition = %self, "{loss}");
+        warn!(partition = %self, "{loss}");
         if kept.is_committed { log.report_loss(&loss) } else { Ok(()) }
     }
 
@@ -217,7 +217,7 @@ impl Partition {
     /// # Errors
     /// If the report cannot be written.
     pub fn report_tier_loss(&self, description: &str) -> Result<(), StorageError> {
-        tracing::error!(partition = %self, "{description}");
+        error!(partition = %self, "{description}");
         self.state.lock(Work::Describe).log.report_loss(description)
     }
 }

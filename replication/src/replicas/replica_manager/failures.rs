@@ -79,9 +79,9 @@ impl ReplicaManager {
                 self.note_unopened_log(replica, path.clone(), error.to_string());
             }
             OpenLogError::Storage(error) if error.is_offline() => {
-                tracing::debug!(%partition, %error, "cannot open the log");
+                debug!(%partition, %error, "cannot open the log");
             }
-            error => tracing::error!(%partition, %error, "cannot open the log"),
+            error => error!(%partition, %error, "cannot open the log"),
         }
     }
 
@@ -116,11 +116,11 @@ impl ReplicaManager {
                 } else if self.hosts(image, &records) {
                     continue;
                 } else {
-                    tracing::warn!(%path, "setting aside the undelivered records of a stray log");
+                    warn!(%path, "setting aside the undelivered records of a stray log");
                     directory.quarantine_undelivered(&records)
                 };
                 if let Err(error) = discarded {
-                    tracing::error!(%path, %error, "cannot discard undelivered records");
+                    error!(%path, %error, "cannot discard undelivered records");
                 }
             }
         }

@@ -199,12 +199,12 @@ fn log_action_after_power_loss(partition: &Partition, action: &IncompleteAction)
     match action {
         IncompleteAction::WaitFor(brokers) => {
             let brokers: Vec<i32> = brokers.iter().map(|id| id.0).collect();
-            tracing::debug!(
+            debug!(
                 %partition, ?brokers, timeout_ms = POWER_LOSS_WAIT.as_millis() as u64,
                 "unsynced records may be lost: waiting for the logs of these brokers"
             );
         }
-        IncompleteAction::HandOver { successor, end_offset, .. } => tracing::warn!(
+        IncompleteAction::HandOver { successor, end_offset, .. } => warn!(
             %partition, successor = successor.0, end_offset = end_offset.0,
             "another replica has more records after the restart of this machine, and takes over"
         ),
@@ -216,23 +216,23 @@ fn log_action(partition: &Partition, action: &IncompleteAction) {
     let cause = partition.incomplete().unwrap_or_default();
     match action {
         IncompleteAction::Follow | IncompleteAction::Reserve { .. } | IncompleteAction::Lead => {}
-        IncompleteAction::Withdraw => tracing::warn!(
+        IncompleteAction::Withdraw => warn!(
             %partition, %cause,
             "the log may lack records: another replica leads until this one has caught up"
         ),
         IncompleteAction::WaitFor(brokers) => {
             let brokers: Vec<i32> = brokers.iter().map(|id| id.0).collect();
-            tracing::warn!(
+            warn!(
                 %partition, %cause, ?brokers,
                 "the log may lack records: the partition is unavailable until these brokers have \
                  reported their logs. If one is permanently lost, set \
                  unclean.leader.election.enable=true on the topic"
             );
         }
-        IncompleteAction::HandOver { successor, end_offset, .. } => tracing::warn!(
+        IncompleteAction::HandOver { successor, end_offset, .. } => warn!(
             %partition, %cause, successor = successor.0, end_offset = end_offset.0,
             "the log may lack records: the replica with the most complete log takes over"
         ),
-        IncompleteAction::Complete => tracing::debug!(%partition, "the log has caught up"),
+        IncompleteAction::Complete => debug!(%partition, "the log has caught up"),
     }
 }

@@ -25,7 +25,7 @@ impl ReplicaManager {
     /// Warns once for each topic, on the replicas of its first partition.
     pub(super) fn warn_if_not_tiered(hosted: &Partition, config: &TopicConfig) {
         if config.is_tiering_ignored && hosted.index().0 == 0 {
-            tracing::warn!(
+            warn!(
                 topic = %hosted.topic(),
                 "remote.storage.enable has no effect until the cluster has a bucket; set \
                  milena.tier.url on all nodes, and raise milena.version to 3"

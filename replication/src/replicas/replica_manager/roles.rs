@@ -137,7 +137,7 @@ impl ReplicaManager {
             return true;
         };
         if !error.is_offline() {
-            tracing::error!(partition = %hosted, %error, "cannot lead or follow");
+            error!(partition = %hosted, %error, "cannot lead or follow");
         }
         self.failed.write().insert(key);
         !error.is_transient()
@@ -239,7 +239,7 @@ impl ReplicaManager {
 
     /// Closes a log that is offline, to open it again as an incomplete one.
     fn close_offline_log(&self, hosted: &Partition) {
-        tracing::warn!(partition = %hosted, "opening the offline log again, to fetch what it lost");
+        warn!(partition = %hosted, "opening the offline log again, to fetch what it lost");
         self.registry.remove(hosted.topic_id(), hosted.index());
         self.retire(hosted);
         hosted.mark_incomplete();

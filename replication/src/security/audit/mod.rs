@@ -91,7 +91,7 @@ impl AuditLog {
         let rule = shortened(decision.reason.to_string());
         let api = origin.api;
         if decision.is_allowed {
-            tracing::debug!(?principal, %host, %api, %operation, ?resource, ?rule, "allowed");
+            debug!(?principal, %host, %api, %operation, ?resource, ?rule, "allowed");
             return;
         }
         let source = if origin.requester.principal == Principal::anonymous() {
@@ -102,7 +102,7 @@ impl AuditLog {
         let Some(repeated) = self.admit(source, host, (operation.code(), &resource)) else {
             return;
         };
-        tracing::info!(?principal, %host, %api, %operation, ?resource, ?rule, repeated, "denied");
+        info!(?principal, %host, %api, %operation, ?resource, ?rule, repeated, "denied");
         let denied = AuditedDeed::Denied { operation, resource, rule, repeated };
         self.enqueue(AuditEvent::new(WallClock.now(), origin, denied));
     }
@@ -111,7 +111,7 @@ impl AuditLog {
     pub fn changed(&self, origin: RequestOrigin<'_>, changed: AuditedChange) {
         let (principal, host) = (origin.requester.principal.to_string(), origin.requester.address);
         let (api, AuditedChange { resource, change }) = (origin.api, &changed);
-        tracing::info!(?principal, %host, %api, ?resource, ?change, "changed");
+        info!(?principal, %host, %api, ?resource, ?change, "changed");
         self.enqueue(AuditEvent::new(WallClock.now(), origin, AuditedDeed::Changed(changed)));
     }
 
@@ -127,7 +127,7 @@ impl AuditLog {
         let source = EventSource::Network(network_of(host));
         let event = (listener, mechanism, &principal, cause);
         let Some(repeated) = self.admit(source, host, event) else { return };
-        tracing::info!(
+        info!(
             ?principal, %host, listener, mechanism, ?reason, repeated, "authentication failed"
         );
         let listener = listener.to_owned();
@@ -157,7 +157,7 @@ impl AuditLog {
             Some((EventSource::Network(_), host)) => (Principal::anonymous().to_string(), host),
             None => ("*".to_owned(), Ipv4Addr::UNSPECIFIED.into()),
         };
-        tracing::warn!(?principal, %host, count, "suppressed");
+        warn!(?principal, %host, count, "suppressed");
         let deed = AuditedDeed::Suppressed { count };
         self.enqueue(AuditEvent::without_request(WallClock.now(), principal, host, deed));
     }

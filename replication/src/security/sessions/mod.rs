@@ -129,7 +129,7 @@ impl Sessions {
         let ended = entries.iter().filter(|(key, credential)| self.check(*key, credential, &image));
         let sessions = ended.count();
         if sessions > 0 {
-            tracing::info!(sessions, credential = %kind, "ended sessions of revoked credentials");
+            info!(sessions, credential = %kind, "ended sessions of revoked credentials");
         }
     }
 

@@ -113,13 +113,13 @@ impl OtlpExporter {
                 if partial != PartialSuccess::default() && may_log(&self.partial_success_logged_at)
                 {
                     let (rejected, reason) = (partial.rejected, self.redact(partial.message));
-                    tracing::warn!(%url, rejected, reason, "an OTLP export was a partial success");
+                    warn!(%url, rejected, reason, "an OTLP export was a partial success");
                 }
                 true
             }
             Err(error) => {
                 if may_log(&self.failure_logged_at) {
-                    tracing::warn!(%url, error, "an OTLP export failed, and its data is dropped");
+                    warn!(%url, error, "an OTLP export failed, and its data is dropped");
                 }
                 false
             }

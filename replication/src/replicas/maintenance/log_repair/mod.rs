@@ -21,8 +21,6 @@ use crate::system::blocking;
 use milena_protocol::partition::TopicIdPartition;
 use sources::{RepairOutcome, RepairSources};
 
-const LOGGER: &str = "milena_broker::background::log_repair";
-
 /// The initial backoff after a failed attempt. It doubles with each further failure.
 const FIRST_RETRY: Duration = Duration::from_millis(100);
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
@@ -159,8 +157,8 @@ async fn repair_partition(
             RepairOutcome::Repaired { offsets, source } => {
                 board.repairs.fetch_add(1, Ordering::Relaxed);
                 let (start_offset, end_offset) = (offsets.start.0, offsets.end.0);
-                tracing::warn!(
-                    target: LOGGER, %partition, start_offset, end_offset, source, "repaired the log"
+                warn!(
+                    %partition, start_offset, end_offset, source, "repaired the log"
                 );
             }
             RepairOutcome::Skipped(offsets) => {
@@ -168,14 +166,14 @@ async fn repair_partition(
                 board
                     .skipped_offsets
                     .fetch_add(end_offset.abs_diff(start_offset), Ordering::Relaxed);
-                tracing::error!(
-                    target: LOGGER, %partition, start_offset, end_offset, "skipped damaged records"
+                error!(
+                    %partition, start_offset, end_offset, "skipped damaged records"
                 );
             }
             RepairOutcome::Disturbed => {}
             RepairOutcome::Failed(error) => {
                 if report.obstacle != error {
-                    tracing::error!(target: LOGGER, %partition, error, "cannot repair the log");
+                    error!(%partition, error, "cannot repair the log");
                 }
                 (report.obstacle, report.has_no_copy) = (error, false);
                 continue;
@@ -231,8 +229,7 @@ fn report(partition: &Partition, range: &DamagedRange, known: &[DamageReport]) -
         return known.clone();
     }
     let (path, position, cause) = (range.path.display(), range.bytes.start, range.kind.to_string());
-    tracing::error!(
-        target: LOGGER,
+    error!(
         %partition,
         start_offset,
         end_offset,
@@ -250,8 +247,7 @@ fn log_loss(range: &DamagedRange, report: &DamageReport) {
         true => "Restore the file from a backup",
         false => "Start the replicas that are down",
     };
-    tracing::error!(
-        target: LOGGER,
+    error!(
         path = %range.path.display(),
         "no intact copy of {report}: {}. {advice}, or skip the records with `{}`",
         report.obstacle,
