@@ -85,7 +85,7 @@ async fn committed_offsets(
 ) -> Option<Vec<SavedOffset>> {
     let shard = broker.coordinators.groups.of_partition(index).await.ok()?;
     let list = GroupRequest::List { states: Vec::new(), types: Vec::new() };
-    let Reply::List(groups) = shard.ask(list).await.ok()? else { return None };
+    let Reply::List(groups) = shard.call(list).await.ok()? else { return None };
     let mut offsets = Vec::new();
     for group in groups {
         let all = OffsetFetchRequestGroup {
@@ -93,7 +93,7 @@ async fn committed_offsets(
             topics: None,
             ..Default::default()
         };
-        let Reply::Fetch(found) = shard.ask(GroupRequest::Fetch(all, false)).await.ok()? else {
+        let Reply::Fetch(found) = shard.call(GroupRequest::Fetch(all, false)).await.ok()? else {
             return None;
         };
         for topic in found.topics {
@@ -121,12 +121,12 @@ async fn share_start_offsets(
 ) -> Option<Vec<SavedOffset>> {
     let shard = broker.coordinators.groups.of_partition(index).await.ok()?;
     let list = GroupRequest::List { states: Vec::new(), types: vec![Text::from_static("share")] };
-    let Reply::List(groups) = shard.ask(list).await.ok()? else { return None };
+    let Reply::List(groups) = shard.call(list).await.ok()? else { return None };
     let mut offsets = Vec::new();
     for group in groups {
         let group = group.group_id;
         let request = GroupRequest::SharePartitions(group.clone());
-        let Reply::SharePartitions(known) = shard.ask(request).await.ok()? else { return None };
+        let Reply::SharePartitions(known) = shard.call(request).await.ok()? else { return None };
         for (topic_id, mut partitions) in known.0 {
             let Some(topic) = image.topic_by_id(topic_id) else { continue };
             partitions.retain(|index| topic.partition(*index).is_some());

@@ -135,7 +135,7 @@ pub async fn call_group_coordinator<T: TryFrom<Reply, Error = Reply>>(
     request: GroupRequest,
 ) -> Result<T, ErrorCode> {
     let coordinator = broker.coordinators.groups.of_key(group).await?;
-    let response = coordinator.ask(request).await?;
+    let response = coordinator.call(request).await?;
     Ok(T::try_from(response).expect("a coordinator answers what it was asked"))
 }
 
@@ -152,7 +152,7 @@ pub async fn change_group<T: TryFrom<Reply, Error = Reply>>(
     unconfirmed: &str,
 ) -> Result<T, ErrorCode> {
     let coordinator = broker.coordinators.groups.of_key(group).await?;
-    let response = coordinator.ask(request).await;
+    let response = coordinator.call(request).await;
     if response.as_ref().is_err_and(|code| is_unconfirmed(*code)) {
         let resource = audit::resource(AclResourceType::Group, group);
         broker.security.audit.changed(context.origin(), AuditedChange::new(resource, unconfirmed));

@@ -56,14 +56,14 @@ async fn call_coordinator_within(
     let coordinator = broker.coordinators.transactions.of_key(id).await?;
     let mut requested =
         DeferrableRequest { version, max_wait: timeout, fresh_producer_id: None, ask };
-    let response = coordinator.ask(TransactionRequest::Producer(requested.clone())).await?;
+    let response = coordinator.call(TransactionRequest::Producer(requested.clone())).await?;
     if response != TransactionResponse::NeedsProducerId {
         return Ok(response);
     }
     requested.fresh_producer_id = Some(
         broker.coordinators.producer_ids.next(&broker.metadata, &broker.controllers.active).await?,
     );
-    coordinator.ask(TransactionRequest::Producer(requested)).await
+    coordinator.call(TransactionRequest::Producer(requested)).await
 }
 
 /// Sends a client's request about one transaction's partitions to the local coordinator.

@@ -40,7 +40,7 @@ pub async fn maintain_groups(
     while let Some(topics) = deleted.recv().await {
         // A coordinator that cannot be loaded now removes the offsets when it loads.
         for shard in groups.all().await.shards {
-            let requested = shard.ask(GroupRequest::TopicsDeleted(topics.clone())).await;
+            let requested = shard.call(GroupRequest::TopicsDeleted(topics.clone())).await;
             if let Err(code) = requested {
                 // They are not served for a new topic with the same name, because its id differs.
                 let partition = shard.partition();

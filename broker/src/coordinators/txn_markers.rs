@@ -289,7 +289,7 @@ impl MarkerWriter {
         }
         let attempt = self.markers.attempt;
         let report = MarkerReport { transactional_id: id.clone(), attempt, outcomes };
-        if let Err(code) = self.shard.ask(TransactionRequest::Report(report)).await {
+        if let Err(code) = self.shard.call(TransactionRequest::Report(report)).await {
             // The next coordinator of this partition writes the markers again.
             let partition = self.shard.partition();
             debug!(
@@ -335,7 +335,7 @@ pub async fn append_marker(
     let append = |partition: &Partition| partition.append_marker(marker, now);
     let decided = match groups.of_partition(partition.index()).await {
         Ok(groups) => groups.decide(producer, is_commit, append),
-        Err(code) => Err(ProduceError::Refused(code)),
+        Err(code) => Err(ProduceError::Rejected(code)),
     };
     decided.map_err(|error| match produce_code(&error) {
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
@@ -357,7 +357,7 @@ pub async fn committed(
         Ok(Err(NotAcknowledged::Storage(_))) => {
             MarkerOutcome::Failed(ErrorCode::KAFKA_STORAGE_ERROR)
         }
-        Ok(Err(NotAcknowledged::Refused(code))) => MarkerOutcome::Failed(code),
+        Ok(Err(NotAcknowledged::Rejected(code))) => MarkerOutcome::Failed(code),
         Err(_) => MarkerOutcome::Failed(ErrorCode::REQUEST_TIMED_OUT),
     }
 }

@@ -48,7 +48,7 @@ async fn describe(
     id: &Text,
 ) -> Result<DescribeTransactionsTransaction, ErrorCode> {
     let coordinator = broker.coordinators.transactions.of_key(id).await?;
-    match coordinator.ask(TransactionRequest::Describe(id.clone())).await? {
+    match coordinator.call(TransactionRequest::Describe(id.clone())).await? {
         TransactionResponse::Describe(described) => Ok(described),
         other => unreachable!("unexpected coordinator response: {other:?}"),
     }

@@ -28,7 +28,7 @@ pub async fn handle(
     let mut groups = Vec::new();
     for shard in shards {
         let (states, types) = (request.states_filter.clone(), request.types_filter.clone());
-        match shard.ask(GroupRequest::List { states, types }).await {
+        match shard.call(GroupRequest::List { states, types }).await {
             Ok(Reply::List(listed)) => groups.extend(listed),
             Ok(_) => {}
             Err(code) => fault = Some(code),

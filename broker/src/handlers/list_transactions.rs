@@ -34,7 +34,7 @@ pub async fn handle(
     let LoadedShards { shards, missing } = broker.coordinators.transactions.all().await;
     all.error_code = missing.unwrap_or(ErrorCode::NONE);
     for shard in shards {
-        match shard.ask(TransactionRequest::List(request.clone())).await {
+        match shard.call(TransactionRequest::List(request.clone())).await {
             Ok(TransactionResponse::List(listed)) => {
                 all.transaction_states.extend(listed.transaction_states)
             }

@@ -47,7 +47,7 @@ async fn respond<A: ShareStateApi>(
         let operation = A::to_operation(input?);
         let coordinator = broker.share.coordinators.of_key(&key.to_string()).await?;
         coordinator
-            .ask(ShareStateRequest { key: key.clone(), ask: operation })
+            .call(ShareStateRequest { key: key.clone(), ask: operation })
             .await?
             .map(A::respond)
     };

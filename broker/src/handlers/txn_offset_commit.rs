@@ -161,7 +161,7 @@ async fn store(
         return Err(ErrorCode::NOT_COORDINATOR);
     }
     let requested = GroupRequest::CommitInTransaction(groups::caller(context), request);
-    let topics = OffsetCommitResults::try_from(coordinator.ask(requested).await?)
+    let topics = OffsetCommitResults::try_from(coordinator.call(requested).await?)
         .expect("a coordinator responds to the request that it got");
     let codes = topics.into_iter().map(|(_, codes)| codes.into_iter().map(|(_, code)| code));
     Ok(codes.map(Iterator::collect).collect())

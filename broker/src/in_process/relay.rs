@@ -126,7 +126,7 @@ impl Caller<'_> {
             ApiKey::Fetch => clients.records.clone(),
             _ => clients.questions.clone(),
         };
-        let Some(mut response) = pool.ask(to, &request, self.context.version).await else {
+        let Some(mut response) = pool.send(to, &request, self.context.version).await else {
             request.audit_unconfirmed(self);
             return RelayOutcome::NoResponse;
         };

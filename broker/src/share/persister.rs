@@ -159,7 +159,7 @@ impl SharePersister {
             Some(leader) if leader == self.node => {
                 let coordinator = self.coordinators.of_key(name).await?;
                 let request = ShareStateRequest { key: key.clone(), ask: A::to_operation(ask) };
-                coordinator.ask(request).await?.map(A::respond)
+                coordinator.call(request).await?.map(A::respond)
             }
             Some(other) => tokio::select! {
                 response = others.send(other, (key.clone(), ask)) => {

@@ -68,7 +68,7 @@ async fn change(
         );
     }
     let report = ShareStatesReport { group, failed };
-    if let Err(code) = shard.ask(GroupRequest::ShareStatesChanged(report)).await {
+    if let Err(code) = shard.call(GroupRequest::ShareStatesChanged(report)).await {
         // The group's next coordinator repeats the change if it is still needed.
         let partition = shard.partition();
         debug!(

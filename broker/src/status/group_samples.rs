@@ -67,7 +67,7 @@ impl Sampling {
             loop {
                 let request = GroupRequest::Progress { behind: last_row, max_rows: PAGE_ROWS };
                 let Reply::Progress(GroupProgressPage { rows, left }) =
-                    shard.ask(request).await.ok()?
+                    shard.call(request).await.ok()?
                 else {
                     return None;
                 };

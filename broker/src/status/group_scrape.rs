@@ -94,7 +94,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
                 let max_rows = PAGE_ROWS.min(MAX_ROWS.saturating_sub(rows.rows.len()));
                 let requested = GroupRequest::Progress { behind, max_rows };
                 let Reply::Progress(GroupProgressPage { rows: page, left }) =
-                    shard.ask(requested).await?
+                    shard.call(requested).await?
                 else {
                     return Err(ErrorCode::UNKNOWN_SERVER_ERROR);
                 };

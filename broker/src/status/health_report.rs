@@ -92,7 +92,7 @@ pub fn directories(broker: &Broker) -> Vec<DirectoryReport> {
 async fn list_long_transactions(broker: &Broker, ids: &mut Vec<String>) {
     for shard in broker.coordinators.transactions.all().await.shards {
         let request = TransactionRequest::List(long_transactions_request());
-        if let Ok(TransactionResponse::List(listed)) = shard.ask(request).await {
+        if let Ok(TransactionResponse::List(listed)) = shard.call(request).await {
             ids.extend(listed.transaction_states.iter().map(|it| it.transactional_id.to_string()));
         }
     }

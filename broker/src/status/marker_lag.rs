@@ -102,7 +102,7 @@ async fn find_at_leader(
     let mut found = OnlyMarkers::new();
     while !candidates.is_empty() {
         let request = fetch_request(&candidates);
-        let Some(response) = broker.peers.questions.ask(leader, &request, VERSION).await else {
+        let Some(response) = broker.peers.questions.send(leader, &request, VERSION).await else {
             break;
         };
         let mut lower = UnreadByPartition::new();

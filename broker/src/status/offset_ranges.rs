@@ -105,7 +105,7 @@ async fn request_offsets(
         let (name, partitions) = (name.as_str().into(), partitions.collect());
         request.topics.push(ListOffsetsTopic { name, partitions });
     }
-    let response = broker.peers.questions.ask(leader, &request, VERSION).await;
+    let response = broker.peers.questions.send(leader, &request, VERSION).await;
     let mut offsets = BTreeMap::new();
     for topic in response.into_iter().flat_map(|response| response.topics) {
         let found = topic.partitions.iter().filter(|partition| partition.error_code.is_none());

@@ -186,7 +186,7 @@ async fn ask_local_start(tiering: &Tiering, log: &RemoteLog, node: NodeId) -> Op
         topics: vec![ListOffsetsTopic { name: log.partition.topic().clone(), partitions }],
         ..Default::default()
     };
-    let asking = tiering.peers.get()?.ask(node, &request, LIST_OFFSETS_VERSION);
+    let asking = tiering.peers.get()?.send(node, &request, LIST_OFFSETS_VERSION);
     let response = tokio::time::timeout(REPORT_TIMEOUT, asking).await.ok()??;
     let found = response.topics.first()?.partitions.first()?;
     found.error_code.is_none().then_some(found.offset)

@@ -62,7 +62,7 @@ pub(super) async fn commit(
         Ok(()) => Ok(()),
         // The ISR has shrunk only after the high watermark passed the records.
         Err(_) if partition.counts(&requirement) => Ok(()),
-        Err(NotAcknowledged::Refused(_)) => Err(CommitError::Deposed),
+        Err(NotAcknowledged::Rejected(_)) => Err(CommitError::Deposed),
         Err(error) => Err(CommitError::Failed(error.to_string())),
     }
 }
@@ -85,10 +85,10 @@ async fn append(
         }
         match partition.append_as_coordinator(&batch, epoch, now) {
             Ok(receipt) => return Ok(receipt),
-            Err(ProduceError::Refused(ErrorCode::NOT_ENOUGH_REPLICAS)) => {
+            Err(ProduceError::Rejected(ErrorCode::NOT_ENOUGH_REPLICAS)) => {
                 sleep(ISR_RETRY_PAUSE).await;
             }
-            Err(ProduceError::Refused(_)) => return Err(CommitError::Deposed),
+            Err(ProduceError::Rejected(_)) => return Err(CommitError::Deposed),
             Err(ProduceError::Append(error)) => return Err(CommitError::Failed(error.to_string())),
         }
     }

@@ -55,7 +55,7 @@ impl NodeAccess<'_> {
         leader: NodeId,
         request: &FetchRequest,
     ) -> Option<FetchResponse> {
-        connections.0.ask(leader, request, FetchRequest::VERSIONS.max).await
+        connections.0.send(leader, request, FetchRequest::VERSIONS.max).await
     }
 
     /// Sends a record to its leader. The route charges the caller's quota.

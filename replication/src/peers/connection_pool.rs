@@ -32,7 +32,7 @@ impl BrokerConnectionPool {
 
     /// Sends a request in this version, or in the newest earlier one that the broker serves.
     /// Returns `None` if no response arrived; the broker may still have executed the request.
-    pub async fn ask<R: Request>(
+    pub async fn send<R: Request>(
         &self,
         broker: NodeId,
         request: &R,

@@ -21,14 +21,14 @@ pub struct AppendReceipt {
 pub enum ProduceError {
     /// The partition rejected it: this broker is not the leader, too few replicas are in sync, or
     /// the batch's transaction has ended.
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// The log rejected it.
     Append(AppendError),
 }
 
 impl From<ErrorCode> for ProduceError {
     fn from(code: ErrorCode) -> Self {
-        Self::Refused(code)
+        Self::Rejected(code)
     }
 }
 

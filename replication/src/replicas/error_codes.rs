@@ -72,7 +72,7 @@ fn fault_message(code: ErrorCode, error: &AppendError) -> String {
 /// Returns the code for an append that the partition or its log rejected.
 pub fn produce_code(error: &ProduceError) -> ErrorCode {
     match error {
-        ProduceError::Refused(code) => *code,
+        ProduceError::Rejected(code) => *code,
         ProduceError::Append(error) => append_fault(error).code,
     }
 }

@@ -42,7 +42,7 @@ pub enum NotAcknowledged {
     Storage(StorageError),
     /// It is not known to be on enough replicas.
     #[error("it is not on enough replicas: {0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
 impl From<NotSynced> for NotAcknowledged {
@@ -50,7 +50,7 @@ impl From<NotSynced> for NotAcknowledged {
         match error {
             NotSynced::Storage(error) => Self::Storage(error),
             // Another leader has replaced the records.
-            NotSynced::Cut { .. } => Self::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            NotSynced::Cut { .. } => Self::Rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         }
     }
 }

@@ -56,7 +56,7 @@ async fn query(
     node: NodeId,
     request: &FetchRequest,
 ) -> Option<Offset> {
-    let response = brokers.ask(node, request, FETCH_VERSION).await?;
+    let response = brokers.send(node, request, FETCH_VERSION).await?;
     let partition = response.responses.first()?.partitions.first()?;
     partition.error_code.is_none().then_some(partition.high_watermark)
 }

@@ -68,7 +68,7 @@ impl TransactionGate {
             return Ok(());
         }
         if !self.guards.holds(producer, guard) {
-            return Err(ProduceError::Refused(ErrorCode::INVALID_TXN_STATE));
+            return Err(ProduceError::Rejected(ErrorCode::INVALID_TXN_STATE));
         }
         let is_first = start == InitialSequence::Any
             || base_sequence <= Sequence(0)

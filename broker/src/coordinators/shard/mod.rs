@@ -134,7 +134,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     /// # Errors
     /// NOT_COORDINATOR if the coordinator has stopped, else the reason why its records were not
     /// written.
-    pub async fn ask(self: &Arc<Self>, request: M::Request) -> Result<M::Reply, ErrorCode> {
+    pub async fn call(self: &Arc<Self>, request: M::Request) -> Result<M::Reply, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
         let is_deferred = {
             let _stage = stages::begin("decide");
@@ -364,7 +364,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
 /// since. Producers get an error then, as in Kafka; a coordinator has to act on what is committed.
 fn tolerate_isr_shrink(why: NotAcknowledged) -> Result<(), NotAcknowledged> {
     match why {
-        NotAcknowledged::Refused(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND) => Ok(()),
+        NotAcknowledged::Rejected(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND) => Ok(()),
         why => Err(why),
     }
 }

@@ -171,7 +171,7 @@ fn begin() -> GatedShard {
 async fn an_effect_waits_for_the_commit_longer_than_the_caller() {
     let mut case = begin();
     case.gate.set(false);
-    assert_eq!(case.shard.ask(7).await, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    assert_eq!(case.shard.call(7).await, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     assert!(case.effects.try_recv().is_err(), "nothing is committed");
     case.gate.set(true);
     assert_eq!(next(&mut case.effects).await, Some(7));
@@ -180,21 +180,21 @@ async fn an_effect_waits_for_the_commit_longer_than_the_caller() {
 #[tokio::test]
 async fn a_read_waits_for_the_commit_of_earlier_records() {
     let mut case = begin();
-    assert_eq!(case.shard.ask(READ).await, Ok(READ));
+    assert_eq!(case.shard.call(READ).await, Ok(READ));
     case.gate.set(false);
-    let responses = [case.shard.ask(7).await, case.shard.ask(READ).await];
+    let responses = [case.shard.call(7).await, case.shard.call(READ).await];
     case.gate.set(true);
     assert_eq!(responses, [Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); 2]);
     assert_eq!(next(&mut case.effects).await, Some(7));
-    assert_eq!(case.shard.ask(READ).await, Ok(READ));
+    assert_eq!(case.shard.call(READ).await, Ok(READ));
 }
 
 #[tokio::test]
 async fn a_failed_append_rejects_only_its_request() {
     let mut case = begin();
-    assert!(case.shard.ask(OVERSIZED).await.is_err());
+    assert!(case.shard.call(OVERSIZED).await.is_err());
     assert!(case.effects.try_recv().is_err());
-    assert_eq!(case.shard.ask(READ).await, Ok(READ));
+    assert_eq!(case.shard.call(READ).await, Ok(READ));
 }
 
 /// A stopped coordinator's effects must not run alongside the next one's, or stay in memory while
@@ -203,7 +203,7 @@ async fn a_failed_append_rejects_only_its_request() {
 async fn a_stopped_coordinator_has_no_effects() {
     let mut case = begin();
     case.gate.set(false);
-    assert_eq!(case.shard.ask(7).await, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    assert_eq!(case.shard.call(7).await, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     case.shard.end();
     drop(case.shard);
     assert_eq!(next(&mut case.effects).await, None);
@@ -213,7 +213,7 @@ async fn a_stopped_coordinator_has_no_effects() {
 /// A decided transaction gets its markers even if a replica leaves the ISR right after the commit.
 #[test]
 fn committed_records_count_after_the_isr_has_shrunk() {
-    let reported = |code| tolerate_isr_shrink(NotAcknowledged::Refused(code));
+    let reported = |code| tolerate_isr_shrink(NotAcknowledged::Rejected(code));
     assert!(reported(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND).is_ok());
     assert!(reported(ErrorCode::NOT_LEADER_OR_FOLLOWER).is_err());
 }

@@ -212,7 +212,7 @@ impl PendingAppends {
                     }
                     ErrorCode::KAFKA_STORAGE_ERROR
                 }
-                Some(Err(NotAcknowledged::Refused(code))) => code,
+                Some(Err(NotAcknowledged::Rejected(code))) => code,
                 // The records may still be replicated and committed.
                 None => ErrorCode::REQUEST_TIMED_OUT,
             };
@@ -360,7 +360,7 @@ impl ProduceAppender<'_> {
         };
         let appended = run_in_place_if(is_costly(partition, &batch), append);
         let receipt = appended.map_err(|error| match error {
-            ProduceError::Refused(code) => AppendFault::from(code),
+            ProduceError::Rejected(code) => AppendFault::from(code),
             ProduceError::Append(error) => self.log_fault(partition, &error),
         })?;
         let metrics = &self.broker.metrics;

@@ -52,17 +52,17 @@ impl Partition {
         }
         let verdict = {
             let mut state = self.state.lock(Work::Acknowledge);
-            let leader = state.leader().map_err(NotAcknowledged::Refused)?;
+            let leader = state.leader().map_err(NotAcknowledged::Rejected)?;
             if leading_since != self.leadership.own_since() {
-                return Err(NotAcknowledged::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+                return Err(NotAcknowledged::Rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER));
             }
             match leader.acknowledgement(end) {
-                Some(verdict) => return verdict.map_err(NotAcknowledged::Refused),
+                Some(verdict) => return verdict.map_err(NotAcknowledged::Rejected),
                 None => state.acks.join(end),
             }
         };
         let verdict = verdict.await.unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
-        verdict.map_err(NotAcknowledged::Refused)
+        verdict.map_err(NotAcknowledged::Rejected)
     }
 
     /// Starts a sync of everything below `end`, so that it is committed even if no request waits

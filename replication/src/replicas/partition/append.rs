@@ -133,7 +133,7 @@ impl Partition {
         let control = if is_commit { ControlType::Commit } else { ControlType::Abort };
         let batch =
             end_transaction_marker(control, producer.id, producer.epoch, coordinator_epoch.0, now)
-                .map_err(|_| ProduceError::Refused(ErrorCode::UNKNOWN_SERVER_ERROR))?;
+                .map_err(|_| ProduceError::Rejected(ErrorCode::UNKNOWN_SERVER_ERROR))?;
         let appender = Appender::TransactionEnd { producer, is_epoch_raised: is_raised };
         self.append(single_batch(&batch)?, ALL_REPLICAS, now, &appender)
     }

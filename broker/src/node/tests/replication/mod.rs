@@ -152,7 +152,7 @@ async fn a_new_leader_lets_a_producer_retry_its_first_gap() {
         let batch = batch.build().unwrap();
         match cluster.partition(node).append_as_leader(parsed(&batch), 1, Timestamp(1)) {
             Ok(_) => ErrorCode::NONE,
-            Err(ProduceError::Refused(code)) => code,
+            Err(ProduceError::Rejected(code)) => code,
             Err(ProduceError::Append(error)) => append_fault(&error).code,
         }
     };
@@ -182,10 +182,10 @@ async fn requests_to_a_deposed_leader_are_rejected() {
     cluster.elect(2, &[2, 3]);
     let rejected = tokio::time::timeout(TIMEOUT, waiting).await.expect("told").unwrap();
     let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-    assert!(matches!(rejected, Err(NotAcknowledged::Refused(it)) if it == code), "{rejected:?}");
+    assert!(matches!(rejected, Err(NotAcknowledged::Rejected(it)) if it == code), "{rejected:?}");
     assert_eq!(before.elapsed(), Duration::ZERO);
     let appended = partition.append_as_leader(parsed(&batch("third")), 1, Timestamp(1));
-    assert!(matches!(appended, Err(ProduceError::Refused(it)) if it == code), "{appended:?}");
+    assert!(matches!(appended, Err(ProduceError::Rejected(it)) if it == code), "{appended:?}");
 }
 
 /// A truncated record must not be acknowledged because another leader's record has its offset. This
@@ -205,10 +205,10 @@ async fn what_was_cut_off_is_not_acknowledged_by_what_took_its_place() {
     eventually("the first leader has it", || cluster.ends(1) == (Offset(2), Offset(2))).await;
     let rejected = cluster.partition(1).acknowledged(placed.acknowledgement).await;
     let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-    assert!(matches!(rejected, Err(NotAcknowledged::Refused(it)) if it == code), "{rejected:?}");
+    assert!(matches!(rejected, Err(NotAcknowledged::Rejected(it)) if it == code), "{rejected:?}");
     cluster.elect(1, &[1, 2, 3]);
     let rejected = cluster.partition(1).acknowledged(placed.acknowledgement).await;
-    assert!(matches!(rejected, Err(NotAcknowledged::Refused(it)) if it == code), "{rejected:?}");
+    assert!(matches!(rejected, Err(NotAcknowledged::Rejected(it)) if it == code), "{rejected:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -274,7 +274,7 @@ async fn too_few_in_sync_reject_writes() {
     eventually("only the leader is in sync", || cluster.isr() == [1]).await;
     let rejected = cluster.partition(1).append_as_leader(parsed(&batch("third")), -1, Timestamp(1));
     let code = ErrorCode::NOT_ENOUGH_REPLICAS;
-    assert!(matches!(rejected, Err(ProduceError::Refused(it)) if it == code), "{rejected:?}");
+    assert!(matches!(rejected, Err(ProduceError::Rejected(it)) if it == code), "{rejected:?}");
     assert_eq!(cluster.ends(1), (Offset(2), Offset(1)), "nothing more is acknowledged");
     cluster.heal(2);
     eventually("it is acknowledged after all", || cluster.ends(1).1 == Offset(2)).await;
@@ -506,7 +506,7 @@ async fn what_was_read_in_an_earlier_epoch_writes_nothing() {
     assert!(partition.is_leading());
     let rejected = partition.append_as_coordinator(&batch("second"), epoch, Timestamp(1));
     let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-    assert!(matches!(rejected, Err(ProduceError::Refused(it)) if it == code), "{rejected:?}");
+    assert!(matches!(rejected, Err(ProduceError::Rejected(it)) if it == code), "{rejected:?}");
 }
 
 /// Further appends must not keep the space of deleted records in use.
