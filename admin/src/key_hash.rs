@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_client::producer::partition_of_key;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::PartitionIndex;
 
 /// The hash of a partitioner.
@@ -42,7 +43,7 @@ impl KeyHash {
 
 /// Returns the partitions, out of `count`, that any of the hashes chooses for a key.
 pub fn likely_partitions(key: &[u8], count: usize) -> BTreeSet<PartitionIndex> {
-    KeyHash::ALL.into_iter().map(|hash| hash.partition(key, count)).collect()
+    KeyHash::ALL.into_iter().map(|hash| hash.partition(key, count)).collect_btree()
 }
 
 fn fnv1a(bytes: &[u8]) -> u32 {

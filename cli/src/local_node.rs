@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use milena_auth::{properties, text};
 use milena_broker::settings::{Config, ConfigSources, SecureFiles};
+use milena_protocol::collect::CollectBTree;
 
 use crate::output::print_stderr;
 
@@ -65,7 +66,7 @@ fn running_node() -> Option<SecureFiles> {
     let is_locked = |record: &Path| File::open(record).is_ok_and(|file| file.try_lock().is_err());
     let running = records().into_iter().filter(|(record, _)| is_locked(record));
     let nodes: Vec<SecureFiles> = running.map(|(_, path)| SecureFiles::of(&path)).collect();
-    let clusters: BTreeSet<String> = nodes.iter().filter_map(cluster_id).collect();
+    let clusters: BTreeSet<String> = nodes.iter().filter_map(cluster_id).collect_btree();
     if clusters.len() <= 1 {
         return nodes.into_iter().next();
     }

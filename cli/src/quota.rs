@@ -6,6 +6,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use milena_admin::format::setting::parse_quota;
 use milena_client::admin::{Admin, QuotaEntity, QuotaSubject};
+use milena_protocol::collect::CollectBTree;
 use serde_json::{Value, json};
 
 use crate::confirmation::Confirmation;
@@ -209,7 +210,7 @@ impl Shared {
         await_controller(&admin, admin.alter_quotas(entity, changes, dry_run)).await?;
         if self.json {
             let limits: BTreeMap<&str, Option<f64>> =
-                changes.iter().map(|(name, value)| (name.as_str(), *value)).collect();
+                changes.iter().map(|(name, value)| (name.as_str(), *value)).collect_btree();
             let told = json!({ "clients": entity_json(entity), "limits": limits,
                 "changed": !dry_run });
             return Ok(write_json(&told, out)?);

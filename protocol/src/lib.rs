@@ -8,6 +8,8 @@
 pub mod acl;
 pub mod api;
 pub mod codec;
+#[doc(hidden)]
+pub mod collect;
 pub mod consumer_protocol;
 pub mod control_record;
 pub mod coordinator_record;

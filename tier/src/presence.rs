@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_cluster::tier::{ObjectId, TierObject, TierPartition};
+use milena_protocol::collect::CollectBTree;
 
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::layout;
@@ -38,7 +39,9 @@ pub async fn first_lost_object(
 
 pub(crate) fn object_sizes(listing: &Listing) -> BTreeMap<ObjectId, u64> {
     let objects = listing.objects.iter();
-    objects.filter_map(|(name, bytes)| Some((layout::parse_object_name(name)?, *bytes))).collect()
+    objects
+        .filter_map(|(name, bytes)| Some((layout::parse_object_name(name)?, *bytes)))
+        .collect_btree()
 }
 
 pub(crate) fn size_fault(

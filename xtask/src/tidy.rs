@@ -128,6 +128,8 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         || source.name.contains("/examples/")
         || source.name.starts_with("testing/");
     let is_example = source.name.contains("/examples/");
+    let folder = source.name.split('/').next().unwrap_or_default();
+    let has_collect_btree = may_depend(folder, "protocol");
     let mut tests = TestRegion::Outside;
     let mut is_clock_paused = false;
     for (at, line) in source.text.lines().enumerate() {
@@ -156,6 +158,9 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         if code.contains("#[test") || code.contains("#[tokio::test") {
             is_clock_paused = code.contains("start_paused = true");
         }
+        if !in_tests && has_collect_btree && collects_into_btree(code) {
+            fault("`collect` into a B-tree compiles another sort: use `collect_btree`");
+        }
         let waits_by_the_clock = !is_clock_paused
             && ["sleep(", "sleep_until("].iter().any(|wait| is_called(code, wait))
             && !code.contains("sleep(POLL_PAUSE)");
@@ -163,6 +168,11 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
             fault("a test must not sleep: poll for the condition, with `sleep(POLL_PAUSE)`");
         }
     }
+}
+
+/// Returns whether the code names a B-tree as the result of `collect`.
+fn collects_into_btree(code: &str) -> bool {
+    code.contains(".collect::<BTree") || (code.contains(": BTree") && code.ends_with(".collect();"))
 }
 
 /// Returns whether the code borrows the same watch channel, or reads the same `RwLock`, twice. The
@@ -266,6 +276,7 @@ mod tests {
         assert_eq!(found("broker/src/a.rs", "let a = b.unwrap();"), 1);
         assert_eq!(found("broker/src/a.rs", "#[cfg(test)]\nlet a = b.unwrap();"), 0);
         assert_eq!(found("broker/src/a.rs", "unsafe { f() }"), 1);
+        assert_eq!(found("broker/src/a.rs", "let a: BTreeSet<_> = b.collect();"), 1);
         assert_eq!(found(UNSAFE_FILES[0], "unsafe { f() }"), 0);
         assert_eq!(found("broker/tests/a.rs", "std::thread::sleep(second)"), 1);
         assert_eq!(found("broker/tests/a.rs", "tokio::time::sleep(second).await;"), 1);

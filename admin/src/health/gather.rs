@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ClusterDescription, QuorumStatus, Reassignment};
 use milena_client::metadata::Topic;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde::Serialize;
@@ -103,7 +104,7 @@ pub async fn check_cluster(admin: &Admin) -> Result<ClusterHealth, ClientError> 
 /// Returns the replicas that the reassignments add, by topic and partition.
 fn adding_replicas(reassignments: &[Reassignment]) -> BTreeMap<(&str, PartitionIndex), &[NodeId]> {
     let by_partition = reassignments.iter();
-    by_partition.map(|it| ((it.topic.as_str(), it.partition), it.adding.as_slice())).collect()
+    by_partition.map(|it| ((it.topic.as_str(), it.partition), it.adding.as_slice())).collect_btree()
 }
 
 /// Checks whether a node can stop now. Returns `None` if the cluster has no such node.

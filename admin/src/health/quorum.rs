@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_client::admin::QuorumStatus;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{LAGGING_VOTERS, QUORUM};
@@ -20,7 +21,11 @@ const SILENT_VOTER_AFTER: Duration = Duration::from_secs(1);
 /// Returns the voters that have fallen behind or have stopped fetching. The latter is the only sign
 /// that a controller-only node is down.
 pub(super) fn lagging_voters(quorum: &QuorumStatus) -> BTreeSet<NodeId> {
-    quorum.behind(LAGGING_VOTER_AFTER).into_iter().chain(quorum.silent(RESPONSE_TIMEOUT)).collect()
+    quorum
+        .behind(LAGGING_VOTER_AFTER)
+        .into_iter()
+        .chain(quorum.silent(RESPONSE_TIMEOUT))
+        .collect_btree()
 }
 
 /// Returns the finding about the quorum, which is `None` if no leader responds.

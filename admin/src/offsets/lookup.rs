@@ -9,6 +9,7 @@ use milena_client::client::Topics;
 use milena_client::consumer::Isolation;
 use milena_client::metadata::Metadata;
 use milena_client::{ClientError, Refused};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 use tokio::time::{Instant, sleep};
@@ -61,7 +62,8 @@ pub(super) async fn find_offsets(
     let started_at = Instant::now();
     let mut found = PerPartition::new();
     while !pending.is_empty() {
-        let topics: BTreeSet<&str> = pending.keys().map(|(topic, _)| topic.as_str()).collect();
+        let topics: BTreeSet<&str> =
+            pending.keys().map(|(topic, _)| topic.as_str()).collect_btree();
         let topics = Vec::from_iter(topics);
         let metadata = admin.client().refresh(Topics::Named(&topics), false).await?;
         let mut by_leader: BTreeMap<NodeId, Lookups> = BTreeMap::new();
@@ -93,7 +95,7 @@ pub(super) async fn find_offsets(
 }
 
 fn lookups(partitions: &[TopicPartition], spec: OffsetSpec) -> Lookups {
-    partitions.iter().map(|partition| (partition.clone(), spec)).collect()
+    partitions.iter().map(|partition| (partition.clone(), spec)).collect_btree()
 }
 
 fn leader_of(metadata: &Metadata, (name, index): &TopicPartition) -> Result<NodeId, ClientError> {

@@ -10,6 +10,7 @@ use milena_cluster::placement::{
     BrokerState, ClusterSnapshot, MoveError, OngoingReassignment, PartitionPlacement, PlacementGoal,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
 
@@ -28,7 +29,7 @@ pub fn build_snapshot(
         is_live: !broker.is_fenced,
     });
     let moving: BTreeMap<_, _> =
-        moving.iter().map(|one| ((one.topic.as_str(), one.partition), one)).collect();
+        moving.iter().map(|one| ((one.topic.as_str(), one.partition), one)).collect_btree();
     let mut partitions = Vec::new();
     for topic in topics {
         let name = Text::from(&*topic.name);

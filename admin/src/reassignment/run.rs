@@ -10,6 +10,7 @@ use milena_client::admin::{Admin, Move, Reassignment};
 use milena_cluster::placement::{
     ClusterSnapshot, PartitionPlacement, PlacementGoal, PlannedMove, ReassignmentPlan,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 
@@ -319,7 +320,7 @@ impl MigrationState {
         observer: &mut impl MigrationObserver,
     ) {
         let targets = under_way.iter().flat_map(Reassignment::target);
-        let fenced: BTreeSet<NodeId> = targets.filter(|id| !seen.is_live(*id)).collect();
+        let fenced: BTreeSet<NodeId> = targets.filter(|id| !seen.is_live(*id)).collect_btree();
         for id in fenced.difference(&self.fenced) {
             observer.warn(&format!(
                 "waiting for broker {id}, which is fenced: start it, or stop this command and run \

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::placement::{ClusterSnapshot, PlannedMove};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
@@ -65,7 +66,7 @@ impl ReplicationThrottle {
         snapshot: &ClusterSnapshot,
     ) -> Result<(), ClientError> {
         let changed = steps.iter().map(|step| step.id.topic.as_str());
-        let changed: BTreeSet<&str> = changed.collect();
+        let changed: BTreeSet<&str> = changed.collect_btree();
         for name in &changed {
             self.record_topic(admin, name).await?;
         }
@@ -266,7 +267,7 @@ fn merge_replicas(before: Option<&str>, more: &ThrottledReplicas) -> String {
         return before.to_owned();
     }
     let there: Vec<&str> = before.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
-    let known: BTreeSet<&str> = there.iter().copied().collect();
+    let known: BTreeSet<&str> = there.iter().copied().collect_btree();
     let more = more.iter().map(|(index, id)| format!("{index}:{id}"));
     let more = more.filter(|pair| !known.contains(pair.as_str()));
     there.iter().map(|pair| (*pair).to_owned()).chain(more).collect::<Vec<_>>().join(",")

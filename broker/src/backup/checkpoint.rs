@@ -10,6 +10,7 @@ use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedTopic, controller_failure, is_bucket_unused, settings_revision,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_replication::telemetry::backup::BackupTask;
 use milena_tier::TierError;
@@ -129,7 +130,7 @@ pub(super) async fn are_topics_saved(
         return Ok(false);
     }
     let overrides: BTreeMap<Uuid, _> =
-        saved.metadata.topics.iter().map(|topic| (topic.id, &topic.overrides)).collect();
+        saved.metadata.topics.iter().map(|topic| (topic.id, &topic.overrides)).collect_btree();
     let resolver = broker.resolver(image);
     let mut wanted = TopicTiering::topics(&resolver)
         .filter(|it| topic.is_none_or(|name| it.name().as_str() == name));

@@ -8,6 +8,7 @@ use milena_admin::balance::BalanceAdvice;
 use milena_cluster::balance::BalanceWatch;
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use tokio::time::{Instant, sleep};
@@ -96,5 +97,5 @@ fn sample(
         }
         Some((key, rate))
     });
-    rates.collect()
+    rates.collect_btree()
 }

@@ -11,6 +11,7 @@ use milena_cluster::balance::{
 };
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::time::ClockReading;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_replication::security::{AclResource, Visibility};
 use milena_replication::system::blocking;
@@ -75,7 +76,7 @@ pub async fn plan_round(
     let _turn = balancer.planning.lock().await;
     let image = balancer.metadata.image_owned();
     let live = image.brokers().filter(|it| !it.fenced).map(|it| load_of(balancer, it.id));
-    let loads: BTreeMap<_, _> = join_all(live).await.into_iter().flatten().collect();
+    let loads: BTreeMap<_, _> = join_all(live).await.into_iter().flatten().collect_btree();
     // The queries may have taken seconds.
     let image = balancer.metadata.image_owned();
     let now = ClockReading { instant: balancer.clock.now(), wall: WallClock.now() };

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
 use milena_cluster::configs::broker_keys;
+use milena_protocol::collect::CollectBTree;
 use milena_replication::config::{Config, SecureFiles};
 use milena_replication::system::blocking::run_blocking_in_place;
 use milena_replication::system::log_suppressor::LogSuppressor;
@@ -107,7 +108,7 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
 /// reject.
 pub fn expiring_certificates(config: &Config, now: SystemTime) -> BTreeMap<String, String> {
     let unfit = unfit_certificates(config, now).into_iter();
-    unfit.map(|one| (one.place, one.validity.to_string())).collect()
+    unfit.map(|one| (one.place, one.validity.to_string())).collect_btree()
 }
 
 /// Whether a keystore is the one that a secure node renews itself, not one of the operator.

@@ -6,6 +6,7 @@ use milena_auth::authority::Authority;
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_cluster::quorum::{QuorumRequest, ResponseBody};
 use milena_cluster::trust::{CaState, ClusterNodes, NewCa, RotationStage, TrustRegistry};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_replication::config::SecureFiles;
@@ -57,7 +58,7 @@ pub(super) async fn cluster_nodes(broker: &Broker) -> Result<ClusterNodes, Error
 }
 
 fn voters(controller: &ControllerHandle) -> BTreeSet<i32> {
-    controller.quorum().members.iter().map(|voter| voter.key.id.0).collect()
+    controller.quorum().members.iter().map(|voter| voter.key.id.0).collect_btree()
 }
 
 /// The newest committed CA state that this node knows, which is stored on its disk first; `None`

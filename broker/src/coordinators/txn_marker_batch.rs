@@ -6,6 +6,7 @@ use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
     WriteTxnMarkersTopicResult,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::ProducerId;
 use milena_replication::peers::BatchedRequest;
 
@@ -31,6 +32,10 @@ impl BatchedRequest for TxnMarkerBatch {
         _: &Self::Request,
         response: WriteTxnMarkersResponse,
     ) -> BTreeMap<ProducerId, Self::Reply> {
-        response.markers.into_iter().map(|marker| (marker.producer_id, marker.topics)).collect()
+        response
+            .markers
+            .into_iter()
+            .map(|marker| (marker.producer_id, marker.topics))
+            .collect_btree()
     }
 }

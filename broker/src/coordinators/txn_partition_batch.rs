@@ -7,6 +7,7 @@ use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTransaction,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_replication::peers::BatchedRequest;
 
 /// Partitions that are added to transactions, or checked to be in them.
@@ -38,6 +39,6 @@ impl BatchedRequest for TxnPartitionBatch {
             );
         }
         let results = response.results_by_transaction.into_iter();
-        results.map(|result| (result.transactional_id.clone(), result)).collect()
+        results.map(|result| (result.transactional_id.clone(), result)).collect_btree()
     }
 }

@@ -13,6 +13,7 @@ use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
     AddPartitionsToTxnTransaction,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_replication::request::RequestContext;
@@ -78,7 +79,7 @@ async fn add(
             || resolve::check(broker, context, AclOperation::Write, topic).is_err()
     };
     let denied: BTreeSet<&str> =
-        transaction.topics.iter().map(|topic| &*topic.name).filter(is_denied).collect();
+        transaction.topics.iter().map(|topic| &*topic.name).filter(is_denied).collect_btree();
     let image = broker.metadata.image_owned();
     let check = |topic: &str, partition: PartitionIndex| {
         if denied.contains(topic) {

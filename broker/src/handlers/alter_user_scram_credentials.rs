@@ -11,6 +11,7 @@ use milena_protocol::api::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, AlterUserScramCredentialsUpsertion,
 };
 use milena_protocol::codec::{SecretBytes, Text};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::{
     RemoveUserScramCredentialRecord, UserScramCredentialRecord,
@@ -126,7 +127,7 @@ fn rejected(
 ) -> AlterUserScramCredentialsResponse {
     let removed = request.deletions.iter().map(|deletion| &deletion.name);
     let users: BTreeSet<&Text> =
-        removed.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
+        removed.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect_btree();
     let result = |user: &Text| AlterUserScramCredentialsResult {
         user: user.clone(),
         error_code,

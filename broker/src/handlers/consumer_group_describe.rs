@@ -12,6 +12,7 @@ use milena_protocol::api::consumer_group_describe::{
     ConsumerGroupDescribeGroup, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_replication::request::RequestContext;
 
 use crate::broker::Broker;
@@ -40,6 +41,6 @@ impl DescribedGroup for ConsumerGroupDescribeGroup {
         assignments
             .flat_map(|assignment| &assignment.topic_partitions)
             .map(|partitions| &partitions.topic_name)
-            .collect()
+            .collect_btree()
     }
 }

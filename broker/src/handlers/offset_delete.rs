@@ -12,6 +12,7 @@ use milena_protocol::api::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse,
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_replication::request::RequestContext;
@@ -125,7 +126,7 @@ fn admit(
 /// Merges the rejected partitions into the coordinator's response, by topic.
 fn join(responded: &mut Vec<OffsetDeleteResponseTopic>, rejected: Vec<OffsetDeleteResponseTopic>) {
     let mut positions: BTreeMap<_, _> =
-        responded.iter().map(|it| it.name.clone()).zip(0..).collect();
+        responded.iter().map(|it| it.name.clone()).zip(0..).collect_btree();
     for topic in rejected.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let position: usize = *positions.entry(topic.name.clone()).or_insert(responded.len());
         match responded.get_mut(position) {

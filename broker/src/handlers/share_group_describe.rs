@@ -11,6 +11,7 @@ use milena_protocol::api::share_group_describe::{
     ShareGroupDescribeGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_replication::request::RequestContext;
 
 use crate::broker::Broker;
@@ -35,6 +36,6 @@ impl DescribedGroup for ShareGroupDescribeGroup {
 
     fn topics(&self) -> BTreeSet<&Text> {
         let assigned = self.members.iter().flat_map(|member| &member.assignment.topic_partitions);
-        assigned.map(|partitions| &partitions.topic_name).collect()
+        assigned.map(|partitions| &partitions.topic_name).collect_btree()
     }
 }

@@ -13,6 +13,7 @@ use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeSubtopology, StreamsGroupDescribeTopologyDescription,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_replication::request::RequestContext;
 use milena_replication::security::AclOperation;
 
@@ -57,7 +58,7 @@ impl DescribedGroup for StreamsGroupDescribeGroup {
     fn topics(&self) -> BTreeSet<&Text> {
         let topologies =
             self.topology.iter().filter_map(|topology| topology.subtopologies.as_ref());
-        topologies.flatten().flat_map(topics_of).collect()
+        topologies.flatten().flat_map(topics_of).collect_btree()
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_replication::config::Config;
 use milena_replication::request::ListenerScope;
@@ -162,7 +163,7 @@ fn new_cluster_id(config: &Config) -> String {
         return new_uuid().to_string();
     }
     let sorted: BTreeSet<String> =
-        voters.iter().map(|voter| format!("{}@{}", voter.id, voter.endpoint)).collect();
+        voters.iter().map(|voter| format!("{}@{}", voter.id, voter.endpoint)).collect_btree();
     uuid_of(&sorted.into_iter().collect::<Vec<_>>().join(",")).to_string()
 }
 

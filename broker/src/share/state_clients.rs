@@ -11,6 +11,7 @@ use milena_protocol::api::initialize_share_group_state::InitializeShareGroupStat
 use milena_protocol::api::read_share_group_state::ReadShareGroupStateRequest;
 use milena_protocol::api::read_share_group_state_summary::ReadShareGroupStateSummaryRequest;
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::config::Config;
 use milena_replication::metadata::MetadataCache;
@@ -44,7 +45,7 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
     }
 
     fn split_response(request: &A, response: A::Response) -> BTreeMap<Self::Key, Self::Reply> {
-        A::results(request.group(), response).into_iter().collect()
+        A::results(request.group(), response).into_iter().collect_btree()
     }
 }
 

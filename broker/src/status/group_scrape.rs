@@ -15,6 +15,7 @@ use milena_coordinators::group::{
     CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, Reply,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_replication::system::{blocking, tasks};
@@ -135,7 +136,7 @@ fn remote_offsets(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<(TopicPar
     let image = broker.metadata.image_owned();
     let committed = rows.iter().filter_map(|row| row.committed.as_ref().map(committed));
     let there = committed.filter(|one| one.is_there(&image) && one.find(broker).is_none());
-    there.map(|one| ((one.topic.to_string(), one.partition), one.offset)).collect()
+    there.map(|one| ((one.topic.to_string(), one.partition), one.offset)).collect_btree()
 }
 
 /// Returns the lags in the partitions whose leaders respond in time.
@@ -154,7 +155,7 @@ async fn remote_lags(broker: &Broker, offsets: BTreeSet<(TopicPartition, Offset)
     // A leader that does not respond must not use up the time of the others.
     let limit = LEADER_TIMEOUT.saturating_sub(began_at.elapsed()).max(MIN_MARKER_TIMEOUT);
     clear_marker_lags(broker, &mut lags, limit).await;
-    keys.into_iter().zip(lags).collect()
+    keys.into_iter().zip(lags).collect_btree()
 }
 
 pub(super) fn committed(position: &CommittedPosition) -> GroupOffset {

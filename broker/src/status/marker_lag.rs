@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use milena_admin::groups::lag::{MAX_MARKER_LAG, PartitionLag};
 use milena_client::admin::TopicPartition;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
@@ -87,7 +88,7 @@ async fn find_locally(
         let found = in_time.filter(|(replica, (_, unread))| {
             matches!(tiering.first_timestamp_from(replica, *unread, false), Ok(None))
         });
-        found.map(|(_, candidate)| candidate).collect::<OnlyMarkers>()
+        found.map(|(_, candidate)| candidate).collect_btree::<OnlyMarkers>()
     });
     timeout(limit, finding).await.ok().and_then(Result::ok).unwrap_or_default()
 }

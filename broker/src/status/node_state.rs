@@ -10,6 +10,7 @@ use milena_auth::tls::LiveIdentity;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::quorum::{QuorumRequest, QuorumResponse, ReplicaDescription, ResponseBody};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_replication::config::Config;
 use milena_replication::telemetry::state::{
@@ -140,7 +141,7 @@ pub fn certificates(config: &Config) -> Vec<CertificateState> {
         let (path, validity) = (identity.file()?.to_owned(), identity.validity()?);
         Some(CertificateState { path, valid_until: validity.ends_at })
     };
-    let certificates: BTreeSet<_> = config.identities().filter_map(state).collect();
+    let certificates: BTreeSet<_> = config.identities().filter_map(state).collect_btree();
     certificates.into_iter().collect()
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use milena_admin::health::{NodeObservations, PartitionHealth};
 use milena_admin::history::Metric;
 use milena_protocol::api::ApiKey;
+use milena_protocol::collect::CollectBTree;
 use milena_replication::telemetry::history::{GROUP_INTERVAL, INTERVAL};
 use milena_replication::telemetry::logging::problems_logged;
 use milena_replication::telemetry::metrics::DURATION_BOUNDS_US;
@@ -169,7 +170,7 @@ fn read_topics(broker: &Broker) -> BTreeMap<String, TopicReading> {
     };
     let counted = broker.metrics.topic_totals().into_iter();
     let mut topics: BTreeMap<String, TopicReading> =
-        counted.map(|(topic, totals)| reading_of(&topic, totals, 0)).collect();
+        counted.map(|(topic, totals)| reading_of(&topic, totals, 0)).collect_btree();
     for partition in broker.replicas.all() {
         let is_leader = partition.leader() == broker.node_id;
         let size_bytes = if is_leader { partition.reader().size_bytes() } else { 0 };

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use milena_admin::format::names::{Name, NameKind};
 use milena_cluster::configs;
+use milena_protocol::collect::CollectBTree;
 use milena_storage::disk::{Disk, RealDisk};
 
 /// The state of a listening socket in `/proc/net/tcp`.
@@ -102,7 +103,7 @@ fn locked_directories(pid: u32, files: &[PathBuf]) -> BTreeSet<PathBuf> {
     let locks = files.iter().filter(|file| file.file_name().is_some_and(|name| name == ".lock"));
     let directories = locks.filter_map(|lock| lock.parent().map(Path::to_owned));
     let is_data = |path: &PathBuf| reachable(pid, &path.join("meta.properties")).exists();
-    directories.filter(is_data).collect()
+    directories.filter(is_data).collect_btree()
 }
 
 impl ProcessReport {
@@ -180,7 +181,7 @@ fn sockets(pid: u32, files: &[PathBuf]) -> (Vec<ListeningSocket>, Vec<Connection
     let own: BTreeSet<&str> = files
         .iter()
         .filter_map(|file| file.to_str()?.strip_prefix("socket:[")?.strip_suffix(']'))
-        .collect();
+        .collect_btree();
     let mut listening = Vec::new();
     let mut connections = Vec::new();
     for name in ["tcp", "tcp6"] {

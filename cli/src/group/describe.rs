@@ -6,19 +6,20 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::format::duration::format_duration;
+use milena_admin::groups::lag::{self, PartitionLag};
+use milena_admin::groups::{self, SHARE, STREAMS};
+use milena_admin::health::HeldLetters;
 use milena_admin::health::observations;
+use milena_broker::os::WallClock;
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition};
 use milena_client::consumer::Isolation;
+use milena_protocol::collect::CollectBTree;
 use serde_json::json;
 
 use super::tasks;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, counted, format_count, write_json};
 use crate::table::Table;
-use milena_admin::groups::lag::{self, PartitionLag};
-use milena_admin::groups::{self, SHARE, STREAMS};
-use milena_admin::health::HeldLetters;
-use milena_broker::os::WallClock;
 
 /// The arguments of `milena group describe`.
 #[derive(Args, Clone, Debug)]
@@ -132,7 +133,7 @@ async fn progress(
 ) -> Result<Vec<PartitionLag>, CliError> {
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
     let mut lags: BTreeMap<TopicPartition, PartitionLag> =
-        assigned.map(|it| (it.clone(), PartitionLag::new(it.clone(), None))).collect();
+        assigned.map(|it| (it.clone(), PartitionLag::new(it.clone(), None))).collect_btree();
     let committed = lag::committed(admin, group).await?.into_iter();
     let committed = committed.filter(|lag| lag.committed.is_some());
     lags.extend(committed.map(|lag| (lag.partition.clone(), lag)));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use milena_client::admin::{StreamsGroup, StreamsTask, Subtopology, TopologyNode};
+use milena_protocol::collect::CollectBTree;
 use serde_json::{Map, Value, json};
 
 use crate::table::Table;
@@ -58,7 +59,7 @@ pub fn write(application: &StreamsGroup, out: &mut impl Write) -> io::Result<()>
 /// Returns the tasks of a subtopology that are active on some member.
 fn running<'a>(application: &'a StreamsGroup, part: &Subtopology) -> BTreeSet<&'a StreamsTask> {
     let active = application.members.iter().flat_map(|member| &member.active);
-    active.filter(|task| task.subtopology == part.id).collect()
+    active.filter(|task| task.subtopology == part.id).collect_btree()
 }
 
 /// Returns the same information as JSON fields of the group.

@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use milena_admin::record_loss::can_delete_records;
 use milena_client::ClientError;
 use milena_client::admin::{Acl, AclFilter, Admin, ConfigEntry, NewTopic, QuotaEntity, Quotas};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 
 use super::change::{Change, ValueChange};
@@ -76,7 +77,7 @@ impl Plan {
     ) -> Result<(), ClientError> {
         let listed = state::topics(admin).await?;
         let existing: BTreeMap<&str, &TopicState> =
-            listed.iter().map(|state| (&*state.topic.name, state)).collect();
+            listed.iter().map(|state| (&*state.topic.name, state)).collect_btree();
         let prunes_configs = prune.contains(&Prune::Configs);
         for (name, wanted) in declared {
             let line = Some(wanted.line);
@@ -189,7 +190,7 @@ impl Plan {
         prunes: bool,
     ) {
         let none = Quotas::new();
-        for entity in declared.keys().chain(existing.keys()).collect::<BTreeSet<_>>() {
+        for entity in declared.keys().chain(existing.keys()).collect_btree::<BTreeSet<_>>() {
             let entry = declared.get(entity);
             let wanted = entry.map_or(&none, |(_, limits)| limits);
             let limits = differences(existing.get(entity).unwrap_or(&none), wanted, prunes);
@@ -207,8 +208,8 @@ impl Plan {
         prunes: bool,
     ) {
         // Removing an ACL also removes those with another spelling of its host.
-        let present: BTreeSet<Acl> = existing.iter().map(with_canonical_host).collect();
-        let wanted: BTreeSet<Acl> = declared.keys().map(with_canonical_host).collect();
+        let present: BTreeSet<Acl> = existing.iter().map(with_canonical_host).collect_btree();
+        let wanted: BTreeSet<Acl> = declared.keys().map(with_canonical_host).collect_btree();
         let is_missing = |acl: &&Acl| !present.contains(&with_canonical_host(acl));
         let added: Vec<Acl> = declared.keys().filter(is_missing).cloned().collect();
         for acls in added.chunks(MAX_ACLS) {
@@ -237,7 +238,7 @@ fn differences<T: Clone + PartialEq>(
     new: &BTreeMap<String, T>,
     prunes: bool,
 ) -> Vec<ValueChange<T>> {
-    let names: BTreeSet<&String> = new.keys().chain(old.keys().filter(|_| prunes)).collect();
+    let names: BTreeSet<&String> = new.keys().chain(old.keys().filter(|_| prunes)).collect_btree();
     let changes = names.into_iter().map(|name| ValueChange {
         name: name.clone(),
         old: old.get(name).cloned(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::metadata::{Partition, Topic};
+use milena_protocol::collect::CollectBTree;
 
 use crate::outage::await_controller;
 use crate::output::CliError;
@@ -83,7 +84,7 @@ pub fn overrides(settings: &[ConfigEntry]) -> BTreeMap<String, String> {
     let own = settings.iter().filter(|entry| {
         entry.source == ConfigSource::Topic && !entry.name.ends_with(".throttled.replicas")
     });
-    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
+    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_btree()
 }
 
 /// Returns a conversion of errors that names a permission after a denial.

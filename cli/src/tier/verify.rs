@@ -7,6 +7,7 @@ use std::sync::Arc;
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_cluster::tier::{Checkpoints, TierPartition};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_tier::TierError;
 use milena_tier::backup::{
@@ -119,7 +120,7 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
         Err(error) => return Err(error),
     }
     let depth = if arguments.quick { VerifyDepth::Sizes } else { VerifyDepth::Checksums };
-    let mut ids: BTreeSet<Uuid> = stored_topics(&**store).await?.into_iter().collect();
+    let mut ids: BTreeSet<Uuid> = stored_topics(&**store).await?.into_iter().collect_btree();
     ids.extend(expected.keys());
     for id in ids {
         let (state, name) = known.remove(&id).unwrap_or(("unknown", String::new()));
@@ -130,7 +131,7 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
         let mut partitions: BTreeSet<TierPartition> = indexes
             .clone()
             .map(|index| TierPartition { topic_id: id, index: PartitionIndex(index) })
-            .collect();
+            .collect_btree();
         partitions.extend(stored_partitions(&**store, id).await?);
         let checks = stream::iter(partitions.clone()).map(|it| verify_partition(store, it, depth));
         let checks: Vec<PartitionCheck> =

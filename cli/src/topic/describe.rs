@@ -11,6 +11,7 @@ use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::consumer::Isolation;
 use milena_client::metadata::{Partition, Topic};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use serde_json::{Value, json};
 
@@ -197,7 +198,7 @@ fn nodes(nodes: &[NodeId]) -> String {
 /// not report it.
 async fn sizes(admin: &Admin, topic: &Topic) -> Result<BTreeMap<PartitionIndex, i64>, CliError> {
     let leaders: BTreeSet<NodeId> =
-        topic.partitions.iter().filter_map(|partition| partition.leader).collect();
+        topic.partitions.iter().filter_map(|partition| partition.leader).collect_btree();
     let directories = async |leader| Ok(admin.describe_log_dirs(leader).await.unwrap_or_default());
     let parts = query_each_broker(leaders.into_iter(), directories).await?;
     let mut sizes = BTreeMap::new();

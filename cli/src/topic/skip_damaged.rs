@@ -11,6 +11,7 @@ use milena_admin::command::{self, Command};
 use milena_admin::health::{DamageReport, UndecidedTransaction, observations};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use serde_json::json;
@@ -82,7 +83,7 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(
     unavailable.sort_unstable();
     unavailable.dedup();
     let undecided: Undecided =
-        found.iter().flat_map(|(_, it)| &it.undecided_transactions).copied().collect();
+        found.iter().flat_map(|(_, it)| &it.undecided_transactions).copied().collect_btree();
     if !json {
         show(&lost, &unavailable, out)?;
         show_undecided(&undecided, out)?;

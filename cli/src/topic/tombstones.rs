@@ -14,6 +14,7 @@ use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
 use milena_client::client::Client;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Reset, Start};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::time::timeout;
 
@@ -91,7 +92,7 @@ impl KeyIndex {
         let hash = self.hasher.hash_one(key);
         let entries = (hash, PartitionIndex(0))..=(hash, PartitionIndex(i32::MAX));
         let found = self.entries.range(entries).map(|(_, partition)| *partition);
-        found.chain(self.is_incomplete.then(|| self.hashed_partition(key))).collect()
+        found.chain(self.is_incomplete.then(|| self.hashed_partition(key))).collect_btree()
     }
 
     fn hashed_partition(&self, key: &[u8]) -> PartitionIndex {

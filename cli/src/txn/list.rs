@@ -12,6 +12,7 @@ use milena_client::admin::{
     Admin, HangingTransaction, ListedTransaction, TopicPartition, TransactionFilter,
 };
 use milena_client::metadata::Topic;
+use milena_protocol::collect::CollectBTree;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
@@ -63,7 +64,7 @@ fn list_ids(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
         Ok(query_all_brokers(&admin, query).await?)
     })?;
     let listed: BTreeSet<&ListedTransaction> =
-        parts.responses.iter().flat_map(|(_, listed)| listed).collect();
+        parts.responses.iter().flat_map(|(_, listed)| listed).collect_btree();
     let whole =
         ensure_complete(&parts.failures, "the transactions that it coordinates are missing");
     if arguments.json {

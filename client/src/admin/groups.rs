@@ -8,6 +8,7 @@ use milena_protocol::api::describe_groups::DescribeGroupsRequest;
 use milena_protocol::api::list_groups::ListGroupsRequest;
 use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::codec::Reader;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::consumer_protocol::ConsumerProtocolAssignment;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -244,7 +245,7 @@ fn pairs<'a>(
         .flat_map(|(topic, partitions)| {
             partitions.iter().map(move |index| (topic.clone(), *index)).collect::<Vec<_>>()
         })
-        .collect()
+        .collect_btree()
 }
 
 #[cfg(test)]

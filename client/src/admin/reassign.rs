@@ -7,6 +7,7 @@ use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsTopic,
 };
 use milena_protocol::api::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::ask::Admin;
@@ -155,7 +156,7 @@ impl Admin {
         let led: Vec<(&Reassignment, NodeId)> = led.collect();
         let new = led.iter().flat_map(|(one, _)| one.adding.iter().copied());
         let requested: BTreeSet<NodeId> =
-            led.iter().map(|(_, leader)| *leader).chain(new).collect();
+            led.iter().map(|(_, leader)| *leader).chain(new).collect_btree();
         let partitions: Vec<TopicPartition> =
             led.iter().map(|(one, _)| (one.topic.clone(), one.partition)).collect();
         let mut sizes = BTreeMap::new();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_protocol::api::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use tokio::task::JoinSet;
@@ -127,7 +128,7 @@ impl Admin {
     ) -> PartitionOffsets {
         let lookups = partitions.iter().map(|index| ((topic.to_owned(), *index), spec)).collect();
         let found = self.offsets_at_broker(node_id, &lookups, isolation).await;
-        found.into_iter().map(|((_, index), offset)| (index, offset)).collect()
+        found.into_iter().map(|((_, index), offset)| (index, offset)).collect_btree()
     }
 
     /// Deletes the records below an offset in each of the given partitions; `None` deletes all
@@ -219,7 +220,7 @@ fn by_leader<T>(
 
 /// Returns the same error for each partition.
 fn error_for_each<T>(partitions: &[PartitionIndex], error: &ClientError) -> PartitionResults<T> {
-    partitions.iter().map(|index| (*index, Err(error.clone()))).collect()
+    partitions.iter().map(|index| (*index, Err(error.clone()))).collect_btree()
 }
 
 fn wanted(
@@ -238,7 +239,7 @@ fn trimmed_by(
 ) -> PartitionResults<Offset> {
     let what = |index: PartitionIndex| format!("trimming {topic} {index}");
     let pending = |index: &PartitionIndex| (*index, Err(missing().of(what(*index))));
-    let mut trimmed: PartitionResults<Offset> = partitions.iter().map(pending).collect();
+    let mut trimmed: PartitionResults<Offset> = partitions.iter().map(pending).collect_btree();
     for reply in response.topics.iter().flat_map(|topic| &topic.partitions) {
         let index = reply.partition_index;
         let outcome = Refused::check(reply.error_code, None);

@@ -7,6 +7,7 @@ use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeTaskIds,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::ask::Admin;
@@ -130,7 +131,7 @@ fn streams_group(found: StreamsGroupDescribeGroup, coordinator: NodeId) -> Strea
     let nodes: BTreeMap<Text, Vec<TopologyNode>> = described
         .into_iter()
         .map(|part| (part.subtopology_id, part.nodes.iter().map(topology_node).collect()))
-        .collect();
+        .collect_btree();
     let subtopologies = parts.into_iter().map(|part| {
         let internal = part.repartition_source_topics.iter().map(|topic| topic.name.to_string());
         Subtopology {
@@ -187,14 +188,17 @@ impl From<StreamsGroup> for DescribedGroup {
     /// Assigns each member the partitions that its active tasks may read. If a subtopology reads
     /// topics with different partition counts, some of these partitions do not exist.
     fn from(group: StreamsGroup) -> Self {
-        let sources: BTreeMap<&str, &[String]> =
-            group.subtopologies.iter().map(|it| (it.id.as_str(), it.sources.as_slice())).collect();
+        let sources: BTreeMap<&str, &[String]> = group
+            .subtopologies
+            .iter()
+            .map(|it| (it.id.as_str(), it.sources.as_slice()))
+            .collect_btree();
         let assigned = |member: &StreamsMember| -> BTreeSet<TopicPartition> {
             let each = member.active.iter().flat_map(|task| {
                 let topics = sources.get(task.subtopology.as_str()).copied().unwrap_or_default();
                 topics.iter().map(|topic| (topic.clone(), task.partition))
             });
-            each.collect()
+            each.collect_btree()
         };
         let members = group.members.iter().map(|member| GroupMember {
             assigned: assigned(member),

@@ -15,6 +15,7 @@ use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{
     NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -293,7 +294,7 @@ impl Admin {
             return Ok(open);
         }
         let producer_ids: BTreeSet<ProducerId> =
-            open.iter().map(|one| one.producer.producer_id).collect();
+            open.iter().map(|one| one.producer.producer_id).collect_btree();
         let known = self.known_partitions(producer_ids).await?;
         open.retain(|one| !known.contains(&(one.producer.producer_id, one.place.clone())));
         Ok(open)
@@ -384,12 +385,15 @@ impl Admin {
 }
 
 fn partitions(found: &DescribeTransactionsTransaction) -> BTreeSet<TopicPartition> {
-    let topics: BTreeMap<&str, &[PartitionIndex]> =
-        found.topics.iter().map(|topic| (&*topic.topic, topic.partitions.as_slice())).collect();
+    let topics: BTreeMap<&str, &[PartitionIndex]> = found
+        .topics
+        .iter()
+        .map(|topic| (&*topic.topic, topic.partitions.as_slice()))
+        .collect_btree();
     let places = topics.into_iter().flat_map(|(topic, partitions)| {
         partitions.iter().map(move |partition| (topic.to_owned(), *partition))
     });
-    places.collect()
+    places.collect_btree()
 }
 
 fn producer(response: &DescribeProducersProducer) -> PartitionProducer {

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, Uuid};
 use tokio::time::timeout;
 
@@ -262,7 +263,7 @@ impl DeadLetterTopic {
                 sent.entry(letter.record.partition).or_default().add(letter.record.offset);
             }
             let partitions: BTreeSet<_> =
-                letters.iter().map(|letter| letter.record.partition).collect();
+                letters.iter().map(|letter| letter.record.partition).collect_btree();
             for partition in partitions {
                 drop(producer.send(notes::note(id, partition, &sent[&partition])).await?);
             }

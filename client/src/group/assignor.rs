@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::PartitionIndex;
 
 use super::options::ClassicAssignor;
@@ -44,7 +45,7 @@ pub fn assign(
 }
 
 fn empty_assignment(members: &GroupSubscriptions) -> GroupAssignment {
-    members.keys().map(|id| (id.clone(), BTreeSet::new())).collect()
+    members.keys().map(|id| (id.clone(), BTreeSet::new())).collect_btree()
 }
 
 /// Divides each topic into one range per subscriber; the first ranges are longer by one if needed.
@@ -93,7 +94,7 @@ fn current(
             }
         }
     }
-    owners.into_iter().map(|(key, (_, id))| (key, id)).collect()
+    owners.into_iter().map(|(key, (_, id))| (key, id)).collect_btree()
 }
 
 /// Every member keeps its partitions, free ones go to the member with the fewest, and then single

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -419,7 +420,7 @@ impl GroupConsumer {
     fn begin(&mut self, keys: BTreeSet<Key>) {
         self.assignments += 1;
         let number = self.assignments;
-        let sought: BTreeMap<Key, u64> = keys.into_iter().map(|key| (key, number)).collect();
+        let sought: BTreeMap<Key, u64> = keys.into_iter().map(|key| (key, number)).collect_btree();
         self.owned.extend(sought.clone());
         self.look_up(sought);
     }
@@ -438,7 +439,7 @@ impl GroupConsumer {
     fn revoke_partitions(&mut self, number: u64, keys: BTreeSet<Key>) {
         let positions = keys.iter().filter(|key| self.placed.contains(*key));
         let positions: Offsets = positions.filter_map(|key| self.position_of(key)).collect();
-        let reported: BTreeSet<Key> = keys.intersection(&self.placed).cloned().collect();
+        let reported: BTreeSet<Key> = keys.intersection(&self.placed).cloned().collect_btree();
         let open = self.uncommitted_offsets();
         self.forget(&keys);
         if reported.is_empty() {

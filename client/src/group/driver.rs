@@ -10,6 +10,7 @@ use milena_protocol::api::ApiKey;
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::api::join_group::JoinGroupRequest;
 use milena_protocol::api::sync_group::SyncGroupRequest;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use tokio::sync::{mpsc, watch};
@@ -321,7 +322,7 @@ impl MembershipDriver {
             let known = |client: &Client| -> BTreeMap<Uuid, Arc<str>> {
                 let metadata = client.metadata();
                 let topics = metadata.topics.values().filter(|topic| ids.contains(&topic.id));
-                topics.map(|topic| (topic.id, Arc::clone(&topic.name))).collect()
+                topics.map(|topic| (topic.id, Arc::clone(&topic.name))).collect_btree()
             };
             let mut names = known(&client);
             if names.len() < ids.len() {

@@ -8,6 +8,7 @@ use milena_protocol::api::share_acknowledge::{ShareAcknowledgeRequest, ShareAckn
 use milena_protocol::api::share_fetch::{
     ShareFetchPartitionResponse, ShareFetchRequest, ShareFetchResponse,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -88,7 +89,7 @@ impl ShareConsumer {
         options: ShareOptions,
     ) -> Self {
         let client = client.apart();
-        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(Into::into).collect();
+        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(Into::into).collect_btree();
         let member = fresh_id();
         let membership = Membership::begin(&client, &options, &member, &topics);
         let who =
@@ -286,7 +287,7 @@ impl ShareConsumer {
     fn by_leader(&mut self, partitions: &BTreeSet<TopicIdPartition>) -> PartitionsByLeader {
         let metadata = self.client.metadata();
         let names: BTreeMap<Uuid, &Arc<str>> =
-            metadata.topics.values().map(|topic| (topic.id, &topic.name)).collect();
+            metadata.topics.values().map(|topic| (topic.id, &topic.name)).collect_btree();
         let mut by_leader = PartitionsByLeader::new();
         for key in partitions {
             let leader =
@@ -310,7 +311,7 @@ impl ShareConsumer {
         self.refresh_at = Instant::now() + self.backoff.next_delay();
         let client = self.client.clone();
         let partitions = self.membership.standing().partitions;
-        let ids: BTreeSet<Uuid> = partitions.iter().map(|key| key.topic_id).collect();
+        let ids: BTreeSet<Uuid> = partitions.iter().map(|key| key.topic_id).collect_btree();
         self.tasks.spawn(async move {
             ShareEvent::Refreshed(client.refresh(Topics::WithIds(&ids), false).await)
         });
@@ -359,8 +360,11 @@ impl ShareConsumer {
             }
         };
         let metadata = self.client.metadata();
-        let names: BTreeMap<Uuid, Arc<str>> =
-            metadata.topics.values().map(|topic| (topic.id, Arc::clone(&topic.name))).collect();
+        let names: BTreeMap<Uuid, Arc<str>> = metadata
+            .topics
+            .values()
+            .map(|topic| (topic.id, Arc::clone(&topic.name)))
+            .collect_btree();
         let (mut has_records, mut is_rejected, mut trouble) = (false, false, None);
         for topic in &response.responses {
             let Some(name) = names.get(&topic.topic_id) else { continue };

@@ -9,6 +9,7 @@ use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
 use tokio::sync::watch;
@@ -175,7 +176,7 @@ impl ShareMember {
                 .flat_map(|it| {
                     it.partitions.iter().map(|index| TopicIdPartition::new(it.topic_id, *index))
                 })
-                .collect::<BTreeSet<TopicIdPartition>>()
+                .collect_btree::<BTreeSet<TopicIdPartition>>()
         });
         self.report.send_if_modified(|standing| {
             let is_news = !standing.is_member || standing.trouble.is_some() || reported.is_some();

@@ -8,6 +8,7 @@ use std::ops::Deref;
 
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::api::share_fetch::ShareFetchPartitionResponse;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -66,7 +67,7 @@ pub(super) fn read(
         FetchPartitionResponse { records: response.records.clone(), ..Default::default() };
     let records = read_records(key, first, &fetched, &reading)?;
     let mut by_offset: BTreeMap<Offset, ConsumedRecord> =
-        records.into_iter().map(|record| (record.offset, record)).collect();
+        records.into_iter().map(|record| (record.offset, record)).collect_btree();
     let mut acquired = AcquiredPartition::default();
     for range in &response.acquired_records {
         let delivery_count = range.delivery_count;

@@ -12,6 +12,7 @@ use milena_protocol::api::share_fetch::{
     ShareFetchRequest, ShareFetchTopic,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use tokio::time::Instant;
@@ -88,8 +89,10 @@ impl LeaderSession {
         let noted = std::mem::take(&mut self.noted);
         self.carries = !noted.is_empty();
         self.has_lost |= self.carries && !self.is_open();
-        let mut listed: BTreeMap<TopicIdPartition, Vec<ShareFetchAcknowledgementBatch>> =
-            wanted.difference(&self.known).map(|partition| (*partition, Vec::new())).collect();
+        let mut listed: BTreeMap<TopicIdPartition, Vec<ShareFetchAcknowledgementBatch>> = wanted
+            .difference(&self.known)
+            .map(|partition| (*partition, Vec::new()))
+            .collect_btree();
         // What was acquired before the session was opened is not locked any more.
         let acknowledged = noted.ranges().filter(|_| self.is_open());
         for (partition, ranges) in acknowledged {

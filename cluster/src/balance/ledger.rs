@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};
@@ -158,7 +159,7 @@ pub fn copy_rate(resolver: &ConfigResolver<'_>) -> i64 {
     };
     // The receivers share it, so that it also holds for a broker that sends to all of them.
     let adding = image.reassignments().flat_map(|(_, _, partition)| &partition.adding_replicas);
-    (throttle / adding.collect::<BTreeSet<_>>().len().max(1) as i64).max(1)
+    (throttle / adding.collect_btree::<BTreeSet<_>>().len().max(1) as i64).max(1)
 }
 
 /// The record that starts or ends a run.
@@ -191,7 +192,8 @@ pub fn pruning_records(
     image: &MetadataImage,
     is_kept: impl Fn(&StartedMove) -> bool,
 ) -> impl Iterator<Item = MetadataRecord> {
-    let topics: BTreeMap<String, _> = image.topics().map(|it| (it.id().to_string(), it)).collect();
+    let topics: BTreeMap<String, _> =
+        image.topics().map(|it| (it.id().to_string(), it)).collect_btree();
     let own = BALANCER.siblings(image);
     let entries = own.flat_map(|(name, entries)| entries.iter().map(move |entry| (name, entry)));
     let obsolete = entries.filter(move |(name, (key, value))| {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 
@@ -179,7 +180,7 @@ fn hold(
         return Some(BalanceHold::ManyBrokersAway(away().map(|broker| broker.id).collect()));
     }
     let present = members().filter(|broker| !is_away(broker.role));
-    let racks: BTreeSet<&Text> = present.filter_map(|broker| broker.rack.as_ref()).collect();
+    let racks: BTreeSet<&Text> = present.filter_map(|broker| broker.rack.as_ref()).collect_btree();
     if let Some(rack) = away().filter_map(|it| it.rack.as_ref()).find(|it| !racks.contains(it)) {
         return Some(BalanceHold::RackAway(rack.clone()));
     }

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{ClearElrRecord, ConfigRecord, MetadataRecord};
@@ -246,7 +247,7 @@ impl Controller {
         before: &ConfigOverrides,
         after: &ConfigOverrides,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
-        let names: BTreeSet<&Text> = before.keys().chain(after.keys()).collect();
+        let names: BTreeSet<&Text> = before.keys().chain(after.keys()).collect_btree();
         let changed: Vec<&Text> =
             names.into_iter().filter(|name| before.get(*name) != after.get(*name)).collect();
         let mut records: Vec<MetadataRecord> = changed
@@ -399,7 +400,7 @@ impl Controller {
             }
             ConfigOperation::Subtract => {
                 let mut list = self.list_in_force(resource, name, declaration);
-                let gone: BTreeSet<&str> = elements(value).collect();
+                let gone: BTreeSet<&str> = elements(value).collect_btree();
                 list.retain(|word| !gone.contains(word.as_str()));
                 list.join(",").into()
             }
@@ -520,7 +521,7 @@ pub fn resources_of_kind(
         .config_resources()
         .filter(|resource| resource.kind == kind)
         .map(|resource| (resource.name.clone(), resource.kind))
-        .collect()
+        .collect_btree()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
@@ -227,7 +228,7 @@ impl Controller {
             let target = wanted.replicas.as_ref()?;
             (target.len() == current.len() && *target != current).then(|| topic.id())
         });
-        let topics: BTreeSet<Uuid> = topics.collect();
+        let topics: BTreeSet<Uuid> = topics.collect_btree();
         topics.into_iter().filter_map(|id| ledger::assignment_record(&self.image, id)).collect()
     }
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
@@ -183,7 +184,7 @@ fn check_members(
     wanted: &IsrChange,
 ) -> Result<(), ControllerError> {
     let reject = |message: &str| Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
-    let ids: BTreeSet<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
+    let ids: BTreeSet<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect_btree();
     if ids.len() != wanted.isr.len() || !ids.iter().all(|id| partition.replicas.contains(id)) {
         return reject("the ISR contains a duplicate node or a node without a replica");
     }

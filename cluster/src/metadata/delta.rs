@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_protocol::codec::{SecretBytes, Text};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{
     BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, DelegationTokenRecord,
@@ -88,7 +89,8 @@ impl MetadataChanges {
                 before.and_then(|topic| topic.partition(index)) != Some(partition)
             };
             let partitions = topic.partitions().filter(|(index, it)| is_new(*index, *it));
-            let partitions: BTreeSet<PartitionIndex> = partitions.map(|(index, _)| index).collect();
+            let partitions: BTreeSet<PartitionIndex> =
+                partitions.map(|(index, _)| index).collect_btree();
             if !partitions.is_empty() {
                 changes.partitions.insert(topic.id(), partitions);
             }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::partition::TopicPartition;
 
 /// Disks whose utilisation differs by less than this fraction count as balanced.
@@ -52,9 +53,12 @@ impl PlannedDisk<'_> {
 /// replicas. Replicas that are already moving count towards their destination.
 pub fn balance_disks(disks: &[DiskState]) -> Vec<DiskMove> {
     let moving: BTreeSet<&TopicPartition> =
-        disks.iter().flat_map(|disk| &disk.future_replicas).map(|(id, _)| id).collect();
-    let sizes: BTreeMap<&TopicPartition, i64> =
-        disks.iter().flat_map(|disk| &disk.replicas).map(|(id, bytes)| (id, *bytes)).collect();
+        disks.iter().flat_map(|disk| &disk.future_replicas).map(|(id, _)| id).collect_btree();
+    let sizes: BTreeMap<&TopicPartition, i64> = disks
+        .iter()
+        .flat_map(|disk| &disk.replicas)
+        .map(|(id, bytes)| (id, *bytes))
+        .collect_btree();
     let mut planned = Vec::new();
     for state in disks.iter().filter(|disk| !disk.is_offline && disk.total_bytes > 0) {
         let (leaving, replicas): (Vec<_>, Vec<_>) =

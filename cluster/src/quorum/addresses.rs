@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
 use super::machine::QuorumParticipant;
@@ -80,7 +81,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
                 if is_me { &self.me.endpoints } else { self.voter_endpoints(voter.key.id) };
             (current != voter.endpoints).then(|| (voter.key.id, current.to_vec()))
         };
-        self.voters().iter().filter_map(moved).collect()
+        self.voters().iter().filter_map(moved).collect_btree()
     }
 
     /// Returns whether this member leads, or has received records or a high watermark from its

@@ -10,6 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_protocol::collect::CollectBTree;
+
 use super::voters::ReplicaKey;
 
 /// Upper bound on the addresses that one search learns from other nodes.
@@ -54,7 +56,8 @@ impl<A: Clone + Ord> VoterSearch<A> {
     /// `voters` has the address in use for each other voter.
     pub fn start_visits(&mut self, voters: &[(ReplicaKey, A)]) -> Vec<A> {
         let in_use = voters.iter().map(|(_, address)| address);
-        let known: BTreeSet<&A> = self.seeds.iter().chain(&self.reported).chain(in_use).collect();
+        let known: BTreeSet<&A> =
+            self.seeds.iter().chain(&self.reported).chain(in_use).collect_btree();
         self.found.retain(|address, _| known.contains(address));
         let due = known.into_iter().filter(|address| self.visiting.insert((*address).clone()));
         due.cloned().collect()

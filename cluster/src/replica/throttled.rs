@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 /// The partitions of a topic whose replicas on one broker are throttled.
@@ -29,7 +30,7 @@ impl ThrottledPartitions {
             let is_it = broker.parse() == Ok(node.0);
             index.parse().ok().filter(|_| is_it).map(PartitionIndex)
         };
-        let these: BTreeSet<_> = list.split(',').filter_map(of_node).collect();
+        let these: BTreeSet<_> = list.split(',').filter_map(of_node).collect_btree();
         if these.is_empty() { Self::Nothing } else { Self::These(these) }
     }
 

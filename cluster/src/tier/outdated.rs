@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 
 use super::manifest::{Manifest, ObjectId};
@@ -14,7 +15,7 @@ use super::manifest::{Manifest, ObjectId};
 impl Manifest {
     /// Keeps those of the `found` objects that only a later manifest could list, newest first.
     pub fn later_objects(&self, mut found: Vec<ObjectId>) -> Vec<ObjectId> {
-        let listed: BTreeSet<ObjectId> = self.listed_ids().collect();
+        let listed: BTreeSet<ObjectId> = self.listed_ids().collect_btree();
         found.retain(|id| id.generation >= self.generation && !listed.contains(id));
         // A writer counts its uploads from its id.
         found.sort_by_key(|id| (id.generation, id.nonce.wrapping_sub(self.writer_id)));

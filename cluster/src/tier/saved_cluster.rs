@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 
@@ -55,7 +56,7 @@ impl SavedMetadata {
     /// Saves the resolver's image.
     pub fn of(resolver: &ConfigResolver<'_>) -> Self {
         let image = resolver.image;
-        let missing: BTreeMap<Uuid, usize> = registry::missing_replicas(image).collect();
+        let missing: BTreeMap<Uuid, usize> = registry::missing_replicas(image).collect_btree();
         let mut saved = Self::default();
         for topic in image.topics().filter(|topic| !topic.is_internal()) {
             let mut topic = SavedTopic::of(topic, resolver);

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};
 
@@ -223,6 +224,6 @@ impl TrustRegistry {
         let tokens =
             self.tokens.iter().map(|(hash, token)| (format!("token.{hash}"), to_json(token)));
         let revoked = self.revoked.iter().map(|(key, id)| (format!("revoked.{key}"), to_json(id)));
-        ca.chain(nodes).chain(tokens).chain(revoked).collect()
+        ca.chain(nodes).chain(tokens).chain(revoked).collect_btree()
     }
 }

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_protocol::collect::CollectBTree;
+
 use super::registry::{CaCertificate, CaState, NodeEntry, RotationStage, TrustRegistry};
 
 /// The most CA certificates in a chain: clients may skip three rotations.
@@ -182,7 +184,7 @@ impl TrustRegistry {
                     && entry.report.certificate_generation == generation
             }
         };
-        self.nodes.iter().filter(|(_, entry)| !is_done(entry)).map(|(id, _)| *id).collect()
+        self.nodes.iter().filter(|(_, entry)| !is_done(entry)).map(|(id, _)| *id).collect_btree()
     }
 
     /// The nodes that have not confirmed a key of their own.

@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicPartition;
@@ -95,7 +96,7 @@ impl GroupOffsets {
     /// The partitions of a group with offsets in open transactions.
     pub fn undecided_places(&self, group: &str) -> BTreeSet<TopicPartition> {
         let places = self.pending_transactional_offsets.values().flat_map(BTreeMap::keys);
-        places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect()
+        places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect_btree()
     }
 
     /// Applies a record.

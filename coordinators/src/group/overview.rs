@@ -10,6 +10,7 @@ use milena_protocol::api::delete_groups::DeleteGroupsResult;
 use milena_protocol::api::describe_groups::DescribeGroupsGroup;
 use milena_protocol::api::list_groups::ListGroupsGroup;
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicPartition;
@@ -104,7 +105,7 @@ impl GroupCoordinator {
         }
         let undecided = self.offsets.undecided_places(id);
         let decided = self.offsets.of_group(id).map(|(place, _)| place.clone());
-        let places: BTreeSet<TopicPartition> = decided.chain(undecided).collect();
+        let places: BTreeSet<TopicPartition> = decided.chain(undecided).collect_btree();
         let places: Vec<TopicPartition> = places.into_iter().collect();
         let mut records = self.without(id, &places);
         records.extend(self.without_group(id));
@@ -139,7 +140,7 @@ impl GroupCoordinator {
     ) {
         let gone = self.offsets.all().filter(|(_, place, committed)| is_gone(place, committed));
         let mut gone: BTreeSet<(&Text, &TopicPartition)> =
-            gone.map(|(group, place, _)| (group, place)).collect();
+            gone.map(|(group, place, _)| (group, place)).collect_btree();
         // A tombstone deletes all offsets of a partition. It must not delete what an open
         // transaction commits for a new topic with the same name.
         gone.retain(|(group, place)| {
@@ -160,7 +161,8 @@ impl GroupCoordinator {
         let expires =
             |group: &HostedGroup| group.is_recorded() && !matches!(group, HostedGroup::Share(_));
         let recorded = self.groups.iter().filter(|(_, group)| expires(group));
-        let ids: BTreeSet<Text> = with_offsets.chain(recorded.map(|(id, _)| id.clone())).collect();
+        let ids: BTreeSet<Text> =
+            with_offsets.chain(recorded.map(|(id, _)| id.clone())).collect_btree();
         for id in ids {
             let expired = self.expired(&id, now);
             let left = self.offsets.of_group(&id).count() - expired.len();

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord, record};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Timestamp;
 
 use super::entry::MigrationRecord;
@@ -106,7 +107,7 @@ fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> 
     }
     // The later record wins, so newer commits that are pending in the target follow the copies.
     let copied: BTreeMap<Bytes, Timestamp> =
-        records.iter().map(|it| (it.record.key.clone(), it.timestamp)).collect();
+        records.iter().map(|it| (it.record.key.clone(), it.timestamp)).collect_btree();
     for (producer, key, version) in target.pending() {
         if !is_copy(producer) && copied.get(key).is_some_and(|at| *at < version.timestamp) {
             records.push(copy(key, version, Some(producer)));

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
@@ -45,7 +46,7 @@ impl HttpRequestContext {
         let image = self.broker.metadata.image_owned();
         let topic = image.topic(self.broker.coordinators.groups.topic());
         let partitions = topic.into_iter().flat_map(|topic| topic.partitions());
-        partitions.map(|(_, partition)| partition.leader).collect()
+        partitions.map(|(_, partition)| partition.leader).collect_btree()
     }
 }
 

@@ -20,6 +20,7 @@ use milena_client::admin::{Admin, Resource};
 use milena_client::error::Refused;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_protocol::api::ApiKey;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
@@ -381,7 +382,7 @@ pub fn limits(image: &MetadataImage) -> BTreeMap<NodeId, i64> {
         let rates = RATE_KEYS.iter().filter_map(|key| overrides.get(*key)?.parse::<i64>().ok());
         rates.min()
     };
-    image.brokers().filter_map(|broker| Some((broker.id, limit(broker.id)?))).collect()
+    image.brokers().filter_map(|broker| Some((broker.id, limit(broker.id)?))).collect_btree()
 }
 
 /// Returns whether any partition is being reassigned.

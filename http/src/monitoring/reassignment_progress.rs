@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use milena_admin::reassignment::reassignment;
 use milena_client::admin::Reassignment;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 
@@ -77,7 +78,7 @@ impl HttpRequestContext {
         let measured = || moving.iter().zip(&leaders).take(MAX_MEASURED);
         let adding = measured().flat_map(|(one, _)| one.moved.adding.iter().copied());
         let asked: BTreeSet<NodeId> =
-            adding.chain(leaders.iter().copied().take(MAX_MEASURED)).collect();
+            adding.chain(leaders.iter().copied().take(MAX_MEASURED)).collect_btree();
         let sizes = self.replica_sizes(asked, measured().map(|(one, _)| &one.moved)).await;
         let mut copied: BTreeMap<TopicPartition, CopiedBytes> = BTreeMap::new();
         let mut missing = BTreeMap::new();

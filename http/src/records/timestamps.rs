@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_client::admin::{FoundOffset, OffsetSpec, TopicPartition};
 use milena_client::consumer::Isolation;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use tokio::time::timeout;
 
@@ -33,6 +34,6 @@ impl HttpRequestContext {
             requests.push(timeout(limit, request));
         }
         let results = join_all(requests).await.into_iter().flatten().flatten();
-        results.filter_map(|((_, index), found)| Some((index.0, found.ok()?))).collect()
+        results.filter_map(|((_, index), found)| Some((index.0, found.ok()?))).collect_btree()
     }
 }

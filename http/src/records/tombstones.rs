@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use milena_admin::key_hash::likely_partitions;
 use milena_broker::access::{AclOperation, AclResource};
+use milena_protocol::collect::CollectBTree;
 use tokio::time::timeout;
 
 use super::log_ranges::LogRanges;
@@ -70,7 +71,7 @@ impl TombstoneKeys {
         deadline: Instant,
     ) -> Result<bool, Failure> {
         let likely = self.holders.keys().flat_map(|key| likely_partitions(key, count as usize));
-        let likely: BTreeSet<i32> = likely.map(|index| index.0).collect();
+        let likely: BTreeSet<i32> = likely.map(|index| index.0).collect_btree();
         let all: Vec<i32> = (0..).take(count as usize).collect();
         let LogRanges { mut logs, unavailable } = LogRanges::look_up(context, topic, &all).await;
         logs.sort_by_key(|log| !likely.contains(&log.partition));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_admin::history::{Metric, Samples};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -182,7 +183,9 @@ impl History {
     pub fn rebalancing_groups(&self) -> BTreeMap<String, i32> {
         let groups = self.groups.lock();
         let entries = groups.entries.iter();
-        entries.filter_map(|(group, it)| it.rebalances().map(|n| (group.to_string(), n))).collect()
+        entries
+            .filter_map(|(group, it)| it.rebalances().map(|n| (group.to_string(), n)))
+            .collect_btree()
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use milena_admin::history::{Metric, Samples};
 use milena_admin::status::{StatusKind, StatusQuery};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -234,14 +235,17 @@ impl TopicRates {
         let rates = table.topics.iter().map(|(topic, series)| (topic, series.latest.rate));
         let mut busy: Vec<_> = rates.filter(|(_, rate)| !rate.is_idle()).collect();
         busy.sort_by(|(_, a), (_, b)| b.bytes().total_cmp(&a.bytes()));
-        busy.into_iter().take(MAX_LISTED).map(|(topic, rate)| (topic.clone(), rate)).collect()
+        busy.into_iter().take(MAX_LISTED).map(|(topic, rate)| (topic.clone(), rate)).collect_btree()
     }
 
     /// Returns the latest size of each topic that has records in partitions that this node leads.
     pub fn sizes(&self) -> BTreeMap<String, u64> {
         let table = self.0.lock();
         let sizes = table.topics.iter().map(|(topic, it)| (topic, it.latest.size_bytes as u64));
-        sizes.filter(|(_, size)| *size > 0).map(|(topic, size)| (topic.clone(), size)).collect()
+        sizes
+            .filter(|(_, size)| *size > 0)
+            .map(|(topic, size)| (topic.clone(), size))
+            .collect_btree()
     }
 
     /// Returns a topic's rates in the last ten minutes, oldest first, from its first traffic on.

@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::Path;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, Uuid};
 use rustix::fs::FlockOperation;
 
@@ -70,7 +71,7 @@ impl MetaProperties {
                 reason: format!("directory.id {text} is not a valid id"),
             })?,
         };
-        let keys: BTreeSet<&str> = properties.keys().copied().collect();
+        let keys: BTreeSet<&str> = properties.keys().copied().collect_btree();
         let is_complete = ["version", "node.id", "directory.id"].iter().all(|k| keys.contains(k))
             && (cluster_id.is_none() || keys.contains("cluster.id"));
         let mut ids = format!("node.id={node_id}\ndirectory.id={directory_id}\n");
@@ -90,7 +91,7 @@ impl MetaProperties {
 fn parse(text: &str) -> BTreeMap<&str, &str> {
     let lines = without_guard(text).lines().filter(|line| !line.starts_with('#'));
     let pairs = lines.filter_map(|line| line.split_once('='));
-    pairs.map(|(key, value)| (key.trim(), value.trim())).collect()
+    pairs.map(|(key, value)| (key.trim(), value.trim())).collect_btree()
 }
 
 fn write(disk: &dyn Disk, root: &Path, ids: &str) -> io::Result<()> {

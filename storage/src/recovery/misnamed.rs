@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::HEADER_BYTES;
 
@@ -46,12 +47,14 @@ impl SegmentNames<'_> {
     /// neither the manifest nor the tail checkpoint names.
     pub(crate) fn restore(&self, disk: &dyn Disk) -> io::Result<Vec<String>> {
         let files = self.entries.iter().filter_map(|entry| SegmentFileKind::parse(&entry.name));
-        let mut logs: BTreeSet<Offset> =
-            files.filter(|(_, kind)| *kind == SegmentFileKind::Log).map(|(base, _)| base).collect();
+        let mut logs: BTreeSet<Offset> = files
+            .filter(|(_, kind)| *kind == SegmentFileKind::Log)
+            .map(|(base, _)| base)
+            .collect_btree();
         let is_known =
             |base: &Offset| self.manifest.contains_key(base) || self.last_saved == Some(*base);
         let unknown: Vec<Offset> = logs.iter().copied().filter(|base| !is_known(base)).collect();
-        let mut vacant: BTreeSet<Offset> = self.manifest.keys().copied().collect();
+        let mut vacant: BTreeSet<Offset> = self.manifest.keys().copied().collect_btree();
         vacant.extend(holes::orphans(self.entries).into_iter().chain(self.last_saved));
         vacant.retain(|base| !logs.contains(base));
         let mut repairs = Vec::new();

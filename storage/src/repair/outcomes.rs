@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, ProducerId};
 
 use crate::error::StorageError;
@@ -96,7 +97,7 @@ fn read_later_writes(
     let mut found: BTreeMap<_, _> = open
         .iter()
         .map(|it| (it.producer_id, (it.producer_epoch, LaterWrites::default())))
-        .collect();
+        .collect_btree();
     let mut visit = |part: SegmentPart<'_>| {
         let SegmentPart::Batch(batch) = part else {
             return found.values_mut().for_each(|(_, it)| it.is_interrupted |= it.end.is_none());

@@ -9,6 +9,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 
 use crate::disk::{DirectoryEntry, Disk, RealDisk};
@@ -45,7 +46,7 @@ pub(crate) fn orphans(entries: &[DirectoryEntry]) -> Vec<Offset> {
             let deleted = entry.name.strip_suffix(".deleted").filter(|it| it.ends_with(".log"));
             SegmentFileKind::parse(deleted.unwrap_or(&entry.name))
         })
-        .collect();
+        .collect_btree();
     let is_orphan = |(base, kind): &&(Offset, SegmentFileKind)| {
         *kind == SegmentFileKind::TimeIndex
             && files.contains(&(*base, SegmentFileKind::OffsetIndex))

@@ -21,6 +21,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::{Batches, Tail};
 
@@ -114,7 +115,7 @@ pub(crate) fn recover_swaps(
         }
     }
     let undone = found.swaps.keys().copied().filter(|base| undone(*base));
-    let left: BTreeSet<Offset> = undone.chain(found.cleaned.iter().copied()).collect();
+    let left: BTreeSet<Offset> = undone.chain(found.cleaned.iter().copied()).collect_btree();
     left.into_iter().try_for_each(|base| undo(disk, directory, base))?;
     Ok(true)
 }

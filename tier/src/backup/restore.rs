@@ -16,6 +16,7 @@ use milena_cluster::tier::{
     BucketOwner, Checkpoints, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 
@@ -141,7 +142,7 @@ pub async fn prepare_restore(
         let id = u128::from_be_bytes(id.0) as u64;
         writer = Some(Writer { fence: Fence { incarnation, leader_epoch: LeaderEpoch::NONE }, id });
     }
-    let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
+    let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect_btree();
     count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
     let checks = check_partitions(store, &cluster, &checkpoints, writer).await?;
     let times = checks.values().map(|check| check.complete_at(&checkpoints));
@@ -156,7 +157,8 @@ pub async fn prepare_restore(
         TreeCheck::Intact(tree) => report.znodes = Some((tree.node_count, tree.saved_at)),
         TreeCheck::Lost(fault) => report.missing.push(fault),
     }
-    let topic_ids: BTreeSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
+    let topic_ids: BTreeSet<Uuid> =
+        cluster.metadata.topics.iter().map(|topic| topic.id).collect_btree();
     offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
     share_offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
     for saved in offsets.iter_mut().chain(&mut share_offsets) {

@@ -6,6 +6,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use milena_cluster::tier::{Checkpoints, Manifest, ObjectId, TierObject, TierPartition};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 
 use crate::error::TierError;
@@ -115,7 +116,7 @@ pub async fn verify_partition(
     let mut sizes: BTreeMap<ObjectId, u64> = listing
         .iter()
         .filter_map(|(name, bytes)| Some((layout::parse_object_name(name)?, *bytes)))
-        .collect();
+        .collect_btree();
     let Some(manifest) = manifest else {
         if !sizes.is_empty() && load_manifest(&**store, partition, None).await?.is_none() {
             check.damage.push(format!("{} is missing", layout::manifest_key(partition)));

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use milena_cluster::tier::{
     Change, Manifest, ManifestPage, ObjectId, TierObject, TierPartition, Writer,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, Timestamp};
 use tokio::time::Instant;
 
@@ -166,7 +167,7 @@ impl TierWriter {
         let pages = self.manifest.pages.iter().filter(|page| page.end_offset > end_offset);
         let dropped: Vec<ObjectId> = objects.chain(pages.map(|page| page.id)).collect();
         let listing = self.list().await?;
-        let copied: BTreeSet<ObjectId> = kept_copies(&listing).collect();
+        let copied: BTreeSet<ObjectId> = kept_copies(&listing).collect_btree();
         for id in dropped.into_iter().filter(|id| !copied.contains(id)) {
             let key = self.key(id);
             match self.store.get(&key).await {
@@ -294,7 +295,7 @@ impl TierWriter {
     }
 
     fn adopt(&mut self, next: Manifest, condition: Condition) {
-        let listed: BTreeSet<ObjectId> = next.listed_ids().collect();
+        let listed: BTreeSet<ObjectId> = next.listed_ids().collect_btree();
         // What a successor has removed is the successor's to delete, or to keep.
         if next.is_claimed_by(self.writer) {
             self.removed.extend(self.manifest.listed_ids().filter(|id| !listed.contains(id)));

@@ -13,6 +13,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use milena_auth::join_token::{InvalidSecret, JoinSecret};
 use milena_auth::text;
 use milena_cluster::trust::JoinRejection;
+use milena_protocol::collect::CollectBTree;
 use milena_replication::config::SecureFiles;
 use milena_replication::system::private_file;
 use parking_lot::Mutex;
@@ -76,7 +77,7 @@ fn mark_used(
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read.map_err(AuthorityFileError::at(&path))?,
     };
-    let mut used: BTreeMap<u64, u64> = lines.lines().filter_map(parse_line).collect();
+    let mut used: BTreeMap<u64, u64> = lines.lines().filter_map(parse_line).collect_btree();
     let now = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     used.retain(|_, expires_at| *expires_at > now);
     if used.insert(u64::from_be_bytes(secret.id), secret.expires_at).is_some() {

@@ -7,6 +7,7 @@ use milena_cluster::metadata::image::INTERNAL_TOPICS;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::message::Message;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
@@ -32,7 +33,7 @@ pub async fn create_missing(
     let missing: BTreeSet<&Text> = names
         .filter(|name| image.topic(name).is_none())
         .filter(|name| allows(AclOperation::Describe, AclResource::Topic(name)))
-        .collect();
+        .collect_btree();
     if missing.is_empty() {
         return BTreeSet::new();
     }
@@ -43,7 +44,7 @@ pub async fn create_missing(
         .into_iter()
         .partition(|name| may_create_all || allows(AclOperation::Create, AclResource::Topic(name)));
     create(broker, context, missing).await;
-    denied.into_iter().cloned().collect()
+    denied.into_iter().cloned().collect_btree()
 }
 
 async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSet<&Text>) {

@@ -16,6 +16,7 @@ use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::Batch;
@@ -204,7 +205,7 @@ async fn verify_once(
         let results = topic.results_by_partition.iter();
         results.map(|it| ((&topic.name, it.partition_index), it.partition_error_code))
     });
-    let codes: BTreeMap<(&Text, PartitionIndex), ErrorCode> = codes.collect();
+    let codes: BTreeMap<(&Text, PartitionIndex), ErrorCode> = codes.collect_btree();
     let verify = |place: &UnverifiedPartition| {
         let code = codes.get(&(&place.topic, place.partition.index())).copied();
         let code = code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -212,7 +213,7 @@ async fn verify_once(
             if code.is_none() { Ok(place.guard) } else { Err(producer_error_code(code, context)) };
         (place.at, verified)
     };
-    places.iter().map(verify).collect()
+    places.iter().map(verify).collect_btree()
 }
 
 /// Maps the coordinator's error code to the producer's. If the coordinator is unavailable, the

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_admin::format::duration::format_duration;
 use milena_client::admin::{Admin, LogDirStatus};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -49,7 +50,7 @@ pub async fn show(
     let mut moves = moving(&told.responses);
     if !moves.is_empty() {
         let before: BTreeMap<_, i64> =
-            moves.iter().map(|one| (one.key(), one.copied_bytes)).collect();
+            moves.iter().map(|one| (one.key(), one.copied_bytes)).collect_btree();
         let began = Instant::now();
         tokio::time::sleep(MEASURED_OVER).await;
         told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;

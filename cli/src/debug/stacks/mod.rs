@@ -9,6 +9,7 @@ mod program;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_broker::os::ThreadState;
+use milena_protocol::collect::CollectBTree;
 
 pub use self::capture::NoStacks;
 use self::program::Program;
@@ -36,7 +37,8 @@ pub fn stacks_of(process: u32, threads: &[ThreadState]) -> Result<Vec<CommonStac
     let snapshots = capture::capture(process, threads)?;
     let frames: Vec<(u32, Vec<u64>)> =
         snapshots.iter().map(|it| (it.thread, program.unwind(it, MAX_FRAMES))).collect();
-    let places: BTreeSet<u64> = frames.iter().flat_map(|(_, places)| places).copied().collect();
+    let places: BTreeSet<u64> =
+        frames.iter().flat_map(|(_, places)| places).copied().collect_btree();
     let names = program.names(&places);
     let mut common: BTreeMap<Vec<String>, Vec<u32>> = BTreeMap::new();
     for (thread, places) in frames {

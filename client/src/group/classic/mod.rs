@@ -24,6 +24,7 @@ use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest};
 use milena_protocol::api::sync_group::{
     SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 
@@ -341,8 +342,8 @@ impl ClassicMember {
         let share = embedded::read_assignment(&response.assignment).unwrap_or_default();
         self.phase = ClassicPhase::In;
         self.due_at = now + self.options.heartbeat_interval;
-        let leaving: BTreeSet<Key> = self.owned.difference(&share).cloned().collect();
-        let coming: BTreeSet<Key> = share.difference(&self.owned).cloned().collect();
+        let leaving: BTreeSet<Key> = self.owned.difference(&share).cloned().collect_btree();
+        let coming: BTreeSet<Key> = share.difference(&self.owned).cloned().collect_btree();
         self.owned.extend(coming.clone());
         if !coming.is_empty() {
             outputs.push(MemberAction::Notify(MembershipNotice::Assigned(coming)));

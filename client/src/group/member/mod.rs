@@ -20,6 +20,7 @@ use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatAssignment, ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse, ConsumerGroupHeartbeatTopicPartitions,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
@@ -271,13 +272,14 @@ impl ConsumerMember {
             return;
         }
         let unnamed = self.target.iter().map(|place| place.topic_id);
-        let unnamed: BTreeSet<Uuid> = unnamed.filter(|id| !self.names.contains_key(id)).collect();
+        let unnamed: BTreeSet<Uuid> =
+            unnamed.filter(|id| !self.names.contains_key(id)).collect_btree();
         if !unnamed.is_empty() && !self.is_naming {
             self.is_naming = true;
             outputs.push(MemberAction::ResolveTopicNames(unnamed));
         }
         let leaving: BTreeSet<TopicIdPartition> =
-            self.owned.difference(&self.target).copied().collect();
+            self.owned.difference(&self.target).copied().collect_btree();
         if !leaving.is_empty() {
             self.notices += 1;
             let keys = self.keys(&leaving);
@@ -287,7 +289,7 @@ impl ConsumerMember {
         }
         let coming = self.target.difference(&self.owned).copied();
         let coming: BTreeSet<TopicIdPartition> =
-            coming.filter(|place| self.names.contains_key(&place.topic_id)).collect();
+            coming.filter(|place| self.names.contains_key(&place.topic_id)).collect_btree();
         if !coming.is_empty() {
             let keys = self.keys(&coming);
             self.owned.extend(coming);
@@ -404,7 +406,7 @@ impl ConsumerMember {
         let key = |place: &TopicIdPartition| {
             Some((Arc::clone(self.names.get(&place.topic_id)?), place.partition))
         };
-        places.iter().filter_map(key).collect()
+        places.iter().filter_map(key).collect_btree()
     }
 }
 
@@ -417,7 +419,7 @@ fn places(assignment: &ConsumerGroupHeartbeatAssignment) -> BTreeSet<TopicIdPart
                 .iter()
                 .map(|partition| TopicIdPartition::new(topic.topic_id, *partition))
         })
-        .collect()
+        .collect_btree()
 }
 
 fn owned_partitions(

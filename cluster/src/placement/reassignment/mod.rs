@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
 
@@ -132,13 +133,13 @@ impl ClusterSnapshot {
             .partitions
             .iter()
             .map(|partition| (&partition.id, partition.target().len()))
-            .collect();
+            .collect_btree();
         let replacements = lost.map(|id| {
             let factor = factors.get(id).copied().unwrap_or(1);
             let goal = PlacementGoal::ReplicationFactor(id.topic.to_string(), factor);
             (id.clone(), self.fill(&goal, &vec![None; factor], &mut counts))
         });
-        replacements.collect()
+        replacements.collect_btree()
     }
 
     /// One slot for each replica that the partition should have, empty where a replica leaves.

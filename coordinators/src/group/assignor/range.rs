@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::spec::{GroupAssignment, GroupSpec, PartitionsByTopic};
@@ -26,7 +27,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
         }
     }
     let mut assignment: GroupAssignment =
-        order.iter().map(|id| ((*id).clone(), PartitionsByTopic::new())).collect();
+        order.iter().map(|id| ((*id).clone(), PartitionsByTopic::new())).collect_btree();
     for (topic, members) in subscribers {
         let count = spec.partition_count(&topic);
         let members_count = i32::try_from(members.len()).unwrap_or(i32::MAX);

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::spec::{GroupAssignment, GroupSpec, PartitionsByTopic};
@@ -26,7 +27,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
         draft.balance();
     }
     let AssignmentDraft { members, .. } = draft;
-    members.into_iter().map(|member| (member.id.clone(), member.partitions)).collect()
+    members.into_iter().map(|member| (member.id.clone(), member.partitions)).collect_btree()
 }
 
 #[derive(Debug)]
@@ -69,11 +70,11 @@ impl<'a> AssignmentDraft<'a> {
     /// to.
     fn of(spec: &GroupSpec<'a>) -> Self {
         let topics: BTreeSet<Uuid> =
-            spec.members.values().flat_map(|member| member.topics.iter().copied()).collect();
+            spec.members.values().flat_map(|member| member.topics.iter().copied()).collect_btree();
         let mut free: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = topics
             .iter()
             .map(|topic| (*topic, (0..spec.partition_count(topic)).map(PartitionIndex).collect()))
-            .collect();
+            .collect_btree();
         let mut members = Vec::with_capacity(spec.members.len());
         for (id, subscriber) in &spec.members {
             let mut partitions = PartitionsByTopic::new();
@@ -82,7 +83,7 @@ impl<'a> AssignmentDraft<'a> {
                 let free = free.get_mut(topic).filter(|_| subscriber.topics.contains(topic));
                 let Some(free) = free else { continue };
                 let kept: BTreeSet<_> =
-                    owned.iter().copied().filter(|index| free.remove(index)).collect();
+                    owned.iter().copied().filter(|index| free.remove(index)).collect_btree();
                 load += kept.len();
                 if !kept.is_empty() {
                     partitions.insert(*topic, kept);
@@ -167,7 +168,7 @@ impl<'a> AssignmentDraft<'a> {
         for (topic, members) in self.subscribers() {
             let Some(partitions) = free.remove(&topic) else { continue };
             let mut by_load: BTreeSet<(usize, usize)> =
-                members.iter().map(|at| (self.load(*at), *at)).collect();
+                members.iter().map(|at| (self.load(*at), *at)).collect_btree();
             for partition in partitions {
                 let Some((load, at)) = by_load.pop_first() else { break };
                 if let Some(member) = self.members.get_mut(at) {
@@ -198,9 +199,9 @@ impl<'a> AssignmentDraft<'a> {
             draft.members.get(at).is_some_and(|member| member.partitions.contains_key(&topic))
         };
         let mut by_load: BTreeSet<(usize, usize)> =
-            members.iter().map(|at| (self.load(*at), *at)).collect();
+            members.iter().map(|at| (self.load(*at), *at)).collect_btree();
         let mut owners: BTreeSet<(usize, usize)> =
-            by_load.iter().copied().filter(|(_, at)| owns(self, *at)).collect();
+            by_load.iter().copied().filter(|(_, at)| owns(self, *at)).collect_btree();
         let mut moved = false;
         while let (Some((most, from)), Some((least, to))) =
             (owners.last().copied(), by_load.first().copied())

@@ -7,6 +7,7 @@ use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 
 use super::group::{
@@ -88,7 +89,7 @@ impl ClassicGroup {
             .assignments
             .into_iter()
             .map(|part| (part.member_id, Bytes::copy_from_slice(&part.assignment)))
-            .collect();
+            .collect_btree();
         for (id, member) in &mut self.members {
             member.assignment = parts.remove(id).unwrap_or_default();
         }

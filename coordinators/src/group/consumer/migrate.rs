@@ -14,6 +14,7 @@ use milena_cluster::coordinator::record;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
 use milena_protocol::codec::{Reader, Text};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolAssignmentTopicPartition,
     ConsumerProtocolSubscription,
@@ -105,7 +106,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         {
             return Err(reject("the metadata of its members is too large"));
         }
-        let names: BTreeSet<&Text> = members.iter().flat_map(|member| &member.topics).collect();
+        let names: BTreeSet<&Text> =
+            members.iter().flat_map(|member| &member.topics).collect_btree();
         let metadata_hash = MetadataHash::of(None, &names, topics).hash;
         let mut records = record_builder(id);
         members.iter().for_each(|member| records.member(&member.id, &member_value(member)));
@@ -114,7 +116,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             let each = |(topic, owned): (&Uuid, &BTreeMap<PartitionIndex, i32>)| {
                 (*topic, owned.keys().copied().collect())
             };
-            let target: PartitionsByTopic = member.assigned.iter().map(each).collect();
+            let target: PartitionsByTopic = member.assigned.iter().map(each).collect_btree();
             records.target(&member.id, &target_value(&target));
         }
         records.assignment(epoch, now.wall);
@@ -151,7 +153,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             _ => None,
         };
         let tombstones = records.iter().filter(|record| record.value.is_none());
-        let gone: BTreeSet<Text> = tombstones.filter_map(gone).collect();
+        let gone: BTreeSet<Text> = tombstones.filter_map(gone).collect_btree();
         let stays = |member: &&ConsumerGroupMember| !gone.contains(&member.id);
         // Usually other members with the consumer protocol remain, and nothing has to be copied.
         if gone.is_empty() || self.members().filter(stays).any(|member| member.classic.is_none()) {

@@ -6,6 +6,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::PatternError;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::consumer_group::{
     ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
 };
@@ -148,7 +149,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     fn members_after<'a>(&'a self, change: &MembershipChange<'a>) -> MembersById<'a> {
         let stays = |id: &Text| !change.gone.contains(id) && change.replaced != Some(id);
         let mut members: MembersById<'a> =
-            self.members.iter().filter(|(id, _)| stays(id)).collect();
+            self.members.iter().filter(|(id, _)| stays(id)).collect_btree();
         members.extend(change.updated.map(|member| (&member.id, member)));
         members
     }

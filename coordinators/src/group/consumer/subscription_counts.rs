@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 
 use super::member::ConsumerGroupMember;
 
@@ -103,5 +104,9 @@ fn left<'a, 'b>(
     }
     let is_left =
         |text: &Text, count: usize| gone_counts.get(text).is_none_or(|gone| *gone < count);
-    counts.iter().filter(|(text, count)| is_left(text, **count)).map(|(text, _)| text).collect()
+    counts
+        .iter()
+        .filter(|(text, count)| is_left(text, **count))
+        .map(|(text, _)| text)
+        .collect_btree()
 }

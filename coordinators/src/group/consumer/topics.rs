@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::{PatternError, StepBudget};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
 
 use super::expression;
@@ -49,5 +50,5 @@ pub(super) fn subscribed(
     topics: &MetadataImage,
 ) -> BTreeSet<Uuid> {
     let id = |name: &Text| topics.topic(name).map(|topic| topic.id());
-    names(member, expressions).filter_map(id).collect()
+    names(member, expressions).filter_map(id).collect_btree()
 }

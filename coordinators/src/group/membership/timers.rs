@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 
 /// The backoff before retrying a member removal whose records could not be written.
 const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -84,7 +85,7 @@ impl MemberTimers {
                     .revocation
                     .is_some_and(|(epoch, at)| at <= now && has_not_revoked(id, epoch))
         });
-        expired.map(|(id, _)| id.clone()).collect()
+        expired.map(|(id, _)| id.clone()).collect_btree()
     }
 
     /// Makes these members expire again soon, in case their removal cannot be written.

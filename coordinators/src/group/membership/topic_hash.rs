@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 
 /// A hash over topics, with the metadata that it was computed from.
@@ -43,7 +44,7 @@ fn hash<'a>(names: impl Iterator<Item = &'a Text>, topics: &MetadataImage) -> i6
             fold.bytes(&index.0.to_be_bytes());
             let rack = |node| topics.broker(node).and_then(|broker| broker.rack.as_ref());
             let racks: BTreeSet<&Text> =
-                partition.replicas.iter().filter_map(|node| rack(*node)).collect();
+                partition.replicas.iter().filter_map(|node| rack(*node)).collect_btree();
             racks.into_iter().for_each(|rack| fold.bytes(rack.as_bytes()));
         }
     }

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
 
@@ -55,7 +56,7 @@ pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
             }
         }
     }
-    spec.members.keys().map(|id| (*id).clone()).zip(assigned).collect()
+    spec.members.keys().map(|id| (*id).clone()).zip(assigned).collect_btree()
 }
 
 /// A member that reads topics with others.
@@ -93,8 +94,11 @@ impl TopicShare {
             indexes.map(move |index| TopicIdPartition::new(topic, *index))
         };
         let partitions: Vec<TopicIdPartition> = topics.iter().flat_map(of_topic).collect();
-        let places: BTreeMap<TopicIdPartition, usize> =
-            partitions.iter().enumerate().map(|(place, partition)| (*partition, place)).collect();
+        let places: BTreeMap<TopicIdPartition, usize> = partitions
+            .iter()
+            .enumerate()
+            .map(|(place, partition)| (*partition, place))
+            .collect_btree();
         let all: Vec<&ShareSubscription<'_>> = spec.members.values().collect();
         let owned = |at: &usize| -> Vec<usize> {
             let owned = all.get(*at).and_then(|member| member.owned).into_iter().flatten();
@@ -138,7 +142,7 @@ impl TopicShare {
     fn distribute(mut self) -> Vec<Vec<TopicIdPartition>> {
         let with_room = self.readers.iter().enumerate().filter(|(_, reader)| reader.room() > 0);
         let mut open: BTreeSet<(Reverse<usize>, usize)> =
-            with_room.map(|(at, reader)| (Reverse(reader.room()), at)).collect();
+            with_room.map(|(at, reader)| (Reverse(reader.room()), at)).collect_btree();
         // Partitions without any reader come first: later ones may need an exchange.
         for sharing in 1..=self.sharing {
             for place in 0..self.partitions.len() {

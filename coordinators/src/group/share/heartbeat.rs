@@ -8,6 +8,7 @@ use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatTopicPartitions,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 
 use super::group::ShareGroup;
 use super::member::ShareGroupMember;
@@ -183,7 +184,7 @@ impl ShareGroup {
         let planned = plan.assignment.as_ref().and_then(|it| it.get(&updated.id));
         let target = planned.or_else(|| self.targets.get(&updated.id));
         // The assignment may be older than the subscription.
-        let subscribed: BTreeSet<_> = subscribed_ids(updated, context.topics).collect();
+        let subscribed: BTreeSet<_> = subscribed_ids(updated, context.topics).collect_btree();
         let target = target.into_iter().flatten().filter(|(topic, _)| subscribed.contains(*topic));
         let assigned = target.map(|(topic, partitions)| (*topic, partitions.clone())).collect();
         let mut member = ShareGroupMember { assigned, ..updated.clone() };

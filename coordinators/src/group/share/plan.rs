@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::share_group::ShareGroupMetadataValue;
 use milena_protocol::ids::Uuid;
 
@@ -84,9 +85,10 @@ impl ShareGroup {
         records: &mut RecordBuilder,
     ) -> RebalancePlan {
         let mut members: MembersById<'_> =
-            self.members.iter().filter(|(id, _)| !change.gone.contains(id)).collect();
+            self.members.iter().filter(|(id, _)| !change.gone.contains(id)).collect_btree();
         members.extend(change.updated.map(|member| (&member.id, member)));
-        let names: BTreeSet<&Text> = members.values().flat_map(|member| &member.topics).collect();
+        let names: BTreeSet<&Text> =
+            members.values().flat_map(|member| &member.topics).collect_btree();
         let known = self.volatile_state.hashed.as_ref();
         let hashed = MetadataHash::of(known, &names, context.topics);
         let metadata_hash = hashed.hash;
@@ -125,7 +127,7 @@ impl ShareGroup {
         let ids = names.iter().filter_map(|name| topics.topic(name)).map(|topic| topic.id());
         let states = self.states.as_ref();
         let with_state = |id: Uuid| Some((id, states?.initialized.get(&id)?.partitions.clone()));
-        ids.filter_map(with_state).collect()
+        ids.filter_map(with_state).collect_btree()
     }
 
     /// Returns whether a partition was initialized since the last assignment.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::share_group::{
     ShareGroupStatePartitionMetadataDeletingTopic, ShareGroupStatePartitionMetadataTopicPartitions,
     ShareGroupStatePartitionMetadataValue,
@@ -53,8 +54,11 @@ impl PartitionStates {
             let has = |index: &PartitionIndex| {
                 known.is_some_and(|known| known.partitions.contains(index))
             };
-            let partitions: BTreeSet<PartitionIndex> =
-                topic.partitions().map(|(index, _)| index).filter(|index| !has(index)).collect();
+            let partitions: BTreeSet<PartitionIndex> = topic
+                .partitions()
+                .map(|(index, _)| index)
+                .filter(|index| !has(index))
+                .collect_btree();
             if !partitions.is_empty() {
                 let name = topic.name().clone();
                 missing.insert(topic.id(), TopicStates { name, partitions });
@@ -105,7 +109,7 @@ impl PartitionStates {
     /// All topics with a state, or with one that is being created or deleted.
     pub(super) fn topics(&self) -> BTreeSet<Uuid> {
         let known = self.initializing.keys().chain(self.initialized.keys());
-        known.chain(self.deleting.keys()).copied().collect()
+        known.chain(self.deleting.keys()).copied().collect_btree()
     }
 
     /// Removes topics that do not exist any more. Their states are deleted by the share
@@ -146,7 +150,7 @@ impl PartitionStates {
                 let partitions = topic.partitions.iter().copied().collect();
                 (topic.topic_id, TopicStates { name: topic.topic_name.detach(), partitions })
             };
-            topics.iter().filter(|topic| !topic.partitions.is_empty()).map(each).collect()
+            topics.iter().filter(|topic| !topic.partitions.is_empty()).map(each).collect_btree()
         };
         let deleting = value.deleting_topics.iter();
         Self {

@@ -7,6 +7,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -46,7 +47,7 @@ impl ShareGroup {
         let names = request.subscribed_topic_names.as_deref().filter(|_| !leaves);
         let missing = self.missing_states(names, topics);
         let may_create = !missing.is_empty() && !self.is_pausing(now.instant);
-        let named: BTreeSet<&Text> = names.into_iter().flatten().collect();
+        let named: BTreeSet<&Text> = names.into_iter().flatten().collect_btree();
         let waits = may_create && missing.values().any(|states| named.contains(&states.name));
         let mut step = ShareGroupStep::default();
         if leaves || names.is_some() {

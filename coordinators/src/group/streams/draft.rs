@@ -7,6 +7,7 @@ use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupMetadataLastAssignmentConfig, StreamsGroupMetadataValue,
 };
@@ -203,7 +204,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         let members = members.filter(|(_, member)| self.group.counts_on(member));
         let members: BTreeMap<_, _> = members
             .map(|(id, member)| (id, (member.process(), self.group.targets.get(id))))
-            .collect();
+            .collect_btree();
         let spec = TaskSpec { members, tasks, standbys: context.settings.standby_replicas };
         let mut assignment = assignor::assign(&spec);
         let everyone: Vec<Text> = self.group.members.keys().cloned().collect();

@@ -3,6 +3,7 @@
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatTaskIds,
 };
+use milena_protocol::collect::CollectBTree;
 
 use super::task::{TargetTasks, TaskId, TaskRole};
 use crate::group::decision::GroupError;
@@ -58,7 +59,7 @@ pub(super) fn reported_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<T
                 (role, TaskId { subtopology: subtopology.clone(), partition: *partition })
             })
         });
-        each.collect()
+        each.collect_btree()
     };
     let mut tasks = of(TaskRole::Active, active);
     tasks.extend(of(TaskRole::Standby, standby));

@@ -9,6 +9,7 @@ use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatTopology,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupTopologyCopartitionGroup, StreamsGroupTopologySubtopology,
     StreamsGroupTopologyTopicConfig, StreamsGroupTopologyTopicInfo, StreamsGroupTopologyValue,
@@ -91,7 +92,7 @@ pub(super) fn topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<&Text> {
         let names = it.source_topics.iter().chain(&it.repartition_sink_topics);
         names.chain(internal.map(|topic| &topic.name))
     });
-    each.collect()
+    each.collect_btree()
 }
 
 /// The topics whose records a subtopology processes.

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use maud::html;
+use milena_protocol::collect::CollectBTree;
 use milena_schemas::decoder::{Decoded, Encoded};
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER};
 
@@ -34,7 +35,7 @@ pub async fn decode(
 ) -> FormInput {
     let Ok(draft) = Draft::read(&input, i32::MAX) else { return input };
     let mut fields: BTreeMap<String, String> =
-        input.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        input.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect_btree();
     let mut decoder = context.decoder();
     for part in PARTS {
         let Some(stored) = encoded(&draft, topic, part) else { continue };

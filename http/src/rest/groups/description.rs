@@ -7,6 +7,7 @@ use milena_admin::groups::{self, GroupListing, SHARE, reads_topics};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{DescribedGroup, GroupDetails, GroupMember, TopicPartition};
 use milena_protocol::api::ApiKey;
+use milena_protocol::collect::CollectBTree;
 
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
@@ -18,7 +19,7 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maps each assigned partition to its member.
 pub fn readers(group: &DescribedGroup) -> BTreeMap<&TopicPartition, &GroupMember> {
     let members = group.members.iter();
-    members.flat_map(|member| member.assigned.iter().map(move |it| (it, member))).collect()
+    members.flat_map(|member| member.assigned.iter().map(move |it| (it, member))).collect_btree()
 }
 
 /// Looks up a member by id.

@@ -10,6 +10,7 @@ use milena_admin::brokers::RESPONSE_TIMEOUT;
 use milena_admin::groups::SHARE;
 use milena_client::admin::{DescribedGroup, TopicPartition};
 use milena_client::consumer::Isolation;
+use milena_protocol::collect::CollectBTree;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -71,7 +72,7 @@ impl ShareGroup {
         let id = encode_path_segment(&group.group);
         let path = format!("/share-groups/{id}");
         let read: BTreeSet<&TopicPartition> =
-            group.members.iter().flat_map(|member| &member.assigned).collect();
+            group.members.iter().flat_map(|member| &member.assigned).collect_btree();
         Self {
             kind: "KafkaShareGroup",
             metadata: call.resource(&path, &format!("/share-group={id}")),

@@ -8,6 +8,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::otlp::PointKind;
 
 /// The prefix of Kafka's metric names.
@@ -100,7 +101,7 @@ impl ClientSeries {
             return None;
         }
         let own = metric.attributes.iter().map(|(name, value)| (identifier(name), value.clone()));
-        let mut labels: BTreeMap<String, String> = own.collect();
+        let mut labels: BTreeMap<String, String> = own.collect_btree();
         labels.extend(of_client.clone());
         Some(family.rows.entry(labels))
     }
@@ -111,7 +112,7 @@ fn labels_of(report: &ClientReport) -> BTreeMap<String, String> {
     let group = report.about.get("group_id").cloned().unwrap_or_default();
     let labels =
         [("client_id", &identity.client_id), ("group", &group), ("principal", &identity.principal)];
-    labels.into_iter().map(|(name, value)| (name.to_owned(), value.clone())).collect()
+    labels.into_iter().map(|(name, value)| (name.to_owned(), value.clone())).collect_btree()
 }
 
 /// A name that Prometheus accepts for a label, or for the end of a metric's name.

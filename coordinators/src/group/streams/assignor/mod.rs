@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 
 use super::task::{TargetTasks, TaskId, TaskRole};
 
@@ -49,7 +50,7 @@ impl<'a> Loads<'a> {
 /// Computes the tasks of each member.
 pub(super) fn assign(spec: &TaskSpec<'_>) -> BTreeMap<Text, TargetTasks> {
     let mut assignment: BTreeMap<&Text, TargetTasks> =
-        spec.members.keys().map(|id| (*id, TargetTasks::new())).collect();
+        spec.members.keys().map(|id| (*id, TargetTasks::new())).collect_btree();
     if spec.members.is_empty() {
         return BTreeMap::new();
     }
@@ -68,7 +69,7 @@ pub(super) fn assign(spec: &TaskSpec<'_>) -> BTreeMap<Text, TargetTasks> {
     }
     assign_standbys(spec, &former, &owners, &mut loads, &mut assignment);
     even_out(spec, &owners, &mut loads, &mut assignment);
-    assignment.into_iter().map(|(id, tasks)| (id.clone(), tasks)).collect()
+    assignment.into_iter().map(|(id, tasks)| (id.clone(), tasks)).collect_btree()
 }
 
 fn assign_active<'a>(
@@ -117,7 +118,7 @@ fn assign_standbys<'a>(
     let fair = (spec.tasks.len() + spec.standbys * with_state).div_ceil(spec.members.len());
     for (task, _) in spec.tasks.iter().filter(|(_, has_state)| *has_state) {
         let owner = owners.get(task).copied();
-        let mut taken: BTreeSet<&Text> = owner.and_then(process).into_iter().collect();
+        let mut taken: BTreeSet<&Text> = owner.and_then(process).into_iter().collect_btree();
         let had = |role| former.get(&(role, task.clone())).into_iter().flatten().copied();
         // A member that loses the active task has its state too.
         let former: Vec<&Text> = had(TaskRole::Standby).chain(had(TaskRole::Active)).collect();
@@ -152,7 +153,7 @@ fn even_out<'a>(
         let holders = assignment.iter().filter(|(_, tasks)| tasks.contains(&copy));
         let holders: Vec<&Text> = holders.map(|(id, _)| *id).collect();
         let with_copy = holders.iter().chain(owners.get(task)).filter_map(|id| process(id));
-        let mut taken: BTreeSet<&Text> = with_copy.collect();
+        let mut taken: BTreeSet<&Text> = with_copy.collect_btree();
         for holder in holders {
             let is_open = |id: &&Text| process(id).is_some_and(|it| !taken.contains(it));
             let Some(least) = loads.by_load.iter().map(|(_, id)| *id).find(is_open) else { break };

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupTopologySubtopology, StreamsGroupTopologyTopicInfo, StreamsGroupTopologyValue,
 };
@@ -81,7 +82,8 @@ pub(super) fn resolve(
 ) -> Result<ResolvedTopology, GroupError> {
     let subtopologies = &topology.subtopologies;
     let count_of = |name: &Text| topics.topic(name).map(|topic| topic.partition_count());
-    let external: BTreeSet<&Text> = subtopologies.iter().flat_map(|it| &it.source_topics).collect();
+    let external: BTreeSet<&Text> =
+        subtopologies.iter().flat_map(|it| &it.source_topics).collect_btree();
     let mut counts: BTreeMap<&Text, i32> = BTreeMap::new();
     let mut missing: Vec<&str> = Vec::new();
     for name in &external {
