@@ -30,6 +30,21 @@ impl RecordId {
     }
 }
 
+/// A successful operation on the znode: a read after a sync, or a compare-and-set that appends.
+#[derive(Clone, Debug)]
+pub struct ZnodeOperation {
+    /// The number of operations that had completed when this one began.
+    pub preceding_count: usize,
+    /// The version that a write required; `None` for a read.
+    pub expected_version: Option<i32>,
+    /// The znode's version after the operation.
+    pub version: i32,
+    /// The zxid of the response.
+    pub zxid: i64,
+    /// The znode's data after the operation.
+    pub data: Vec<u8>,
+}
+
 /// Everything that clients observed during a run.
 #[derive(Debug, Default)]
 pub struct ClientObservations {
@@ -44,6 +59,8 @@ pub struct ClientObservations {
     /// The bounds on the log start offset of each partition of the copies: at least the offset
     /// confirmed to a client, and at most the offset that a client requested.
     pub trimmed: BTreeMap<PartitionNumber, (i64, i64)>,
+    /// The operations of all ZooKeeper clients, in the order of their completion.
+    pub znode: Vec<ZnodeOperation>,
     /// One line per event.
     pub transcript: Vec<String>,
     /// The duration of the run, in virtual time.
@@ -99,6 +116,19 @@ impl RunHistory {
         let mut seen = self.0.borrow_mut();
         let (earliest, _) = seen.trimmed.entry(partition).or_default();
         *earliest = start.max(*earliest);
+    }
+
+    /// Returns the number of completed operations on the znode.
+    pub fn znode_operation_count(&self) -> usize {
+        self.0.borrow().znode.len()
+    }
+
+    /// Notes that a ZooKeeper client has completed an operation.
+    pub fn note_znode(&self, writer: usize, operation: ZnodeOperation) {
+        let ZnodeOperation { version, zxid, .. } = operation;
+        let verb = if operation.expected_version.is_some() { "writes" } else { "reads" };
+        self.note(None, format_args!("client {writer} {verb} znode version {version} at {zxid:x}"));
+        self.0.borrow_mut().znode.push(operation);
     }
 
     pub fn into_observations(self) -> ClientObservations {

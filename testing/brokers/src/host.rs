@@ -29,6 +29,8 @@ use crate::planted::PlantedBug;
 
 /// The port for client and inter-broker traffic.
 pub const PORT: u16 = 9092;
+/// The port for ZooKeeper clients.
+pub const ZOOKEEPER_PORT: u16 = 2181;
 const CONTROLLER_PORT: u16 = 9093;
 const CLUSTER_ID: &str = "c2ltdWxhdGlvbi0wMDAwMA";
 /// The smallest possible chunk of the write buffer.

@@ -14,6 +14,9 @@ pub(crate) const COORDINATOR_TOPICS: [&str; 2] = ["__consumer_offsets", "__trans
 
 pub(crate) const TOPIC_COUNT: usize = CLIENT_TOPICS.len() + COORDINATOR_TOPICS.len();
 
+/// The log of the ZooKeeper service, in the runs that have it. It has one partition.
+pub(crate) const ZOOKEEPER_TOPIC: &str = "__milena_zookeeper";
+
 /// The number of partitions per topic.
 pub const PARTITIONS: i32 = 2;
 
@@ -26,3 +29,5 @@ pub const READERS: usize = 2;
 pub const COPIERS: usize = 2;
 /// The number of auditors.
 pub const AUDITORS: usize = 2;
+/// The number of ZooKeeper clients, in the runs that have the service.
+pub const ZNODE_WRITERS: usize = 2;

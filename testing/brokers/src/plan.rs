@@ -98,6 +98,12 @@ pub fn syncs_every_record(seed: u64) -> bool {
     seed % 5 == 3
 }
 
+/// Returns whether a seed's cluster runs the balancer and the ZooKeeper service.
+pub fn has_services(seed: u64) -> bool {
+    // An odd modulus, so that these seeds use both group protocols.
+    matches!(seed % 7, 1 | 3)
+}
+
 /// Returns the fault schedule of a seed.
 pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
     let mut planner = FaultPlanner {

@@ -22,10 +22,12 @@ pub enum PlantedBug {
     UndecidedAtFollowers,
     /// A restarted node serves deleted records.
     DeletedRecordsComeBack,
+    /// A compare-and-set of a znode succeeds whatever its version.
+    ZnodeVersionIsIgnored,
 }
 
 impl PlantedBug {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::AcknowledgedByLeader,
         Self::LossyRestartStaysInIsr,
         Self::UnsyncedMetadataCounts,
@@ -35,6 +37,7 @@ impl PlantedBug {
         Self::UndecidedIsVisible,
         Self::UndecidedAtFollowers,
         Self::DeletedRecordsComeBack,
+        Self::ZnodeVersionIsIgnored,
     ];
 
     /// Returns whether brokers tolerate the bug, so that no check can find it: a voter detects that
@@ -50,10 +53,10 @@ impl PlantedBug {
             | Self::UndecidedIsVisible
             | Self::UndecidedAtFollowers
             | Self::DeletedRecordsComeBack => 0,
+            Self::UncleanElections | Self::ZnodeVersionIsIgnored => 1,
             Self::AcknowledgedByLeader => 2,
             Self::NobodyIsEligible => 4,
-            Self::LossyRestartStaysInIsr | Self::UncleanElections => 6,
-            Self::UnsyncedMetadataCounts => 7,
+            Self::LossyRestartStaysInIsr | Self::UnsyncedMetadataCounts => 7,
         }
     }
 
@@ -69,6 +72,7 @@ impl PlantedBug {
             Self::UndecidedIsVisible => "what is undecided is shown",
             Self::UndecidedAtFollowers => "followers show what is undecided",
             Self::DeletedRecordsComeBack => "what is deleted comes back",
+            Self::ZnodeVersionIsIgnored => "znode versions are ignored",
         }
     }
 }

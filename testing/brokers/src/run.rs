@@ -14,8 +14,8 @@ use turmoil::{Builder, Sim};
 use crate::check::{self, InvariantViolation};
 use crate::clients;
 use crate::history::{ClientObservations, RunHistory};
-use crate::host::{CHUNK_BYTES, ClusterSetup, ProcessExit, SimulatedHost, name};
-use crate::layout::{COPIERS, READERS, WRITERS};
+use crate::host::{CHUNK_BYTES, ClusterSetup, ProcessExit, SimulatedHost, ZOOKEEPER_PORT, name};
+use crate::layout::{COPIERS, READERS, WRITERS, ZNODE_WRITERS};
 use crate::panics;
 use crate::plan::{self, FAULT_PERIOD, Fault, Mount, NODES, PowerCut, ScheduledFault};
 use crate::planted::PlantedBug;
@@ -88,6 +88,7 @@ fn check_run(
     });
     let logs = logs.collect::<Result<Vec<_>, _>>()?;
     check::acknowledged_records_survive(seen, &logs)?;
+    check::znode_is_linearizable(&seen.znode)?;
     ended.map_err(InvariantViolation)?;
     check::check(seen, &logs)
 }
@@ -118,7 +119,17 @@ fn setup(seed: u64, bug: Option<PlantedBug>) -> ClusterSetup {
         journal_from_syncs: 1,
     };
     let flush = plan::syncs_every_record(seed).then(|| "log.flush.interval.messages=1".to_owned());
-    ClusterSetup { nodes: NODES, seed, bug, writes, settings: flush.into_iter().collect() }
+    let mut settings: Vec<String> = flush.into_iter().collect();
+    if plan::has_services(seed) {
+        settings.extend([
+            "milena.balance.mode=on".to_owned(),
+            "milena.balance.restart.wait.ms=1000".to_owned(),
+            format!("milena.zookeeper.listeners=0.0.0.0:{ZOOKEEPER_PORT}"),
+            "milena.zookeeper.allow.unauthenticated=true".to_owned(),
+            "milena.zookeeper.snapshot.threshold.bytes=16384".to_owned(),
+        ]);
+    }
+    ClusterSetup { nodes: NODES, seed, bug, writes, settings }
 }
 
 /// Starts each client on its own host and returns the host names.
@@ -132,13 +143,13 @@ fn start_clients(
     let mut hosts = ClientHosts { sim, names: Vec::new() };
     let run = || (progress.clone(), history.clone());
     let (progress, history) = run();
-    hosts.add("watcher".to_owned(), clients::watch(bug, progress, history));
+    hosts.add("watcher".to_owned(), clients::watch(seed, bug, progress, history));
     for writer in 0..WRITERS {
         let (progress, history) = run();
         hosts.add(format!("writer-{writer}"), clients::write(writer, bug, progress, history));
     }
     for node in 0..NODES {
-        hosts.add(format!("asker-{node}"), clients::monitor_isr(node, run().0));
+        hosts.add(format!("asker-{node}"), clients::monitor_isr(seed, node, run().0));
     }
     for reader in 0..READERS {
         let (progress, history) = run();
@@ -156,6 +167,13 @@ fn start_clients(
     hosts.add("auditor-1".to_owned(), clients::audit_replicas(bug, progress, history));
     let (progress, history) = run();
     hosts.add("administrator".to_owned(), clients::administer(seed, progress, history));
+    if plan::has_services(seed) {
+        for writer in 0..ZNODE_WRITERS {
+            let (progress, history) = run();
+            let client = clients::append_to_znode(writer, seed, bug, progress, history);
+            hosts.add(format!("znode-writer-{writer}"), client);
+        }
+    }
     hosts.names
 }
 

@@ -3,7 +3,10 @@
 
 use std::process::{Command, Stdio};
 
+use milena_brokers::check::znode_is_linearizable;
 use milena_brokers::enumeration::Scenario;
+use milena_brokers::history::ZnodeOperation;
+use milena_brokers::plan::has_services;
 use milena_brokers::planted::PlantedBug;
 use milena_seeds::{is_long_run, quick_or_long};
 
@@ -83,6 +86,47 @@ fn a_seed_replays_exactly() {
             assert_eq!(first, second, "seed {seed} diverges in line {line}");
         }
         assert_eq!(first.0.len(), second.0.len(), "seed {seed}");
+    }
+}
+
+/// Some schedules keep a broker down throughout, so that the balancer rightly waits.
+#[test]
+fn replicas_move_and_znodes_change_between_faults() {
+    let mut missing = vec!["the balancer has moved", "writes znode", "loses a compare-and-set"];
+    for seed in (0..BUG_SEEDS).filter(|seed| has_services(*seed)) {
+        let run = Run::of(&mut simulation(seed, None));
+        assert_eq!(run.end().1, None, "seed {seed}");
+        let after_restart = run.0.iter().skip_while(|line| !line.contains(" Start("));
+        for line in after_restart.take_while(|line| !line.contains("no more faults")) {
+            missing.retain(|event| !line.contains(event));
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no run has {missing:?}");
+}
+
+#[test]
+fn wrong_histories_of_the_znode_are_rejected() {
+    let operation = |preceding_count, expected_version, version, zxid, data: &str| ZnodeOperation {
+        preceding_count,
+        expected_version,
+        version,
+        zxid,
+        data: data.into(),
+    };
+    let after_write = |next| znode_is_linearizable(&[operation(0, Some(0), 1, 10, "a"), next]);
+    assert_eq!(after_write(operation(1, Some(1), 2, 11, "ab")), Ok(()));
+    assert_eq!(after_write(operation(0, None, 0, 9, "")), Ok(()), "a concurrent read");
+    for (next, expected) in [
+        (operation(0, Some(0), 1, 11, "b"), "wins twice"),
+        (operation(1, Some(1), 3, 11, "ab"), "another version"),
+        (operation(1, None, 0, 11, ""), "version goes back"),
+        (operation(1, None, 1, 9, "a"), "zxid goes back"),
+        (operation(1, None, 1, 11, "b"), "is lost"),
+    ] {
+        assert!(after_write(next).unwrap_err().0.contains(expected), "{expected}");
     }
 }
 

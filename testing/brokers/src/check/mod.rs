@@ -3,6 +3,7 @@
 mod copies;
 mod logs;
 mod violation;
+mod znode;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +15,7 @@ use logs::PartitionLogs;
 pub use logs::{NodeLogs, logs};
 pub(crate) use logs::{RecordKind, kind};
 pub use violation::InvariantViolation;
+pub use znode::znode_is_linearizable;
 
 /// Checks all invariants.
 ///

@@ -10,9 +10,10 @@ use milena_seeds::Rng;
 use tokio::time::sleep;
 
 use super::bootstrap::connect;
+use super::imbalance::unbalance;
 use crate::history::{PartitionNumber, RunHistory};
 use crate::layout::{CLIENT_TOPICS, COPIES, PARTITIONS};
-use crate::plan::NODES;
+use crate::plan::{NODES, has_services};
 use crate::progress::{REST, RunPhase, RunProgress};
 
 /// The maximum interval between two commands, in milliseconds.
@@ -25,25 +26,11 @@ const APART: u64 = 138;
 pub async fn administer(seed: u64, progress: RunProgress, history: RunHistory) -> turmoil::Result {
     progress.wait_for(RunPhase::Faulty).await;
     let admin = Admin::new(connect().await);
-    let mut rng = Rng::new(seed ^ APART);
-    while progress.phase() == RunPhase::Faulty {
-        sleep(Duration::from_millis(rng.within(500, MAX_INTERVAL))).await;
-        match rng.below(4) {
-            0 => {
-                // The partition metadata shows the result.
-                let _ = admin.elect_leaders(Election::Preferred, None).await;
-            }
-            1 => {
-                let moved = random_move(&mut rng);
-                history.note(None, format_args!("{moved:?}"));
-                let _ = admin.reassign(&[moved]).await;
-            }
-            _ => {
-                for partition in 0..PARTITIONS {
-                    trim(&admin, partition, &progress, &history).await;
-                }
-            }
-        }
+    let commands = issue_commands(seed, &admin, &progress, &history);
+    if has_services(seed) {
+        tokio::join!(commands, unbalance(seed, &admin, &progress, &history));
+    } else {
+        commands.await;
     }
     let everywhere: Vec<Move> = CLIENT_TOPICS
         .into_iter()
@@ -53,6 +40,29 @@ pub async fn administer(seed: u64, progress: RunProgress, history: RunHistory) -
         match admin.reassign(&everywhere).await {
             Ok(begun) if begun.iter().all(|(_, _, outcome)| outcome.is_ok()) => return Ok(()),
             _ => sleep(REST).await,
+        }
+    }
+}
+
+async fn issue_commands(seed: u64, admin: &Admin, progress: &RunProgress, history: &RunHistory) {
+    let mut rng = Rng::new(seed ^ APART);
+    while progress.phase() == RunPhase::Faulty {
+        sleep(Duration::from_millis(rng.within(500, MAX_INTERVAL))).await;
+        match rng.below(4) {
+            0 => {
+                // The partition metadata shows the result.
+                let _ = admin.elect_leaders(Election::Preferred, None).await;
+            }
+            1 if !has_services(seed) => {
+                let moved = random_move(&mut rng);
+                history.note(None, format_args!("{moved:?}"));
+                let _ = admin.reassign(&[moved]).await;
+            }
+            _ => {
+                for partition in 0..PARTITIONS {
+                    trim(admin, partition, progress, history).await;
+                }
+            }
         }
     }
 }

@@ -1,13 +1,15 @@
 //! The simulated clients, each on its own host: writers and readers of a topic, copiers that copy
 //! it to a second topic in transactions, auditors that read the second topic, an administrator, and
-//! a watcher that waits for the cluster to become healthy.
+//! a watcher that waits for the cluster to become healthy. Some runs also have ZooKeeper clients.
 
 mod administrator;
 mod auditor;
 mod bootstrap;
 mod copier;
+mod imbalance;
 mod records;
 mod watcher;
+mod zookeeper;
 
 pub use administrator::administer;
 pub use auditor::{audit_leaders, audit_replicas};
@@ -15,3 +17,4 @@ pub(crate) use bootstrap::{allow_fast_writes, options_for};
 pub use copier::copy;
 pub use records::{read, write};
 pub use watcher::{monitor_isr, watch};
+pub use zookeeper::append_to_znode;

@@ -9,22 +9,27 @@ use milena_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeature
 use tokio::time::sleep;
 
 use super::bootstrap::{allow_fast_writes, connect, options};
-use super::copier;
+use super::{copier, zookeeper};
 use crate::history::RunHistory;
 use crate::host::{PORT, name};
-use crate::layout::{CLIENT_TOPICS, COORDINATOR_TOPICS, COPIES, PARTITIONS, TOPIC, TOPIC_COUNT};
-use crate::plan::NODES;
+use crate::layout::{
+    CLIENT_TOPICS, COORDINATOR_TOPICS, COPIES, PARTITIONS, TOPIC, TOPIC_COUNT, ZOOKEEPER_TOPIC,
+};
+use crate::plan::{NODES, has_services};
 use crate::planted::PlantedBug;
 use crate::progress::{REST, RunPhase, RunProgress};
 
 /// Creates the topics once all brokers have joined, and signals when the cluster has recovered.
 pub async fn watch(
+    seed: u64,
     bug: Option<PlantedBug>,
     progress: RunProgress,
     history: RunHistory,
 ) -> turmoil::Result {
     let admin = Admin::new(connect().await);
-    while check_health(&admin).await.is_err() {
+    let topics = CLIENT_TOPICS.into_iter().chain(COORDINATOR_TOPICS);
+    let mut topics: Vec<_> = topics.map(|name| (name, PARTITIONS as usize)).collect();
+    while check_health(&admin, &topics).await.is_err() {
         let topic =
             |name| NewTopic::new(name).partitions(PARTITIONS).replication_factor(NODES as i16);
         let brokers = admin.describe_cluster().await.map_or(0, |known| known.brokers.len());
@@ -40,12 +45,18 @@ pub async fn watch(
         }
         sleep(REST).await;
     }
+    if has_services(seed) {
+        topics.push((ZOOKEEPER_TOPIC, 1));
+        while zookeeper::create_znode().await.is_err() {
+            sleep(REST).await;
+        }
+    }
     history.note(None, "the cluster serves");
     progress.advance_to(RunPhase::Faulty);
     progress.wait_for(RunPhase::Healing).await;
     let mut last = String::new();
     loop {
-        match check_health(&admin).await {
+        match check_health(&admin, &topics).await {
             Ok(()) if progress.writing.get() == 0 => break,
             Ok(()) => {}
             Err(why) if why != last => {
@@ -63,10 +74,11 @@ pub async fn watch(
 
 /// Polls a node for whether all replicas are in sync. A node that restarted with data loss reports
 /// this only once it is back in sync, because its metadata already reflects the restart.
-pub async fn monitor_isr(node: usize, progress: RunProgress) -> turmoil::Result {
+pub async fn monitor_isr(seed: u64, node: usize, progress: RunProgress) -> turmoil::Result {
     progress.wait_for(RunPhase::Faulty).await;
     let address = format!("{}:{PORT}", name(node));
     let request = MetadataRequest { topics: None, ..Default::default() };
+    let partition_count = TOPIC_COUNT * PARTITIONS as usize + usize::from(has_services(seed));
     while progress.phase() == RunPhase::Faulty {
         let Ok(connection) = Connection::open(&address, options().connection).await else {
             sleep(REST).await;
@@ -77,7 +89,7 @@ pub async fn monitor_isr(node: usize, progress: RunProgress) -> turmoil::Result 
         {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             let in_sync = partitions.filter(|one| one.isr_nodes.len() == one.replica_nodes.len());
-            if in_sync.count() == TOPIC_COUNT * PARTITIONS as usize {
+            if in_sync.count() == partition_count {
                 progress.mark_in_sync(node);
             }
             sleep(REST).await;
@@ -102,16 +114,16 @@ async fn set_features(admin: &Admin, bug: Option<PlantedBug>) -> Result<(), Clie
     allow_fast_writes(admin).await
 }
 
-async fn check_health(admin: &Admin) -> Result<(), String> {
+async fn check_health(admin: &Admin, topics: &[(&str, usize)]) -> Result<(), String> {
     let brokers = admin.describe_cluster().await.map_err(|error| error.to_string())?.brokers.len();
     if brokers < NODES {
         return Err(format!("{brokers} brokers are in"));
     }
-    for name in CLIENT_TOPICS.into_iter().chain(COORDINATOR_TOPICS) {
+    for &(name, partition_count) in topics {
         let topic = admin.describe_topic(name).await.map_err(|error| error.to_string())?;
         let is_lagging = |one: &&Partition| one.leader.is_none() || one.isr.len() < NODES;
         let lagging = topic.partitions.iter().find(is_lagging);
-        if lagging.is_some() || topic.partitions.len() != PARTITIONS as usize {
+        if lagging.is_some() || topic.partitions.len() != partition_count {
             return Err(format!("{name}: {lagging:?}"));
         }
     }
