@@ -43,9 +43,6 @@ pub enum PropertyError {
 }
 
 /// Parses a file. Entries are in the order of the lines, and a key may occur several times.
-///
-/// # Errors
-/// [`PropertyError`].
 pub fn parse(bytes: &[u8]) -> Result<Vec<PropertyEntry>, PropertyError> {
     let text = text::decode_or_latin1(bytes)
         .map_err(|EncodingError { line }| PropertyError::Encoding { line })?;

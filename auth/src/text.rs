@@ -71,9 +71,6 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
 
 /// Like [`decode`], but content that has no byte-order mark and is not UTF-8 is ISO 8859-1, the
 /// encoding of Java's properties files.
-///
-/// # Errors
-/// [`EncodingError`].
 pub fn decode_or_latin1(bytes: &[u8]) -> Result<String, EncodingError> {
     let has_mark = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]);
     if has_mark || str::from_utf8(bytes).is_ok() {
@@ -84,9 +81,6 @@ pub fn decode_or_latin1(bytes: &[u8]) -> Result<String, EncodingError> {
 }
 
 /// Like [`decode`], for a file that is one value whose line ends are significant.
-///
-/// # Errors
-/// [`EncodingError`].
 pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, EncodingError> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes)?,

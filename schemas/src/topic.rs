@@ -78,9 +78,6 @@ impl TopicRegistry {
 
     /// Indexes the schemas that were written since the last call. A registry can assign a deleted
     /// id again, so this must precede lookups even of known ids. Progress survives cancellation.
-    ///
-    /// # Errors
-    /// If the log cannot be read.
     pub async fn catch_up<L: SchemaLog>(&self, log: &mut L) -> Result<(), L::Error> {
         let indexed = self.state().index.next_offset;
         let offsets = log.offsets().await?;
@@ -113,9 +110,6 @@ impl TopicRegistry {
     }
 
     /// Looks up a schema, as of the last [`Self::catch_up`].
-    ///
-    /// # Errors
-    /// If the log cannot be read.
     pub async fn find<L: SchemaLog>(
         &self,
         query: &SchemaQuery,

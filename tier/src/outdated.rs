@@ -30,9 +30,6 @@ pub enum ManifestAge {
 
 /// Whether the bucket shows that the stored `manifest` had a successor. `reached_end` is an end
 /// that the partition's manifest is known to have had, and is awaited only if it can matter.
-///
-/// # Errors
-/// If a request fails.
 pub async fn is_outdated(
     store: &dyn Store,
     manifest: &Manifest,
@@ -42,9 +39,6 @@ pub async fn is_outdated(
 }
 
 /// Like [`is_outdated`], but also finds an object that may have been committed.
-///
-/// # Errors
-/// If a request fails.
 pub async fn manifest_age(
     store: &dyn Store,
     manifest: &Manifest,
@@ -112,9 +106,6 @@ async fn is_intact(
 /// Only stable records are uploaded, and a commit can take effect at any time before the next
 /// claim, so this is safe whether or not the writer has committed it. Records without a timestamp
 /// count as written at `uploaded_at`.
-///
-/// # Errors
-/// If a request fails.
 pub async fn commit_unlisted(
     store: &dyn Store,
     (stored, id): (&Manifest, ObjectId),
@@ -152,9 +143,6 @@ pub async fn commit_unlisted(
 /// Copies the object of [`ManifestAge::InDoubt`] before a claim turns it into garbage, unless the
 /// log has its records, which it does below `held_end`. Returns the key of the copy, which without
 /// `until` stays for an operator to delete.
-///
-/// # Errors
-/// If a request fails.
 pub async fn keep_unlisted(
     store: &dyn Store,
     (partition, id): (TierPartition, ObjectId),
@@ -180,9 +168,6 @@ pub async fn keep_unlisted(
 
 /// Records that a manifest [`is_outdated`], because the evidence may not last: brokers replace
 /// their checkpoints, and a restore leaves their disks behind.
-///
-/// # Errors
-/// If the request fails.
 pub async fn mark_outdated(store: &dyn Store, outdated: &Manifest) -> Result<(), TierError> {
     let key = layout::outdated_manifest_key(outdated.partition, outdated.sequence);
     match store.put(&key, vec![manifest::encode(outdated)], Condition::Absent).await {

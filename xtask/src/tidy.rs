@@ -43,9 +43,6 @@ struct SourceFile {
 }
 
 /// Returns all violations of the rules, one line each.
-///
-/// # Errors
-/// When the sources cannot be read.
 pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
     let mut faults = dependency_violations(root)?;
     let sources = sources(root)?;
@@ -81,9 +78,6 @@ pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Returns statistics about the source tree, as text.
-///
-/// # Errors
-/// When the sources cannot be read.
 pub fn report(root: &Path) -> io::Result<String> {
     let mut lines: Vec<usize> =
         sources(root)?.iter().map(|source| source.text.lines().count()).collect();

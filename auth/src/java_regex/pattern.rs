@@ -28,9 +28,6 @@ pub struct Undecided;
 
 impl JavaPattern {
     /// Compiles an expression.
-    ///
-    /// # Errors
-    /// [`SyntaxError`].
     pub fn compile(expression: &str) -> Result<Self, SyntaxError> {
         let translation = translate(expression)?;
         let build = |expression: &str| {
@@ -60,9 +57,6 @@ impl JavaPattern {
     }
 
     /// Whether the whole text matches.
-    ///
-    /// # Errors
-    /// [`Undecided`].
     pub fn matches(&self, text: &str) -> Result<bool, Undecided> {
         // `\b` knows all letters up to Java 18, and only ASCII since. A look-behind counts UTF-16
         // units.
@@ -77,9 +71,6 @@ impl JavaPattern {
 
     /// Replaces every match in a text that [matches](Self::matches). As in Java, an empty match
     /// may follow another match.
-    ///
-    /// # Errors
-    /// [`Undecided`].
     pub fn replace_all(&self, text: &str, replacement: &Replacement) -> Result<String, Undecided> {
         let mut out = String::new();
         let (mut copied, mut position) = (0, 0);

@@ -55,9 +55,6 @@ pub fn pinned_client_config(
 }
 
 /// The configuration of a server for such clients. It accepts any certificate, or none.
-///
-/// # Errors
-/// [`TlsError`].
 pub fn pinned_server_config(identity: Arc<LiveIdentity>) -> Result<ServerConfig, TlsError> {
     let verifier = Arc::new(AnyCertificate(provider().signature_verification_algorithms));
     let builder =

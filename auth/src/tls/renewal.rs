@@ -83,9 +83,6 @@ pub fn check_renewal(
 
 /// Checks that a node with this truststore accepts the new certificate if it accepts the old one.
 /// Nodes share the same truststore, so they could otherwise no longer reach each other.
-///
-/// # Errors
-/// When it does not.
 pub fn check_authority(
     old: &Identity,
     new: &Identity,

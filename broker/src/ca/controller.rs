@@ -63,9 +63,6 @@ fn voters(controller: &ControllerHandle) -> BTreeSet<i32> {
 
 /// The newest committed CA state that this node knows, which is stored on its disk first; `None`
 /// while the nodes share one identity.
-///
-/// # Errors
-/// When a file cannot be read or written.
 pub fn trusted_cas(
     broker: &Broker,
     files: &SecureFiles,

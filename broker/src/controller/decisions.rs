@@ -13,9 +13,6 @@ use super::handle::{DecisionContext, DecisionJob, DecisionReply, ReplyTiming};
 impl ControllerDriver {
     /// Runs a controller decision and appends its records, which the next
     /// [`ControllerDriver::commit`] syncs.
-    ///
-    /// # Errors
-    /// [`FatalError`].
     pub fn decide<A>(
         &mut self,
         decide: impl FnOnce(&Controller) -> ControllerDecision<A>,
@@ -26,9 +23,6 @@ impl ControllerDriver {
     }
 
     /// Appends records as one atomic batch, which the next [`ControllerDriver::commit`] syncs.
-    ///
-    /// # Errors
-    /// [`FatalError`].
     pub fn propose(&mut self, records: Vec<MetadataRecord>) -> Result<(), FatalError> {
         let proposal = self
             .encode(records)

@@ -98,9 +98,6 @@ impl ControllerDriver {
     }
 
     /// Publishes committed images through `publish`, on a thread of their own.
-    ///
-    /// # Errors
-    /// When the thread cannot be started.
     pub fn publish_to(&mut self, publish: PublishCallback) -> std::io::Result<()> {
         let queue = PublishQueue::open(publish, self.environment.threads)?;
         self.quorum.decisions.publish_to(queue);
@@ -133,17 +130,11 @@ impl ControllerDriver {
     }
 
     /// Runs the quorum's first step. A node that is the only voter elects itself.
-    ///
-    /// # Errors
-    /// [`FatalError`].
     pub fn begin(&mut self) -> Result<(), FatalError> {
         self.step(QuorumInput::Tick).map(drop)
     }
 
     /// Steps the quorum if one of its timeouts has expired.
-    ///
-    /// # Errors
-    /// [`FatalError`].
     pub fn tick(&mut self) -> Result<(), FatalError> {
         if self.time_until(self.quorum.member.deadline()).is_zero() {
             self.step(QuorumInput::Tick)?;
@@ -152,18 +143,12 @@ impl ControllerDriver {
     }
 
     /// Handles another member's response.
-    ///
-    /// # Errors
-    /// [`FatalError`].
     pub fn on_response(&mut self, envelope: QuorumEnvelope) -> Result<(), FatalError> {
         self.detector.record_contact(envelope.peer);
         self.step(QuorumInput::Receive(envelope)).map(drop)
     }
 
     /// Handles a request from another member or a client. The response may be sent later.
-    ///
-    /// # Errors
-    /// [`FatalError`].
     pub fn on_request(
         &mut self,
         request: QuorumRequest,
@@ -177,9 +162,6 @@ impl ControllerDriver {
     }
 
     /// Syncs the log and applies the records that this commits.
-    ///
-    /// # Errors
-    /// [`FatalError`].
     pub fn commit(&mut self) -> Result<(), FatalError> {
         if let Some(flushed) = self.quorum.flush()? {
             self.step(flushed)?;
@@ -202,9 +184,6 @@ impl ControllerDriver {
     }
 
     /// Writes a snapshot if one is due.
-    ///
-    /// # Errors
-    /// [`FatalError`].
     pub fn snapshot_if_due(&mut self) -> Result<(), FatalError> {
         if let Some(taken) = self.quorum.write_due_snapshot() {
             self.step(taken)?;

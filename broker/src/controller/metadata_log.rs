@@ -37,9 +37,6 @@ pub struct QuorumFiles {
 
 impl QuorumFiles {
     /// Opens the files in the metadata log's directory, creating it if necessary.
-    ///
-    /// # Errors
-    /// When it cannot be created.
     pub fn open(root: &LogDirectory) -> io::Result<Self> {
         let (directory, disk) = (root.path().join(DIRECTORY), Arc::clone(root.disk()));
         if !directory.is_dir() {
@@ -76,9 +73,6 @@ impl QuorumFiles {
 
     /// The newest undamaged snapshot; an empty one if there is none. One that replaces no part of
     /// the log has no image: see [`Self::read_first_records`].
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub fn read_snapshot(&self) -> io::Result<MetadataSnapshot> {
         for (offset, epoch, path) in self.snapshots()?.into_iter().rev() {
             match snapshot::read(&fs::read(&path)?, offset, epoch) {
@@ -100,9 +94,6 @@ impl QuorumFiles {
     /// Reads the bootstrap records (feature levels and users) that Apache Kafka's tool left when it
     /// formatted the directory. A new cluster's first leader writes them to the log, since other
     /// nodes do not have these files.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub fn read_first_records(&self) -> io::Result<Vec<MetadataRecord>> {
         let first = SnapshotId { end_offset: Offset::ZERO, epoch: LeaderEpoch(0) };
         let beside_log = self.directory.with_file_name(FIRST_RECORDS);
@@ -138,9 +129,6 @@ impl QuorumFiles {
     }
 
     /// The snapshots, oldest first, each with its own size.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub fn stored_snapshots(&self) -> io::Result<Vec<StoredSnapshot>> {
         let stored = |(end_offset, epoch, path): (Offset, LeaderEpoch, PathBuf)| {
             let mut header = Vec::new();
@@ -169,9 +157,6 @@ impl QuorumFiles {
 
     /// Returns a snapshot's size and at most `max_bytes` of it from `position`, or `None` if there
     /// is no such snapshot.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn read_piece(
         &self,
         snapshot: SnapshotId,
@@ -192,9 +177,6 @@ impl QuorumFiles {
     }
 
     /// Writes a chunk of a snapshot that is being downloaded. Position 0 restarts the download.
-    ///
-    /// # Errors
-    /// When the write fails.
     pub fn write_piece(&self, snapshot: SnapshotId, position: u64, bytes: &[u8]) -> io::Result<()> {
         let path = self.download(snapshot);
         let is_new = position == 0 || !path.exists();
@@ -204,17 +186,11 @@ impl QuorumFiles {
     }
 
     /// The bytes of a downloaded snapshot.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn read_download(&self, snapshot: SnapshotId) -> io::Result<Vec<u8>> {
         fs::read(self.download(snapshot))
     }
 
     /// Deletes a downloaded snapshot that is damaged.
-    ///
-    /// # Errors
-    /// When the file cannot be removed.
     pub fn drop_download(&self, snapshot: SnapshotId) -> io::Result<()> {
         self.disk.remove_file(&self.download(snapshot))
     }

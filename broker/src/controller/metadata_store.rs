@@ -198,9 +198,6 @@ impl MetadataStore {
 
     /// Writes a snapshot of the committed metadata. Returns its id, and the id of the older
     /// snapshot at which the log may now start, if any.
-    ///
-    /// # Errors
-    /// When the write fails.
     pub fn write_snapshot(
         &mut self,
         membership: &QuorumMembership,

@@ -34,9 +34,6 @@ pub(super) struct PublishQueue(Option<WorkSender<CommittedUpdate>>);
 
 impl PublishQueue {
     /// Starts the thread.
-    ///
-    /// # Errors
-    /// When it cannot be started.
     pub fn open(mut publish: PublishCallback, threads: ThreadingMode) -> std::io::Result<Self> {
         let (sender, updates) = work_queue::open(threads);
         match updates {

@@ -40,9 +40,6 @@ pub struct OfflineMetadata {
 
 impl OfflineMetadata {
     /// Reads a directory's metadata up to its first damage, without changing any record.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn read(
         directory: &LogDirectory,
         node: NodeId,

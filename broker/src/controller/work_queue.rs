@@ -58,9 +58,6 @@ impl<T> Clone for WorkSender<T> {
 
 impl<T> WorkSender<T> {
     /// Adds an item.
-    ///
-    /// # Errors
-    /// [`QueueClosed`].
     pub fn send(&self, work: T) -> Result<(), QueueClosed> {
         match self {
             Self::Thread(sender) => sender.send(work).map_err(|_| QueueClosed),

@@ -74,9 +74,6 @@ impl BootstrapRecord {
 
     /// Removes the servers, durably: the node is a cluster of its own from then on. It keeps
     /// listening on the same address, where other nodes will join it.
-    ///
-    /// # Errors
-    /// When the file cannot be read or written.
     pub fn forget_servers(directory: &Path) -> io::Result<()> {
         let Some(found) = Self::read(directory)? else { return Ok(()) };
         if found.towards.is_some() {

@@ -30,9 +30,6 @@ impl RemovalNotice {
     }
 
     /// Writes the notice to a directory, durably.
-    ///
-    /// # Errors
-    /// When the write fails.
     pub fn write(directory: &Path, node: NodeId) -> io::Result<Self> {
         let place = directory.join(NAME);
         let mut file = File::create(&place)?;

@@ -69,9 +69,6 @@ fn other_node(config: &Config) -> Option<HostPort> {
 
 /// Completes a configuration with what the directory and the cluster know. Returns the incarnation
 /// id with which the cluster has registered this broker, if it has done so.
-///
-/// # Errors
-/// [`JoinError`].
 pub async fn resolve_cluster(
     config: &mut Config,
     mut joining: JoinContext<'_>,

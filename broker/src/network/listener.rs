@@ -51,9 +51,6 @@ enum ListenerSocket {
 
 impl BoundListener {
     /// The socket, registered with the runtime.
-    ///
-    /// # Errors
-    /// When it cannot be registered.
     pub fn listener(&mut self) -> io::Result<Arc<TcpListener>> {
         let listener = match &self.socket {
             ListenerSocket::Bound(socket) => Arc::new(TcpListener::from_std(socket.try_clone()?)?),

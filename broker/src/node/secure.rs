@@ -67,9 +67,6 @@ pub enum SecureError {
 }
 
 /// Creates the files of a secure node, unless they exist. [`Config::load`] then finds them.
-///
-/// # Errors
-/// [`SecureError`].
 pub fn make_secure(sources: &ConfigSources) -> Result<(), SecureError> {
     let files = Config::secure_files(sources)?;
     if files.exist() {
@@ -85,17 +82,11 @@ pub fn make_secure(sources: &ConfigSources) -> Result<(), SecureError> {
 
 /// Checks that a node which should join a secure cluster has its files. With a different CA it
 /// would bootstrap a separate cluster.
-///
-/// # Errors
-/// [`SecureError`].
 pub fn check_secure(sources: &ConfigSources) -> Result<(), SecureError> {
     if Config::secure_files(sources)?.exist() { Ok(()) } else { Err(SecureError::WithoutToken) }
 }
 
 /// Gets the files of a secure node from the cluster of a token, unless it has them.
-///
-/// # Errors
-/// [`SecureError`].
 pub fn make_secure_by_token(sources: &ConfigSources, token: &JoinToken) -> Result<(), SecureError> {
     let files = Config::secure_files(sources)?;
     let node_id = Config::configured_node_id(sources);
@@ -114,9 +105,6 @@ pub fn make_secure_by_token(sources: &ConfigSources, token: &JoinToken) -> Resul
 
 /// Restores the lost or damaged truststore and keystore of a secure node, without which
 /// [`Config::load`] fails. Returns whether a file has changed.
-///
-/// # Errors
-/// [`SecureError`].
 pub fn restore_secure_files(sources: &ConfigSources) -> Result<bool, SecureError> {
     let files = Config::locate_secure_files(sources);
     Ok(files.exist() && identity::restore_stores(&files)?)

@@ -56,9 +56,6 @@ impl Node {
     /// Joins the cluster and serves until a future from `stop` completes. The node then hands over
     /// its work and syncs its logs; a second such future aborts that. `on_ready` is called once
     /// clients are served.
-    ///
-    /// # Errors
-    /// [`ServeError`].
     pub async fn serve_until<F: Future<Output = io::Result<()>>>(
         self,
         stop: impl Fn() -> F,

@@ -72,9 +72,6 @@ impl Node {
     ///
     /// This may take long: a new node waits for its cluster. `while_starting` receives the bound
     /// sockets of `http.listeners`, and its result is dropped when startup ends.
-    ///
-    /// # Errors
-    /// [`StartError`].
     pub fn start<G>(
         mut config: Config,
         began: Instant,
@@ -93,9 +90,6 @@ impl Node {
     }
 
     /// As [`Node::start`], in another environment and as a task of the current runtime.
-    ///
-    /// # Errors
-    /// [`StartError`].
     pub async fn start_on(
         environment: NodeEnvironment,
         mut config: Config,

@@ -65,9 +65,6 @@ pub fn check_replaceable(file: &str, user: &str) -> Result<(), CliError> {
 
 /// Writes the file, readable only by the current OS user. It lists several of the cluster's
 /// brokers, and the CA certificates that this command used to connect.
-///
-/// # Errors
-/// When the file cannot be written.
 pub async fn write(
     file: &str,
     login: NewLogin<'_>,

@@ -73,9 +73,6 @@ impl TrustRegistry {
 
     /// Whether replacing the CA of generation `replaced` needs a new CA: the rotation has not
     /// begun, or the only nodes with the new key went down before they could pass it on.
-    ///
-    /// # Errors
-    /// [`RotationRejection`].
     pub fn needs_new_ca(
         &self,
         replaced: u32,

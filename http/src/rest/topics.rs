@@ -130,9 +130,6 @@ impl HttpRequestContext {
     }
 
     /// Creates a topic and waits until it appears in this node's metadata.
-    ///
-    /// # Errors
-    /// If the topic cannot be created.
     pub async fn create_topic(&self, new: NewTopic) -> Result<CreatedTopic, Failure> {
         let validate_only = new.validate_only;
         let topics = [new.parse()?];
@@ -148,9 +145,6 @@ impl HttpRequestContext {
     }
 
     /// Deletes a topic.
-    ///
-    /// # Errors
-    /// If the topic cannot be deleted.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Failure> {
         let right = (AclOperation::Delete, AclResource::Topic(name));
         for (_, result) in self.admin().delete_topics(&[name]).await? {

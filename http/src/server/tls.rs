@@ -67,9 +67,6 @@ impl fmt::Display for OpenError {
 }
 
 /// Performs the TLS handshake with a client.
-///
-/// # Errors
-/// [`OpenError`].
 pub async fn open(
     stream: TcpStream,
     config: &Arc<ServerConfig>,

@@ -55,9 +55,6 @@ impl<J: BatchedRequest> BatchingClient<J> {
 
     /// Sends one item to a broker, in a request that may hold other callers' items. The item is
     /// omitted if its caller drops the future before the request is sent.
-    ///
-    /// # Errors
-    /// [`MissingResponse`].
     pub async fn send(&self, broker: NodeId, item: J::Item) -> Result<J::Reply, MissingResponse> {
         let (reply, response) = oneshot::channel();
         if self.queue(broker).try_send(QueuedItem { item, reply }).is_err() {

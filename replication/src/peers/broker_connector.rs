@@ -45,9 +45,6 @@ impl BrokerConnector {
     }
 
     /// Connects to a broker.
-    ///
-    /// # Errors
-    /// `BrokerUnreachable`.
     pub async fn dial(&self, broker: NodeId) -> Result<Connection, BrokerUnreachable> {
         let address = {
             let image = self.metadata.image();

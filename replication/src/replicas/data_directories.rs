@@ -94,9 +94,6 @@ impl DataDirectories {
     /// directory `named`, or else in the one with the fewest logs, as in Apache Kafka. A cordoned
     /// directory (KIP-1066) is the last choice. With `is_expected` the replica predates this
     /// process, so a newly created log is incomplete.
-    ///
-    /// # Errors
-    /// When the log cannot be opened.
     pub(super) fn open_log(
         &self,
         named: Option<Uuid>,

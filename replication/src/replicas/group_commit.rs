@@ -104,9 +104,6 @@ impl GroupCommit {
 
     /// Returns once everything below `end` is on stable storage; `synced` as for
     /// [`GroupCommit::begin`].
-    ///
-    /// # Errors
-    /// [`NotSynced`].
     pub async fn wait_synced(
         self: &Arc<Self>,
         end: Offset,

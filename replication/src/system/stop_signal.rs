@@ -6,9 +6,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Waits for SIGINT, as Ctrl-C sends it, or SIGTERM, as service managers and containers send it.
 /// From its first poll on, neither of them kills the process any more.
-///
-/// # Errors
-/// When the signals cannot be received.
 pub async fn stop_signal() -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {

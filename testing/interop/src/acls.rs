@@ -16,9 +16,6 @@ const GUARDED: [&str; 2] = [
 ];
 
 /// Runs the suite.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -19,9 +19,6 @@ const BUILD_LIMIT: Duration = Duration::from_secs(600);
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// Runs the commands.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -41,9 +38,6 @@ pub fn run(
 }
 
 /// Runs groups and transactions of the client through a program, since no command covers them.
-///
-/// # Errors
-/// When a check fails.
 pub fn groups(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -20,9 +20,6 @@ const LONG_LIMIT: Duration = Duration::from_secs(400);
 const EAGER_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=500"];
 
 /// Suite `kcat`. The script starts its own broker, because it also kills it.
-///
-/// # Errors
-/// When a check fails.
 pub fn kcat(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     packages::kcat(place)?;
     ExternalProgram::new("bash", LIMIT)
@@ -34,9 +31,6 @@ pub fn kcat(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter
 }
 
 /// Suite `java`: the Java producer, consumer and Admin.
-///
-/// # Errors
-/// When a check fails.
 pub fn java(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -51,9 +45,6 @@ pub fn java(
 }
 
 /// Suite `java-groups`: groups of the Java consumer, and the Admin's view of them.
-///
-/// # Errors
-/// When a check fails.
 pub fn java_groups(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -63,9 +54,6 @@ pub fn java_groups(
 }
 
 /// Suite `java-queues`: the Java consumer of share groups, and the Admin's view of them.
-///
-/// # Errors
-/// When a check fails.
 pub fn java_queues(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -75,9 +63,6 @@ pub fn java_queues(
 }
 
 /// Suite `java-transactions`: the transactional Java producer, and the Admin's view of it.
-///
-/// # Errors
-/// When a check fails.
 pub fn java_transactions(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -98,9 +83,6 @@ fn java_program(
 }
 
 /// Suite `schemas`: the requests of a schema registry.
-///
-/// # Errors
-/// When a check fails.
 pub fn schemas(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -113,9 +95,6 @@ pub fn schemas(
 
 /// Suite `formats`: `milena topic consume --decode` against the official Avro and Protobuf
 /// libraries.
-///
-/// # Errors
-/// When a check fails.
 pub fn formats(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -139,9 +118,6 @@ pub fn formats(
 
 /// Suite `streams`: Kafka Streams with both protocols, with its state stores in a separate
 /// directory.
-///
-/// # Errors
-/// When a check fails.
 pub fn streams(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -162,9 +138,6 @@ pub fn streams(
 }
 
 /// Suite `python`: kafka-python and confluent-kafka.
-///
-/// # Errors
-/// When a check fails.
 pub fn python(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -174,9 +147,6 @@ pub fn python(
 }
 
 /// Suite `coordinator-kill9`: transactions of confluent-kafka after kill -9 of a group coordinator.
-///
-/// # Errors
-/// When a check fails.
 pub fn coordinator_kill9(
     place: &TestEnvironment,
     _: TestedBroker,
@@ -195,9 +165,6 @@ pub fn coordinator_kill9(
 }
 
 /// Suite `aiokafka`.
-///
-/// # Errors
-/// When a check fails.
 pub fn aiokafka(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -226,9 +193,6 @@ fn python_scripts(
 }
 
 /// Suite `go`: franz-go, and Prometheus' parsers for `/metrics`.
-///
-/// # Errors
-/// When a check fails.
 pub fn go(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -21,9 +21,6 @@ pub struct MilenaCluster {
 
 impl MilenaCluster {
     /// Starts all nodes under a directory, and waits until they serve.
-    ///
-    /// # Errors
-    /// When one does not start.
     pub fn start(place: &TestEnvironment, data: &Path, settings: &[&str]) -> TaskResult<Self> {
         let ports = free_ports(2 * NODES)?;
         let (client, quorum) = ports.split_at(NODES);

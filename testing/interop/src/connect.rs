@@ -49,9 +49,6 @@ scheduled.rebalance.max.delay.ms=500
 ";
 
 /// Suite `connect`: a standalone worker.
-///
-/// # Errors
-/// When a check fails.
 pub fn standalone(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -97,9 +94,6 @@ pub fn standalone(
 }
 
 /// Suite `connect-group`: distributed workers.
-///
-/// # Errors
-/// When a check fails.
 pub fn distributed(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -15,9 +15,6 @@ const LIMIT: Duration = Duration::from_secs(3600);
 const FOLDER: &str = "coordination";
 
 /// Suite `racing-writers`.
-///
-/// # Errors
-/// When a check fails.
 pub fn racing_writers(
     place: &TestEnvironment,
     _: TestedBroker,
@@ -27,9 +24,6 @@ pub fn racing_writers(
 }
 
 /// Suite `zookeeper`.
-///
-/// # Errors
-/// When a check fails.
 pub fn zookeeper(
     place: &TestEnvironment,
     _: TestedBroker,
@@ -41,9 +35,6 @@ pub fn zookeeper(
 }
 
 /// Suite `zookeeper-own`.
-///
-/// # Errors
-/// When a check fails.
 pub fn foreign_tests(
     place: &TestEnvironment,
     _: TestedBroker,

@@ -37,9 +37,6 @@ const SHORT_WAITS: [&str; 6] = [
 ];
 
 /// Suite `java-copies`.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -54,9 +51,6 @@ pub fn run(
 }
 
 /// Suite `java-copies-kill9`.
-///
-/// # Errors
-/// When a check fails.
 pub fn run_with_kills(
     place: &TestEnvironment,
     _: TestedBroker,

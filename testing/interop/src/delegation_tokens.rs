@@ -19,9 +19,6 @@ use super::tools::KafkaToolSession;
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Runs the suite.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

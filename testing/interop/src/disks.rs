@@ -14,9 +14,6 @@ use super::tools::KafkaToolSession;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the suite.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -25,9 +25,6 @@ pub struct IdleBroker {
 
 impl IdleBroker {
     /// Starts the broker and fills the partition.
-    ///
-    /// # Errors
-    /// When one of these fails.
     pub fn start(place: &TestEnvironment, tools: &KafkaTools) -> TaskResult<Self> {
         let scratch = place.scratch("files-dump")?;
         let settings = ["metadata.log.max.record.bytes.between.snapshots=1"];
@@ -39,9 +36,6 @@ impl IdleBroker {
     }
 
     /// Kills the broker and checks its files with Kafka's dump tool.
-    ///
-    /// # Errors
-    /// When a check fails.
     pub fn check_dump(self, tools: &KafkaTools, checks: &mut CheckReporter) -> TaskResult {
         let partition = self.broker.data.join("dumped-0");
         let metadata = self.broker.data.join("__cluster_metadata-0");
@@ -109,9 +103,6 @@ pub fn check_sealed_segments(
 }
 
 /// Lists the files with an extension in a directory, sorted.
-///
-/// # Errors
-/// When it cannot be listed.
 pub fn files_with_extension(directory: &Path, extension: &str) -> TaskResult<Vec<PathBuf>> {
     let entries = fs::read_dir(directory)
         .map_err(TaskError::context(format!("cannot list {}", directory.display())))?;
@@ -144,18 +135,12 @@ fn is_preallocation_trimmed(partition: &Path) -> TaskResult<bool> {
 }
 
 /// Runs Kafka's dump tool on these files and returns its output.
-///
-/// # Errors
-/// When it fails.
 pub fn dump(tools: &KafkaTools, files: &[PathBuf], options: &[&str]) -> TaskResult<String> {
     let names: Vec<String> = files.iter().map(|path| path.display().to_string()).collect();
     tools.tool(DUMP).args(["--files", &names.join(",")]).args(options).run_for_stdout()
 }
 
 /// Checks that no line of a text contains `fault`.
-///
-/// # Errors
-/// When one does.
 pub fn check_absent(checks: &mut CheckReporter, name: &str, text: &str, fault: &str) -> TaskResult {
     let line = text.lines().find(|line| line.contains(fault)).unwrap_or("nothing wrong");
     checks.expect_equal(name, "nothing wrong", line)

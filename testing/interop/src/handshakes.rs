@@ -21,9 +21,6 @@ const LIMIT: Duration = Duration::from_secs(120);
 const BALANCED: usize = 2;
 
 /// Runs the clients against one node, and against several behind one address.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let programs = java::programs(place, "java")?;
     let scratch = place.scratch("handshakes")?;

@@ -25,9 +25,6 @@ const TOPIC: &str = "any";
 const DEFAULT_CLASS_ARCHIVE: &str = "-Xshare:auto";
 
 /// Installs and returns Kafka's tools.
-///
-/// # Errors
-/// When they cannot be installed.
 pub fn tools(place: &TestEnvironment) -> TaskResult<KafkaTools> {
     let class_path = packages::kafka(place)?;
     let archive = build_class_archive(place, &class_path)?;
@@ -35,9 +32,6 @@ pub fn tools(place: &TestEnvironment) -> TaskResult<KafkaTools> {
 }
 
 /// Returns the same tools, with the classes compiled from a directory of our Java sources.
-///
-/// # Errors
-/// When they cannot be installed or compiled.
 pub fn programs(place: &TestEnvironment, folder: &str) -> TaskResult<KafkaTools> {
     let archive = build_class_archive(place, &packages::kafka(place)?)?;
     Ok(KafkaTools::new(packages::java_classes(place, folder)?, class_archive_flag(&archive)))

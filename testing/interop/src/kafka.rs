@@ -78,9 +78,6 @@ pub struct KafkaNode {
 
 impl KafkaNode {
     /// Formats a directory unless it is formatted, starts a node on it, and waits until it serves.
-    ///
-    /// # Errors
-    /// When it does not start.
     pub fn start(tools: &KafkaTools, data: &Path, settings: &[&str]) -> TaskResult<Self> {
         let port = free_port()?;
         let controller = free_port()?;
@@ -134,9 +131,6 @@ impl KafkaNode {
 
     /// Starts a node on a formatted directory without waiting for it. It logs to a file next to the
     /// directory.
-    ///
-    /// # Errors
-    /// When the program cannot be run.
     pub fn spawn(tools: &KafkaTools, data: &Path, port: u16) -> TaskResult<Self> {
         let log = File::options().create(true).append(true).open(data.with_extension("log"));
         let log = log.map_err(TaskError::context("cannot write Kafka's log"))?;
@@ -169,9 +163,6 @@ impl KafkaNode {
     }
 
     /// Stops the node gracefully, so that its files need no recovery.
-    ///
-    /// # Errors
-    /// When it does not exit.
     pub fn stop(mut self) -> TaskResult {
         terminate(&mut self.child, "Apache Kafka")
     }
@@ -204,9 +195,6 @@ impl Drop for KafkaNode {
 }
 
 /// Stops a process with SIGTERM and waits for it to exit.
-///
-/// # Errors
-/// When it does not exit.
 pub fn terminate(child: &mut Child, name: &str) -> TaskResult {
     ExternalProgram::new("kill", TOOL_LIMIT)
         .args(["-TERM", &child.id().to_string()])

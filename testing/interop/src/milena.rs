@@ -26,9 +26,6 @@ pub struct MilenaNode {
 impl MilenaNode {
     /// Starts a broker on a directory and a port, 0 for a free one, and waits until it serves.
     /// It logs to a file next to the directory.
-    ///
-    /// # Errors
-    /// When it does not start.
     pub fn start(
         place: &TestEnvironment,
         data: &Path,
@@ -41,9 +38,6 @@ impl MilenaNode {
     }
 
     /// Starts a broker without waiting for it.
-    ///
-    /// # Errors
-    /// When the binary cannot be run.
     pub fn spawn(
         place: &TestEnvironment,
         data: &Path,
@@ -59,9 +53,6 @@ impl MilenaNode {
 
     /// Starts a broker with a settings file and waits until it serves. HTTP is off, since all nodes
     /// would use the same port for it.
-    ///
-    /// # Errors
-    /// When it does not start.
     pub fn start_with_file(
         place: &TestEnvironment,
         data: &Path,
@@ -108,9 +99,6 @@ impl MilenaNode {
     }
 
     /// Stops the broker gracefully.
-    ///
-    /// # Errors
-    /// When it does not exit.
     pub fn stop(mut self) -> TaskResult {
         self.process.signal("TERM").map_err(TaskError::context("cannot stop the broker"))?;
         let deadline = Instant::now() + STOP_LIMIT;

@@ -33,9 +33,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Runs the tools, and then the Admin.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(place)?;
     let programs = java::programs(place, "java")?;

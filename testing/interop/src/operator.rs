@@ -28,9 +28,6 @@ const ALL_COMMITTED: &str = "before behind";
 const RECORDS: usize = 500;
 
 /// Runs the suite.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

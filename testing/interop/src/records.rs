@@ -21,9 +21,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 const SHOWN: &str = "%o %T %k %h %s\n";
 
 /// Creates a topic of one partition with small segments that are never deleted.
-///
-/// # Errors
-/// When it cannot be created.
 pub fn create(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
     tools
         .tool(TOPICS)
@@ -96,9 +93,6 @@ pub fn read(address: &str, topic: &str) -> TaskResult<String> {
 }
 
 /// Looks up the offset for a timestamp.
-///
-/// # Errors
-/// When the lookup fails.
 pub fn offset_for_timestamp(address: &str, topic: &str, time: &str) -> TaskResult<String> {
     let said = kcat(address).args(["-Q", "-t", &format!("{topic}:0:{time}")]).run_for_stdout()?;
     Ok(said.rsplit(' ').next().unwrap_or_default().trim().to_owned())

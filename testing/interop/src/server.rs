@@ -34,17 +34,11 @@ enum ServerProcess {
 
 impl TestServer {
     /// Starts a server.
-    ///
-    /// # Errors
-    /// When it does not start.
     pub fn start(place: &TestEnvironment, subject: TestedBroker, suite: &str) -> TaskResult<Self> {
         Self::start_with(place, subject, suite, &[])
     }
 
     /// Starts a server with settings that both brokers know.
-    ///
-    /// # Errors
-    /// When it does not start.
     pub fn start_with(
         place: &TestEnvironment,
         subject: TestedBroker,

@@ -30,9 +30,6 @@ const KAFKA_SETTINGS: [&str; 7] = [
 ];
 
 /// Runs the script.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -18,9 +18,6 @@ use super::server::{TestServer, TestedBroker};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the suite.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -65,9 +65,6 @@ impl CheckReporter {
     }
 
     /// Checks that two values are equal.
-    ///
-    /// # Errors
-    /// When they are not.
     pub fn expect_equal(
         &mut self,
         name: &str,
@@ -83,9 +80,6 @@ impl CheckReporter {
     }
 
     /// Checks that `ask` returns the expected value within this time.
-    ///
-    /// # Errors
-    /// When it does not.
     pub fn expect_eventually(
         &mut self,
         name: &str,

@@ -46,9 +46,6 @@ impl TestEnvironment {
     }
 
     /// Creates an empty directory.
-    ///
-    /// # Errors
-    /// When it cannot be created.
     pub fn scratch(&self, name: &str) -> TaskResult<ScratchDirectory> {
         static MADE: AtomicUsize = AtomicUsize::new(0);
         let (process, number) = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));

@@ -30,9 +30,6 @@ pub struct NodeProcess(Child);
 
 impl NodeProcess {
     /// Runs the command of a node without waiting for it.
-    ///
-    /// # Errors
-    /// When the binary cannot be run.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         Self::spawn_with_output(command, Stdio::piped())
     }
@@ -77,17 +74,11 @@ impl NodeProcess {
     }
 
     /// Returns the exit status if the process has exited.
-    ///
-    /// # Errors
-    /// When the status cannot be queried.
     pub fn exit_status(&mut self) -> io::Result<Option<ExitStatus>> {
         self.0.try_wait()
     }
 
     /// Sends a signal such as `TERM`.
-    ///
-    /// # Errors
-    /// When it cannot be sent.
     pub fn signal(&self, name: &str) -> io::Result<()> {
         let status =
             Command::new("kill").args([format!("-{name}"), self.id().to_string()]).status()?;

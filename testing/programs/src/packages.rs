@@ -90,9 +90,6 @@ pub fn minio(place: &TestEnvironment) -> TaskResult<PathBuf> {
 }
 
 /// Installs kcat from the distribution if it is missing.
-///
-/// # Errors
-/// When it cannot be installed.
 pub fn kcat(place: &TestEnvironment) -> TaskResult {
     let _alone = lock(place)?;
     let is_there =
@@ -101,9 +98,6 @@ pub fn kcat(place: &TestEnvironment) -> TaskResult {
 }
 
 /// Installs the RapidJSON headers, without which some of librdkafka's tests are not compiled.
-///
-/// # Errors
-/// When they cannot be installed.
 pub fn rapidjson(place: &TestEnvironment) -> TaskResult {
     let _alone = lock(place)?;
     let is_there = Path::new("/usr/include/rapidjson/rapidjson.h").exists();
@@ -111,17 +105,11 @@ pub fn rapidjson(place: &TestEnvironment) -> TaskResult {
 }
 
 /// Installs the C compiler for static binaries from the distribution if it is missing.
-///
-/// # Errors
-/// When it cannot be installed.
 pub fn musl() -> TaskResult {
     ensure_program("musl-gcc", "musl-tools")
 }
 
 /// Installs the tools that unpack and run images, and boot a system from a directory.
-///
-/// # Errors
-/// When it cannot be installed.
 pub fn container_tools() -> TaskResult {
     ensure_program("systemd-nspawn", "systemd-container")?;
     ensure_program("umoci", "umoci")?;
@@ -130,9 +118,6 @@ pub fn container_tools() -> TaskResult {
 }
 
 /// Installs a package of the distribution unless its program exists.
-///
-/// # Errors
-/// When it cannot be installed.
 pub fn ensure_program(program: &str, package: &str) -> TaskResult {
     let is_there = ExternalProgram::new(program, LIMIT).arg("--version").output().is_ok();
     if is_there { Ok(()) } else { apt_install(package) }
@@ -212,9 +197,6 @@ pub fn node(place: &TestEnvironment, name: &str) -> TaskResult<PathBuf> {
 
 /// Installs into a directory, unless its marker shows that the same versions or sources (`wanted`)
 /// are installed. Installations are serialised, since suites may run concurrently.
-///
-/// # Errors
-/// When it cannot be installed.
 pub fn install_if_changed(
     place: &TestEnvironment,
     target: &Path,
@@ -254,9 +236,6 @@ fn lock(place: &TestEnvironment) -> TaskResult<File> {
 }
 
 /// Reads a file.
-///
-/// # Errors
-/// When it cannot be read.
 pub fn read(path: &Path) -> TaskResult<Vec<u8>> {
     fs::read(path).map_err(TaskError::context(format!("cannot read {}", path.display())))
 }

@@ -143,9 +143,6 @@ impl ExternalProgram {
     }
 
     /// Runs the program and returns its stdout.
-    ///
-    /// # Errors
-    /// When it fails.
     pub fn run_for_stdout(self) -> TaskResult<String> {
         let name = self.name.clone();
         let words = self.output()?;
@@ -156,9 +153,6 @@ impl ExternalProgram {
     }
 
     /// Runs a program that prints its checks itself, and fails when one of them does.
-    ///
-    /// # Errors
-    /// When it fails.
     pub fn run_checks(mut self, checks: &mut CheckReporter) -> TaskResult {
         let mut child = self
             .command

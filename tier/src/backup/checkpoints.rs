@@ -9,9 +9,6 @@ use crate::layout::CHECKPOINTS;
 use crate::store::{Condition, Store};
 
 /// Replaces a broker's notes. The caller has checked that the bucket is its cluster's.
-///
-/// # Errors
-/// If the request fails.
 pub async fn save_checkpoints(
     store: &dyn Store,
     owner: BucketOwner,
@@ -25,9 +22,6 @@ pub async fn save_checkpoints(
 
 /// Reads the notes of an owner's brokers. A restore does not need them, so damaged ones are
 /// skipped.
-///
-/// # Errors
-/// If a request fails.
 pub async fn load_checkpoints(
     store: &dyn Store,
     owner: BucketOwner,

@@ -15,9 +15,6 @@ use crate::store::{Condition, Store};
 const INHERITED: &str = "inherited";
 
 /// Replaces the offsets of a coordinator, unless a later leader of its partition has saved some.
-///
-/// # Errors
-/// If a request fails.
 pub async fn save_offsets(
     store: &dyn Store,
     owner: BucketOwner,
@@ -41,9 +38,6 @@ pub async fn save_offsets(
 }
 
 /// Deletes the offsets of earlier owners. Call it when `owner` has saved all of its own.
-///
-/// # Errors
-/// If a request fails.
 pub async fn delete_stale_offsets(store: &dyn Store, owner: BucketOwner) -> Result<(), TierError> {
     let mut keys = Vec::new();
     for kind in GroupKind::ALL {
@@ -73,9 +67,6 @@ pub(super) async fn save_inherited(
 }
 
 /// The coordinators that have an object of a kind.
-///
-/// # Errors
-/// If the request fails.
 pub async fn stored_coordinators(
     store: &dyn Store,
     owner: BucketOwner,
@@ -105,9 +96,6 @@ pub(super) async fn find_lost_offsets(
 }
 
 /// Describes the lost and damaged objects among the offsets of an owner.
-///
-/// # Errors
-/// If a request fails.
 pub async fn verify_offsets(
     store: &dyn Store,
     owner: BucketOwner,

@@ -8,9 +8,6 @@ use crate::store::Store;
 
 /// Deletes everything in a topic's folder, and returns the number of objects. A write that was
 /// under way can land afterwards, so repeat it until it returns 0.
-///
-/// # Errors
-/// If a request fails.
 pub async fn purge_topic(store: &dyn Store, topic_id: Uuid) -> Result<usize, TierError> {
     let topic = layout::topic_folder(topic_id);
     let (mut count, mut result) = (0, Ok(()));

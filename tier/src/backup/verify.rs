@@ -43,9 +43,6 @@ pub struct PartitionCheck {
 
 impl PartitionCheck {
     /// Counts an outdated manifest as damage.
-    ///
-    /// # Errors
-    /// If a request fails.
     pub async fn check_version(
         &mut self,
         store: &dyn Store,
@@ -69,9 +66,6 @@ impl PartitionCheck {
 }
 
 /// The ids of the topics that have a folder, in order.
-///
-/// # Errors
-/// If the request fails.
 pub async fn stored_topics(store: &dyn Store) -> Result<Vec<Uuid>, TierError> {
     let folders = store.list(layout::TOPICS).await?.folders;
     let mut ids: Vec<Uuid> = folders.iter().filter_map(|name| Uuid::parse(name)).collect();
@@ -80,9 +74,6 @@ pub async fn stored_topics(store: &dyn Store) -> Result<Vec<Uuid>, TierError> {
 }
 
 /// The partitions of a topic that have a folder, in order.
-///
-/// # Errors
-/// If the request fails.
 pub async fn stored_partitions(
     store: &dyn Store,
     topic_id: Uuid,

@@ -52,9 +52,6 @@ pub async fn check_tree(store: &dyn Store, cluster: &SavedCluster) -> Result<Tre
 }
 
 /// Whether an owner's tree exists, without downloading it.
-///
-/// # Errors
-/// If the request fails.
 pub async fn has_tree(store: &dyn Store, owner: BucketOwner) -> Result<bool, TierError> {
     let (objects, key) = (store.list(TREES).await?.objects, tree_key(owner));
     Ok(objects.iter().any(|(name, _)| format!("{TREES}/{name}") == key))
@@ -125,9 +122,6 @@ pub(super) async fn save_inherited(
 }
 
 /// Deletes the trees of earlier owners. Call it when `owner` has one.
-///
-/// # Errors
-/// If a request fails.
 pub async fn delete_stale_trees(store: &dyn Store, owner: BucketOwner) -> Result<(), TierError> {
     let is_stale = |name: &String| {
         let incarnation = name.split_once('-').and_then(|(it, _)| it.parse::<u32>().ok());

@@ -63,9 +63,6 @@ impl TierWriter {
     }
 
     /// Sets or removes the mark that makes the audits of all later leaders read an object.
-    ///
-    /// # Errors
-    /// If the request fails.
     pub async fn mark_damaged(&self, id: ObjectId, is_damaged: bool) -> Result<(), TierError> {
         let key = self.key(id) + DAMAGE_MARK;
         if is_damaged {
@@ -77,9 +74,6 @@ impl TierWriter {
     }
 
     /// Compares the folder with the manifest, and writes missing pages again.
-    ///
-    /// # Errors
-    /// If a request fails.
     pub async fn check_folder(&self) -> Result<FolderCheck, TierError> {
         let listing = self.list().await?;
         let sizes = object_sizes(&listing);

@@ -185,9 +185,6 @@ impl TierWriter {
     /// Deletes the objects that commits have removed from the manifest, and returns their number.
     /// A reader with an older manifest then fails, and must load the new one. A writer that had a
     /// predecessor deletes nothing before its first [`Self::sweep`].
-    ///
-    /// # Errors
-    /// If a request fails.
     pub async fn delete_removed(&mut self) -> Result<usize, TierError> {
         let Some(kept) = &self.kept else { return Ok(0) };
         self.removed.retain(|id| !kept.ids.contains(id));

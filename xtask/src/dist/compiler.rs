@@ -67,9 +67,6 @@ impl<'a> Compiler<'a> {
     }
 
     /// Builds the binary with extra compiler flags, and returns its path.
-    ///
-    /// # Errors
-    /// When the build fails.
     pub fn build(&self, extra_flags: &str) -> TaskResult<PathBuf> {
         let Self { root, target } = self;
         let variable =

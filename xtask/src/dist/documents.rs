@@ -10,9 +10,6 @@ use super::tree::FileTree;
 
 /// Adds the licences and the manual to a folder of a package. Links to files that are only in the
 /// sources become plain text.
-///
-/// # Errors
-/// When a file cannot be read.
 pub fn add(tree: &mut FileTree, product: &ReleaseBuild, folder: &str) -> TaskResult {
     tree.file(&format!("{folder}/THIRD-PARTY.txt"), 0o644, product.notices.clone());
     let names = names(&product.root)?;

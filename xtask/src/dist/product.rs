@@ -76,18 +76,12 @@ impl ReleaseBuild {
     }
 
     /// Reads a source file as text.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn text(&self, path: &str) -> TaskResult<String> {
         fs::read_to_string(self.root.join(path))
             .map_err(TaskError::context(format!("cannot read {path}")))
     }
 
     /// Writes a package and returns its path.
-    ///
-    /// # Errors
-    /// When it cannot be written.
     pub fn write(&self, name: &str, bytes: &[u8]) -> TaskResult<PathBuf> {
         let path = self.out.join(name);
         fs::write(&path, bytes)

@@ -51,9 +51,6 @@ pub fn record(binary: &Path, profdata: &Path, profile: &Path) -> TaskResult {
 
 /// Returns `LLVM_PROFDATA`, or else installs the `llvm-profdata` of the toolchain. It must have the
 /// same version of LLVM as `rustc`.
-///
-/// # Errors
-/// When it cannot be installed.
 pub fn find_profdata() -> TaskResult<PathBuf> {
     if let Some(path) = std::env::var_os("LLVM_PROFDATA") {
         return Ok(path.into());

@@ -51,9 +51,6 @@ impl FileTree {
     }
 
     /// Adds a copy of a local file.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn copy(&mut self, path: &str, mode: u32, source: &Path) -> TaskResult {
         let bytes = fs::read(source)
             .map_err(TaskError::context(format!("cannot read {}", source.display())))?;

@@ -62,9 +62,6 @@ impl Default for PrincipalRules {
 
 impl PrincipalRules {
     /// Parses rules that are separated by commas. Without any rule, no subject gets a name.
-    ///
-    /// # Errors
-    /// [`RuleError`].
     pub fn read(text: &str) -> Result<Self, RuleError> {
         let mut rules = Vec::new();
         let mut rest = text;

@@ -45,9 +45,6 @@ pub fn admitted_key(files: &SecureFiles, node: i32) -> Option<String> {
 }
 
 /// Deletes the admission for a node.
-///
-/// # Errors
-/// When the file cannot be removed.
 pub fn end_admission(files: &SecureFiles, node: i32) -> Result<(), AuthorityFileError> {
     remove(&files.admission(node))
 }

@@ -40,9 +40,6 @@ impl IdentityFiles<'_> {
     }
 
     /// Stores a committed CA state unless the one on disk is as new. Returns the newer one.
-    ///
-    /// # Errors
-    /// When a file cannot be read or written.
     pub fn adopt(self, state: &CaState) -> Result<CaState, AuthorityFileError> {
         let _adopting = ADOPTING.lock();
         if let Some(stored) = self.ca_state()?.filter(|it| it.revision >= state.revision) {
@@ -63,9 +60,6 @@ impl IdentityFiles<'_> {
     }
 
     /// Rewrites `authority.pem` if it lacks a trusted CA. Returns whether it did.
-    ///
-    /// # Errors
-    /// When a file cannot be read or written.
     pub fn restore_truststore(self) -> Result<bool, AuthorityFileError> {
         let _adopting = ADOPTING.lock();
         let Some(state) = self.ca_state()? else { return Ok(false) };
@@ -101,9 +95,6 @@ impl IdentityFiles<'_> {
 
     /// Stores the default of `delegation.token.secret.key`. An empty one, which comes from a node
     /// that has lost it, replaces nothing.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
     pub fn store_token_secret(self, secret: &str) -> Result<(), AuthorityFileError> {
         if secret.is_empty() { Ok(()) } else { write(&self.0.token_secret_file(), secret) }
     }
@@ -119,9 +110,6 @@ impl IdentityFiles<'_> {
     }
 
     /// Keeps the keys of the trusted CAs among the stored and the `received` ones, and no others.
-    ///
-    /// # Errors
-    /// When the file cannot be read or written.
     pub fn retain_ca_keys(self, state: &CaState, received: &str) -> Result<(), AuthorityFileError> {
         let stored = match read_optional(&self.0.authority_key()) {
             // A damaged file is replaced once another voter has sent the keys.
@@ -137,17 +125,11 @@ impl IdentityFiles<'_> {
     }
 
     /// Stores the key of a CA that is not trusted yet.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
     pub fn add_ca_key(self, state: &CaState, new: &Authority) -> Result<(), AuthorityFileError> {
         self.replace_ca_keys(&(new.key_pem() + &self.ca_keys(state)))
     }
 
     /// Deletes the keys of all CAs. A damaged file is set aside instead.
-    ///
-    /// # Errors
-    /// When the file cannot be removed.
     pub fn delete_ca_keys(self) -> Result<(), AuthorityFileError> {
         self.replace_ca_keys("")
     }
@@ -182,9 +164,6 @@ impl IdentityFiles<'_> {
 
     /// The key for which this node requests its next certificate. It is stored before the request,
     /// so that the node has it if the cluster registers it and the response is lost.
-    ///
-    /// # Errors
-    /// When the file cannot be read or written.
     pub fn next_key(self) -> Result<NodeKey, AuthorityFileError> {
         let path = self.0.next_node_key();
         if let Some(key) = read_optional(&path)?.and_then(|text| NodeKey::from_pem(&text)) {
@@ -197,9 +176,6 @@ impl IdentityFiles<'_> {
     }
 
     /// Deletes [`Self::next_key`] if it is this key, which is now in use.
-    ///
-    /// # Errors
-    /// When the file cannot be read or removed.
     pub fn forget_next_key(self, in_use: &NodeKey) -> Result<(), AuthorityFileError> {
         let path = self.0.next_node_key();
         if read_optional(&path)? == Some(in_use.to_pem()) { remove(&path) } else { Ok(()) }
@@ -222,9 +198,6 @@ impl IdentityFiles<'_> {
 
     /// Records whether the cluster rejects this node's certificate, so that `--join` with a token
     /// gets a new one.
-    ///
-    /// # Errors
-    /// When the file cannot be written or removed.
     pub fn set_revoked(self, is_revoked: bool) -> Result<(), AuthorityFileError> {
         let path = self.0.revocation_notice();
         match (is_revoked, path.exists()) {

@@ -40,9 +40,6 @@ pub enum KeystoreState {
 }
 
 /// Keeps `node.backup` equal to an intact `node.pem`, and restores any other `node.pem` from it.
-///
-/// # Errors
-/// When a file cannot be read or written.
 pub fn mirror_keystore(files: &SecureFiles) -> Result<KeystoreState, AuthorityFileError> {
     let path = files.node_certificate();
     let (keystore, backup) = (read_or_empty(&path)?, read_or_empty(&files.node_backup())?);

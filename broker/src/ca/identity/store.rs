@@ -129,9 +129,6 @@ impl NewAdministrator {
 
 /// Writes the client properties for a new administrator, if any, and for local commands, which
 /// authenticate with the node's certificate.
-///
-/// # Errors
-/// When a file cannot be written.
 pub fn write_client_files(
     files: &SecureFiles,
     clients: &HostPort,

@@ -44,9 +44,6 @@ pub struct IssuedToken {
 
 /// Creates a token that leads to the node whose files these are: at the address that the node has
 /// recorded, or at `address`.
-///
-/// # Errors
-/// `TokenError`.
 pub fn issue_token(
     files: &SecureFiles,
     address: Option<HostPort>,

@@ -81,9 +81,6 @@ impl BrokerLifecycle {
 
     /// Registers the broker. Returns once it is unfenced, has taken over its partitions, and may
     /// lead.
-    ///
-    /// # Errors
-    /// [`JoinError`].
     pub async fn join(&self) -> Result<BrokerEpoch, JoinError> {
         let epoch = self.register().await?;
         self.write_to_directories(|directory| directory.persist_broker_epoch(epoch))?;

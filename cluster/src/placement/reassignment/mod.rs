@@ -86,9 +86,6 @@ impl ClusterSnapshot {
     /// Builds a goal that places a topic's partitions on these brokers only, keeping their
     /// replication factor. Replicas that are already there stay. For a single partition and exactly
     /// as many brokers as replicas, the order is kept: the first broker is the preferred leader.
-    ///
-    /// # Errors
-    /// If that is impossible.
     pub fn move_to(
         &self,
         topic: &str,

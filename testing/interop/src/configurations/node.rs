@@ -32,9 +32,6 @@ pub struct ServingNode {
 
 impl StartedNode {
     /// Starts a node in a directory with a settings file, if there is one, and an environment.
-    ///
-    /// # Errors
-    /// When the binary cannot be run.
     pub fn start(
         place: &TestEnvironment,
         directory: &Path,

@@ -29,9 +29,6 @@ const IGNORED_KEYS: [&str; 6] =
     ["kraft.cluster.id", "enable.kraft", "jmx.", "opts", "rest.", "zookeeper."];
 
 /// Tests all configurations.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let cargo = ExternalProgram::new("cargo", BUILD_LIMIT).current_dir(&place.root);
     cargo

@@ -75,9 +75,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Checks that a cluster query eventually returns the expected value.
-    ///
-    /// # Errors
-    /// When it does not.
     pub fn expect_cluster_state(
         &mut self,
         name: &str,
@@ -90,9 +87,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Checks that every running node eventually returns the expected value.
-    ///
-    /// # Errors
-    /// When one does not.
     pub fn expect_on_all_nodes(
         &mut self,
         name: &str,
@@ -109,9 +103,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Writes a file with this text; returns its path.
-    ///
-    /// # Errors
-    /// When it cannot be written.
     pub fn file(&self, name: &str, text: &str) -> TaskResult<String> {
         let path = self.scratch.path().join(name);
         std::fs::write(&path, text)
@@ -120,9 +111,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Starts several nodes and waits until they serve.
-    ///
-    /// # Errors
-    /// When one does not start.
     pub fn start(&mut self, ids: &[i32]) -> TaskResult {
         let started = |node: &&mut MixedNode| ids.contains(&node.id);
         for node in self.nodes.iter_mut().filter(started) {
@@ -154,17 +142,11 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Runs one of Kafka's tools, which must succeed, and returns its stdout and stderr.
-    ///
-    /// # Errors
-    /// When it fails.
     pub fn run_kafka_tool(&self, class: &str, arguments: &[&str]) -> TaskResult<String> {
         self.run_kafka_tool_at(&["--bootstrap-server", &self.addresses()], class, arguments, "")
     }
 
     /// Runs one of Kafka's tools with input on stdin.
-    ///
-    /// # Errors
-    /// When it fails.
     pub fn run_kafka_tool_with_input(
         &self,
         class: &str,
@@ -175,9 +157,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Runs one of Kafka's tools with explicit arguments that select the server.
-    ///
-    /// # Errors
-    /// When it fails.
     pub fn run_kafka_tool_at(
         &self,
         whom: &[&str],
@@ -210,17 +189,11 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Runs a `milena` command, which must succeed, and returns its output.
-    ///
-    /// # Errors
-    /// When it fails.
     pub fn run_milena(&self, line: &str) -> TaskResult<String> {
         self.run_milena_at(&self.addresses(), line, "")
     }
 
     /// Runs a `milena` command against the broker at this address, with input on stdin.
-    ///
-    /// # Errors
-    /// When it fails.
     pub fn run_milena_at(&self, whom: &str, line: &str, input: &str) -> TaskResult<String> {
         let words = ExternalProgram::new(&self.place.binary, LIMIT)
             .args(line.split_whitespace())

@@ -17,9 +17,6 @@ const ALONE: i32 = 1;
 const OTHERS: [i32; 2] = [2, 3];
 
 /// Runs the test and leaves all nodes running.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
     start_majority(cluster)?;
     join_third_controller(cluster)?;

@@ -18,9 +18,6 @@ const PROTOCOLS: [&str; 2] = ["classic", "consumer"];
 const COUNT: usize = 50;
 
 /// Runs the test and leaves all nodes running.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
     cluster
         .run_kafka_tool(TOPICS, &["--create", "--topic", TOPIC, "--replica-assignment", "3:1:2"])?;

@@ -17,9 +17,6 @@ const METADATA: &str = "__cluster_metadata-0";
 const BOOTSTRAP: &str = "00000000000000000000-0000000000.checkpoint";
 
 /// Lists the metadata snapshots in a data directory, except the bootstrap snapshot.
-///
-/// # Errors
-/// When the directory cannot be listed.
 pub fn snapshots(data: &Path) -> TaskResult<Vec<PathBuf>> {
     let mut found = files_with_extension(&data.join(METADATA), "checkpoint")?;
     found.retain(|path| path.file_name().is_some_and(|name| name != BOOTSTRAP));
@@ -27,9 +24,6 @@ pub fn snapshots(data: &Path) -> TaskResult<Vec<PathBuf>> {
 }
 
 /// Returns the first offset of the metadata log in a data directory.
-///
-/// # Errors
-/// When the directory cannot be listed.
 pub fn first_offset(data: &Path) -> TaskResult<u64> {
     let segments = files_with_extension(&data.join(METADATA), "log")?;
     let first = segments.first().and_then(|path| path.file_stem()?.to_str()?.parse().ok());

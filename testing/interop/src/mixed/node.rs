@@ -105,9 +105,6 @@ impl MixedNode {
     }
 
     /// Starts the node without waiting for it.
-    ///
-    /// # Errors
-    /// When the binary cannot be run.
     pub fn spawn(
         &mut self,
         place: &TestEnvironment,
@@ -144,9 +141,6 @@ impl MixedNode {
     }
 
     /// Waits until the node serves.
-    ///
-    /// # Errors
-    /// When it does not start.
     pub fn wait_until_ready(&mut self) -> TaskResult {
         match &mut self.process {
             Some(NodeProcess::Kafka(kafka)) => kafka.wait_until_ready(),

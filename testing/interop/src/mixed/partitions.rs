@@ -11,9 +11,6 @@ pub const TOPIC: &str = "shared";
 const COUNT: usize = 200;
 
 /// Runs the test and leaves all nodes running.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
     let arguments = ["--create", "--topic", TOPIC, "--replica-assignment", "1:2:3"];
     let said = cluster.run_kafka_tool(TOPICS, &arguments)?;
@@ -83,9 +80,6 @@ pub fn move_leadership(cluster: &mut MixedCluster<'_>, topic: &str, id: i32) -> 
 }
 
 /// Checks that every node soon reports all replicas as in sync.
-///
-/// # Errors
-/// When one does not.
 pub fn expect_all_in_sync(cluster: &mut MixedCluster<'_>, topic: &str, name: &str) -> TaskResult {
     cluster.expect_on_all_nodes(name, IDS.len(), |cluster, at| {
         Ok(cluster.partition_field(at, topic, "isr")?.split(',').count().to_string())

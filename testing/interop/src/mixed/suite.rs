@@ -11,9 +11,6 @@ use crate::server::TestedBroker;
 
 /// Runs the suite. Elections are tested on both clusters; the other tests would be the same on
 /// each, and run once.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(place)?;
     with_two_of_kafka(MixedCluster::new(place, &tools, BrokerKind::Milena, checks)?)?;

@@ -15,9 +15,6 @@ const TOPIC: &str = "across";
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs the test.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>, place: &TestEnvironment) -> TaskResult {
     let programs = java::programs(place, "java")?;
     programs

@@ -17,9 +17,6 @@ const TOPIC: &str = "work";
 const REPLICATED: [&str; 4] = [TOPIC, "__consumer_offsets", "__share_group_state", "work-counts"];
 
 /// Runs the test and leaves all nodes running.
-///
-/// # Errors
-/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>, place: &TestEnvironment) -> TaskResult {
     let stores = place.scratch("mixed-stores")?;
     let mut program = java::programs(place, "java")?.service("Workers");

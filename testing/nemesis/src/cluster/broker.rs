@@ -32,9 +32,6 @@ impl BrokerProgram {
     }
 
     /// Creates the data directory of a node whose settings file exists.
-    ///
-    /// # Errors
-    /// When it cannot be written.
     pub fn format(&self, node: &ClusterNode) -> io::Result<()> {
         fs::create_dir_all(node.data())?;
         match self {

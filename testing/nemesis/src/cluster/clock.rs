@@ -34,9 +34,6 @@ pub fn with_own_clock(library: &Path, node: &ClusterNode, program: &Command) -> 
 }
 
 /// Sets how many seconds a node's clock is ahead. The node sees it within two seconds.
-///
-/// # Errors
-/// When the file cannot be written.
 pub fn set_offset(node: &ClusterNode, seconds: i64) -> io::Result<()> {
     let file = offset_file(node);
     let temporary = file.with_extension("tmp");

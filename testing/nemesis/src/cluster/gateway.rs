@@ -50,9 +50,6 @@ impl TlsGateways {
     }
 
     /// Trusts only the CAs that this node trusts now.
-    ///
-    /// # Errors
-    /// When a file cannot be used.
     pub fn trust_cas_of(&self, node: &ClusterNode) -> io::Result<()> {
         self.trust(&std::fs::read(node.data().join("authority.pem"))?).map(drop)
     }

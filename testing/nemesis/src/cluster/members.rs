@@ -61,9 +61,6 @@ pub struct NodeProcesses {
 impl NodeProcesses {
     /// Writes the files that the nodes need, without starting them. All nodes start on the previous
     /// release if there is one, so that the cluster has that release's feature levels.
-    ///
-    /// # Errors
-    /// When they cannot be written.
     pub fn prepare(
         options: LaunchOptions,
         nodes: Vec<ClusterNode>,
@@ -155,9 +152,6 @@ impl NodeProcesses {
     }
 
     /// Starts a node unless it is running. The calling thread must outlive the node.
-    ///
-    /// # Errors
-    /// When the broker cannot be launched.
     pub fn start(&mut self, id: NodeId) -> io::Result<()> {
         let node = self.node(id)?;
         if self.running.contains_key(&id) {
@@ -191,9 +185,6 @@ impl NodeProcesses {
     }
 
     /// Starts all nodes that are not running.
-    ///
-    /// # Errors
-    /// When a broker cannot be launched.
     pub fn start_missing(&mut self) -> io::Result<()> {
         let mut ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
         // A secure node without data needs a token of the running cluster.
@@ -204,9 +195,6 @@ impl NodeProcesses {
 
     /// Kills a node with SIGKILL. A node that has exited on its own is left for
     /// [`Self::take_exited`] to report.
-    ///
-    /// # Errors
-    /// When the signal cannot be sent.
     pub fn kill(&mut self, id: NodeId) -> io::Result<()> {
         let Some(process) = self.running.get_mut(&id) else { return Ok(()) };
         if process.ended()?.is_some() {
@@ -220,9 +208,6 @@ impl NodeProcesses {
 
     /// Sends SIGTERM to these nodes, and waits until they have exited. One that fails or hangs is
     /// left for [`Self::take_exited`] to report.
-    ///
-    /// # Errors
-    /// When a signal cannot be sent.
     pub fn stop(&mut self, ids: &[NodeId]) -> io::Result<()> {
         for id in ids {
             self.process(*id).map_or(Ok(()), ChildProcess::terminate)?;

@@ -25,9 +25,6 @@ pub struct ChildProcess {
 
 impl ChildProcess {
     /// Starts a program with its output appended to a file.
-    ///
-    /// # Errors
-    /// When it cannot be run.
     pub fn start(program: &Command, log: &Path) -> io::Result<Self> {
         let out = File::options().create(true).append(true).open(log)?;
         let mut command = with_parent_death_signal(program)?;
@@ -89,9 +86,6 @@ impl ChildProcess {
     }
 
     /// Requests a shutdown with SIGTERM, and resumes the process in case it is suspended.
-    ///
-    /// # Errors
-    /// When the signals cannot be sent.
     pub fn terminate(&mut self) -> io::Result<()> {
         for signal in [Signal::TERM, Signal::CONT] {
             if let Err(error) = self.signal(signal)

@@ -65,9 +65,6 @@ impl ObjectStore {
     }
 
     /// Starts the server unless it is running. The calling thread must outlive it.
-    ///
-    /// # Errors
-    /// When it cannot be launched.
     pub fn start(&mut self) -> io::Result<()> {
         if self.process.is_some() {
             return Ok(());

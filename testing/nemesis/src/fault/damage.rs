@@ -86,9 +86,6 @@ pub struct DamagedFiles {
 
 /// Applies one of `damages` to the data directory of a stopped node, but to no log that `earlier`
 /// has hit on another node. Returns `None` if there is nothing to damage.
-///
-/// # Errors
-/// When a file cannot be read or changed.
 pub fn inject(
     data: &Path,
     damages: &[Damage],
@@ -124,9 +121,6 @@ pub fn inject(
 
 /// Damages every replica of one partition, each in another batch that all of them have. The nodes
 /// must be stopped.
-///
-/// # Errors
-/// When a file cannot be read or changed.
 pub fn inject_everywhere(
     data: &[PathBuf],
     damages: &[Damage],

@@ -15,9 +15,6 @@ use rustix::mount::{MountFlags, mount};
 const PIECES: [u64; 4] = [64 << 20, 1 << 20, 1 << 16, 1 << 12];
 
 /// Mounts an in-memory file system of this many MiB on a directory.
-///
-/// # Errors
-/// When the mount fails.
 pub fn mount_small(directory: &Path, mib: u64) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
     let size = std::ffi::CString::new(format!("size={mib}m"))?;
@@ -25,9 +22,6 @@ pub fn mount_small(directory: &Path, mib: u64) -> io::Result<()> {
 }
 
 /// Fills the file system of a directory, and returns the path of the ballast file.
-///
-/// # Errors
-/// When the file cannot be created.
 pub fn fill(directory: &Path) -> io::Result<PathBuf> {
     let ballast = directory.with_extension("ballast");
     let file = File::create(&ballast)?;

@@ -79,9 +79,6 @@ impl FaultInjector {
     }
 
     /// Starts the store and the nodes that are not running.
-    ///
-    /// # Errors
-    /// When a broker cannot be launched.
     pub fn start(&mut self) -> io::Result<()> {
         self.store.as_mut().map_or(Ok(()), ObjectStore::start)?;
         if let Some(network) = &self.network {
@@ -169,9 +166,6 @@ impl FaultInjector {
     }
 
     /// Stops a node and selects the previous or the current release for its next start.
-    ///
-    /// # Errors
-    /// When it cannot be killed.
     pub fn switch_release(&mut self, node: NodeId, is_previous: bool) -> io::Result<()> {
         self.members.set_rolled_back(node, is_previous);
         self.kill(node)
@@ -251,9 +245,6 @@ impl FaultInjector {
     }
 
     /// Ends a fault. Nodes that it stopped run again after [`Self::start`].
-    ///
-    /// # Errors
-    /// When it cannot be healed.
     pub fn heal(&mut self, kind: Kind, victim: NodeId) -> io::Result<()> {
         if let Some(network) = &mut self.network {
             network.heal()?;

@@ -22,9 +22,6 @@ pub fn require_strace() -> io::Result<()> {
 }
 
 /// Makes all syncs of a process fail from now on.
-///
-/// # Errors
-/// When it cannot be traced.
 pub fn inject_sync_errors(id: u32) -> io::Result<ChildProcess> {
     let mut strace = Command::new("strace");
     strace

@@ -46,9 +46,6 @@ pub struct CompactedTable {
 
 impl CompactedTable {
     /// Writes transactions until `is_over` is set.
-    ///
-    /// # Errors
-    /// When a client cannot be created.
     pub fn write(
         &self,
         settings: &ClientSettings,
@@ -88,9 +85,6 @@ impl CompactedTable {
     }
 
     /// Audits the table until `is_over` is set.
-    ///
-    /// # Errors
-    /// When a client cannot be created.
     pub fn audit_until(&self, settings: &ClientSettings, is_over: &AtomicBool) -> KafkaResult<()> {
         while !is_over.load(Ordering::Relaxed) {
             self.audit(settings)?;
@@ -100,9 +94,6 @@ impl CompactedTable {
     }
 
     /// Runs a final audit, and returns the verdict on all audits.
-    ///
-    /// # Errors
-    /// When a client cannot be created.
     pub fn finish(&self, settings: &ClientSettings) -> KafkaResult<TableVerdict> {
         let mut is_complete = false;
         for _ in 0..FINAL_ATTEMPTS {

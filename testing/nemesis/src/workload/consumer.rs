@@ -38,9 +38,6 @@ pub enum Start {
 }
 
 /// Reads until `is_over` is set.
-///
-/// # Errors
-/// When a client cannot be created.
 pub fn run(
     settings: &ClientSettings,
     history: &HistoryRecorder,
@@ -104,9 +101,6 @@ impl AssignedReader {
 }
 
 /// Creates a consumer of all partitions that starts at `start`.
-///
-/// # Errors
-/// When it cannot be created.
 pub fn assigned(settings: &ClientSettings, group: &str, start: Start) -> KafkaResult<BaseConsumer> {
     let consumer: BaseConsumer = settings.consumer(group).create()?;
     let mut list = TopicPartitionList::new();

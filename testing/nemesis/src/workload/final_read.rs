@@ -18,9 +18,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_RECORDS: usize = 10_000;
 
 /// Reads all partitions; returns whether it reached the end of each.
-///
-/// # Errors
-/// When the client cannot be created.
 pub fn run(settings: &ClientSettings, history: &HistoryRecorder) -> KafkaResult<bool> {
     let mut recorder = history.client_recorder();
     let consumer: BaseConsumer =

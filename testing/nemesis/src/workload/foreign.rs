@@ -37,9 +37,6 @@ pub enum Language {
 pub type ProducerCommand = Vec<PathBuf>;
 
 /// Downloads the dependencies of a program, so that it can be built without a network.
-///
-/// # Errors
-/// When that fails.
 pub fn fetch(language: Language) -> io::Result<()> {
     match language {
         // The build uses jars that are already on this machine.

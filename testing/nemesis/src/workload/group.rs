@@ -14,9 +14,6 @@ use crate::history::recorder::HistoryRecorder;
 const GROUP: &str = "nemesis-group";
 
 /// Reads as a member of the group until `is_over` is set.
-///
-/// # Errors
-/// When the client cannot be created.
 pub fn run(
     settings: &ClientSettings,
     history: &HistoryRecorder,

@@ -25,9 +25,6 @@ const PAUSE: Duration = Duration::from_millis(5);
 const LAST: Duration = Duration::from_secs(125);
 
 /// Sends `rate` records per second until `is_over` is set, then waits for the acknowledgements.
-///
-/// # Errors
-/// When the client cannot be created.
 pub fn run(
     settings: &ClientSettings,
     history: &HistoryRecorder,

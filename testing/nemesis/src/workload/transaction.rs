@@ -35,9 +35,6 @@ const ABORTED_IN: u64 = 8;
 const MAX_READ: usize = 20;
 
 /// Runs transactions back to back until `is_over` is set.
-///
-/// # Errors
-/// When a client cannot be created.
 pub fn run(
     settings: &ClientSettings,
     history: &HistoryRecorder,
