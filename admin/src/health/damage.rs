@@ -18,6 +18,8 @@ pub struct DamageReport {
     pub start_offset: i64,
     /// The offset after the last unreadable one.
     pub end_offset: i64,
+    /// The start and end of the later offsets that are withheld until it is repaired or skipped.
+    pub unconfirmed: Option<(i64, i64)>,
     /// What is wrong with the file.
     pub cause: String,
     /// Why the repair has failed so far; empty before the first attempt.

@@ -311,6 +311,7 @@ impl LiveSharePartition {
             max_bytes: limits.max_bytes.min(expected.saturating_add(LEAST_READ_BYTES)),
             at_least_one_batch: limits.at_least_one_batch,
             skips_empty: false,
+            includes_unconfirmed: false,
         };
         let tiering = &self.context.tiering;
         let found = tiering.try_read(&self.partition, from, limit).await?;

@@ -114,7 +114,7 @@ fn as_json(verified: &[(VerifiedLog, LogPath)]) -> Value {
             "position": range.bytes.start,
             "first_offset": offsets(range).map(|(first, _)| first),
             "last_offset": offsets(range).map(|(_, last)| last),
-            "cause": range.kind.to_string(),
+            "cause": range.cause(),
         })
     };
     let logs = verified.iter().map(|(result, log)| {
@@ -142,7 +142,7 @@ fn show(verified: &[(VerifiedLog, LogPath)], out: &mut impl Write) -> io::Result
                 offsets(range).map_or("-".to_owned(), |(first, last)| format!("{first} to {last}")),
                 range.path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
                 range.bytes.start.to_string(),
-                range.kind.to_string(),
+                range.cause(),
             ]);
         }
     }

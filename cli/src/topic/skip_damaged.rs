@@ -84,9 +84,11 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(
     unavailable.dedup();
     let undecided: Undecided =
         found.iter().flat_map(|(_, it)| &it.undecided_transactions).copied().collect_btree();
+    let unconfirmed = unconfirmed_ranges(&found, &lost);
     if !json {
         show(&lost, &unavailable, out)?;
         show_undecided(&undecided, out)?;
+        show_unconfirmed(&unconfirmed, out)?;
     }
     if !dry_run {
         if !arguments.i_accept_that_records_are_lost {
@@ -106,6 +108,7 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(
             "lost": lost.iter().map(range).collect::<Vec<_>>(),
             "unavailable_replicas": unavailable,
             "undecided_transactions": undecided,
+            "unconfirmed": unconfirmed.iter().map(range).collect::<Vec<_>>(),
             "skipped": !dry_run,
         });
         write_json(&result, out)?;
@@ -150,6 +153,26 @@ fn lost_ranges(reports: &Reports) -> Vec<Range<i64>> {
     }
     lost.sort_by_key(|offsets| offsets.start);
     lost
+}
+
+/// Returns the offsets that a replica withholds until a lost range is skipped.
+fn unconfirmed_ranges(reports: &Reports, lost: &[Range<i64>]) -> Vec<Range<i64>> {
+    let skipped = reports.iter().filter(|(_, report)| lost.iter().any(|it| overlaps(report, it)));
+    let ranges: BTreeSet<_> = skipped.filter_map(|(_, report)| report.unconfirmed).collect();
+    ranges.into_iter().map(|(start, end)| start..end).collect()
+}
+
+fn show_unconfirmed(unconfirmed: &[Range<i64>], out: &mut impl Write) -> Result<(), CliError> {
+    for offsets in unconfirmed {
+        let (first, last) = (offsets.start, offsets.end - 1);
+        writeln!(
+            out,
+            "\nOffsets {first} to {last} are unconfirmed: their batches are valid, but a producer \
+             could have\nforged them inside a lost record. Skipping keeps them, and consumers \
+             then get them."
+        )?;
+    }
+    Ok(())
 }
 
 fn show(lost: &[Range<i64>], unavailable: &[i32], out: &mut impl Write) -> Result<(), CliError> {

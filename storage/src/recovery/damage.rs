@@ -97,6 +97,8 @@ struct AfterBatch {
 pub(super) struct KeptDamage {
     /// Where the scan continues.
     pub(super) end_position: usize,
+    /// The end of the unconfirmed batches that follow.
+    pub(super) confirmed_position: usize,
     pub(super) offsets: Range<Offset>,
     /// Whether the records are intact, so that a repair needs no other replica.
     pub(super) is_header_only: bool,
@@ -158,7 +160,12 @@ impl ProvenEnd<'_> {
         match end.filter(|_| self.keeps_damage) {
             Some(end) => {
                 let offsets = point.offset..end;
-                HeaderVerdict::Damaged(KeptDamage { end_position, offsets, is_header_only: true })
+                HeaderVerdict::Damaged(KeptDamage {
+                    end_position,
+                    confirmed_position: end_position,
+                    offsets,
+                    is_header_only: true,
+                })
             }
             None => HeaderVerdict::End,
         }
@@ -266,7 +273,10 @@ impl ProvenEnd<'_> {
         let range = ranges.iter().find(|range| range.bytes.end > position as u64);
         let resumed = range.filter(|it| it.bytes.end < size as u64 && it.offsets.end >= offset);
         let damage = match (resumed, next_segment) {
-            (Some(range), _) => kept(point, range.bytes.end as usize, range.offsets.end),
+            (Some(range), _) => KeptDamage {
+                confirmed_position: range.confirmed_position as usize,
+                ..kept(point, range.bytes.end as usize, range.offsets.end)
+            },
             (None, Some(next)) if next > offset && written > 0 => kept(point, size, next),
             (None, _) => return Ok(self.damaged_end(point)),
         };
@@ -341,7 +351,12 @@ fn kept(point: ScanPoint<'_>, end_position: usize, end: Offset) -> KeptDamage {
     let stored = bytes.get(CRC_POSITION..ATTRIBUTES_POSITION);
     let is_header_only =
         bytes.len() >= HEADER_BYTES && stored == checksum.as_ref().map(|it| &it[..]);
-    KeptDamage { end_position, offsets: point.offset..end, is_header_only }
+    KeptDamage {
+        end_position,
+        confirmed_position: end_position,
+        offsets: point.offset..end,
+        is_header_only,
+    }
 }
 
 fn is_zero(bytes: &[u8]) -> bool {

@@ -121,6 +121,7 @@ pub(crate) fn recover<R: RecoveryRules>(
         producers: ProducerStateManager::default(),
         largest: TimestampOffset::NONE,
         bytes_since_index: 0,
+        confirmed_position: 0,
         is_trimmed: true,
         trimmed: Vec::new(),
         kept: Vec::new(),

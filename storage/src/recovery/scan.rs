@@ -41,6 +41,8 @@ pub(super) struct LogRecovery<'r> {
     pub(super) producers: ProducerStateManager,
     pub(super) largest: TimestampOffset,
     pub(super) bytes_since_index: usize,
+    /// The end of the segment's unconfirmed batches, which an index entry would confirm.
+    pub(super) confirmed_position: usize,
     pub(super) is_trimmed: bool,
     /// The base offsets of the segments whose files were cut, in order.
     pub(super) trimmed: Vec<Offset>,
@@ -139,7 +141,7 @@ impl LogRecovery<'_> {
         from: u64,
         next_offset: &mut Offset,
     ) -> Result<u64, StorageError> {
-        self.bytes_since_index = 0;
+        (self.bytes_since_index, self.confirmed_position) = (0, 0);
         let is_whole = from == segment.size();
         let disk = &*self.environment.disk;
         let indexes = load_indexes(disk, segment, from, *next_offset, is_whole && from > 0);
@@ -202,7 +204,9 @@ impl LogRecovery<'_> {
         }
         self.largest.observe(batch.max_timestamp(), batch.last_offset());
         segment.observe(batch.record_count());
-        if self.bytes_since_index > self.index_interval_bytes && position > 0 {
+        if self.bytes_since_index > self.index_interval_bytes
+            && position >= self.confirmed_position.max(1)
+        {
             segment.index(batch.last_offset(), position, self.largest);
             self.bytes_since_index = 0;
         }
@@ -225,6 +229,14 @@ impl LogRecovery<'_> {
         {
             point.segment.with_transactions(|index| index.push(aborted));
         }
+        if point.position == self.confirmed_position
+            && point.position > 0
+            && !damage.offsets.is_empty()
+        {
+            // The next scan needs the entry to keep the batches before it.
+            point.segment.index(point.offset, point.position, self.largest);
+        }
+        self.confirmed_position = damage.confirmed_position.max(self.confirmed_position);
         // A reader finds the next batch only through the index.
         self.bytes_since_index = self.index_interval_bytes + 1;
     }

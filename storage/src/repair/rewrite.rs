@@ -165,18 +165,25 @@ impl SegmentRewrite {
         let interval = state.config.load().index_interval_bytes as usize;
         let (mut largest, mut indexed, mut intact_bytes) = (TimestampOffset::NONE, 0, 0);
         let (mut derived, mut last_offset, mut end) = (Vec::new(), None, 0);
+        let (boundaries, mut confirmed) = (self.kept_boundaries(), 0);
         let mut visit = |position: u64, batch: &Batch<'_>| {
             if inserted.contains(&position) {
                 intact_bytes += batch.total_bytes() as u64;
             }
             last_offset = Some(batch.last_offset());
             largest.observe(batch.max_timestamp(), batch.last_offset());
-            // The entry is the next scan's evidence of where the damage ends.
-            let follows_damage = position > end;
+            if position > end {
+                confirmed = boundaries.first_from(position).unwrap_or(position);
+            }
             end = position + batch.total_bytes() as u64;
-            if position as usize - indexed > interval || follows_damage {
+            // The entry at `confirmed` is the next scan's evidence of where the damage ends.
+            if position == confirmed && position > 0
+                || position > confirmed && position as usize - indexed > interval
+            {
                 indexed = position as usize;
                 segment.index(batch.last_offset(), indexed, largest);
+            } else if end == confirmed && self.keeps_damage_at(end) {
+                segment.index(batch.next_offset(), end as usize, largest);
             }
             derived.extend(producers.as_deref_mut().and_then(|state| replay(state, batch)));
         };
@@ -218,15 +225,24 @@ impl SegmentRewrite {
         if position < start { Some(position) } else { after }
     }
 
-    /// The ends of the damaged ranges that are copied.
+    /// The ends of the damaged ranges that are copied, with their unconfirmed batches.
     fn kept_boundaries(&self) -> Boundaries {
         let mut boundaries = Boundaries::default();
         for range in self.source.integrity.damage.lock().iter() {
-            if let Some(position) = self.moved(range.bytes.end) {
-                boundaries.add(position, range.offsets.end);
+            if let Some(last) =
+                range.confirmed_position.checked_sub(1).and_then(|it| self.moved(it))
+            {
+                boundaries.add(last + 1, range.unconfirmed.end);
             }
         }
         boundaries
+    }
+
+    /// Whether damaged batches begin at a position of the new file.
+    fn keeps_damage_at(&self, position: u64) -> bool {
+        let damage = self.source.integrity.damage.lock();
+        let mut ranges = damage.iter().filter(|it| !it.bytes.is_empty() && !it.offsets.is_empty());
+        ranges.any(|it| self.moved(it.bytes.start) == Some(position))
     }
 
     /// The witnesses of the batches that are copied, which may have damage of their own.

@@ -57,6 +57,26 @@ pub struct DamagedRange {
     /// The offsets between the intact batches on both sides, without gaps that are known.
     pub offsets: Range<Offset>,
     pub kind: DamageKind,
+    /// The offsets of the valid batches after it that may be the end of a damaged record. Only
+    /// repairs read them while the range exists.
+    pub unconfirmed: Range<Offset>,
+    /// The end of those batches, or of `bytes` if there are none.
+    pub confirmed_position: u64,
+}
+
+impl DamagedRange {
+    /// Describes the damage for an operator, with the unconfirmed offsets if there are any.
+    pub fn cause(&self) -> String {
+        let Self { kind, unconfirmed: Range { start, end }, .. } = self;
+        match start < end {
+            true => format!("{kind}; unconfirmed offsets {start} to {}", end.plus(-1)),
+            false => kind.to_string(),
+        }
+    }
+
+    pub(crate) fn is_unconfirmed(&self, position: u64) -> bool {
+        (self.bytes.end..self.confirmed_position).contains(&position)
+    }
 }
 
 /// The fields of a header that the checksum does not cover.

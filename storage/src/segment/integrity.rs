@@ -42,6 +42,13 @@ impl SegmentIntegrity {
         self.was_damaged.fetch_or(!self.damage.lock().is_empty(), Ordering::AcqRel);
     }
 
+    /// The position of the unconfirmed batches at which a search for `offset` starts, if it does.
+    pub(crate) fn unconfirmed_position(&self, offset: Offset) -> Option<usize> {
+        let damage = self.was_damaged.load(Ordering::Acquire).then(|| self.damage.lock())?;
+        let range = damage.iter().find(|it| (it.offsets.end..it.unconfirmed.end).contains(&offset));
+        range.map(|range| range.bytes.end as usize)
+    }
+
     /// The position of the intact batch after the last known damage below `offset`, or 0. A search
     /// starts there, so that other replicas can get every intact batch.
     pub(super) fn position_after_damage(&self, offset: Offset, limit: usize) -> usize {

@@ -80,6 +80,7 @@ impl FetchOperation {
             max_bytes: left.bytes.min(wanted.max_bytes.max(0) as usize),
             at_least_one_batch: left.is_first,
             skips_empty: self.fetcher == FetcherKind::Consumer,
+            includes_unconfirmed: self.fetcher == FetcherKind::Tool,
         }
     }
 

@@ -57,12 +57,25 @@ pub struct ReadLimit {
     /// Skip empty batches if others follow. Many consumers need this, because they advance only by
     /// the records they receive.
     pub skips_empty: bool,
+    /// Also return [unconfirmed](crate::DamagedRange::unconfirmed) batches, for a repair.
+    pub includes_unconfirmed: bool,
 }
 
 impl ReadLimit {
     /// Creates a limit for all batches below `upper`, up to `max_bytes` but at least one.
     pub fn new(upper: Offset, max_bytes: usize) -> Self {
-        Self { upper, max_bytes, at_least_one_batch: true, skips_empty: false }
+        Self {
+            upper,
+            max_bytes,
+            at_least_one_batch: true,
+            skips_empty: false,
+            includes_unconfirmed: false,
+        }
+    }
+
+    /// As [`new`](Self::new), with unconfirmed batches.
+    pub fn for_repair(upper: Offset, max_bytes: usize) -> Self {
+        Self { includes_unconfirmed: true, ..Self::new(upper, max_bytes) }
     }
 }
 
@@ -434,6 +447,7 @@ fn offset_for_timestamp(
         let from = from.filter(|from| (segment.base_offset..state.log_end()).contains(from));
         let from = from.unwrap_or(segment.base_offset);
         check_through(state, (segment, &map), from, last)?;
+        check_confirmed(segment, from)?;
         if let Some((offset, timestamp)) = found {
             return Ok((offset < upper).then(|| found_in(state, offset, timestamp)));
         }
@@ -460,6 +474,7 @@ fn max_timestamp_offset(state: &LogState) -> Result<Option<FoundOffset>, ReadErr
     let mut found = None;
     let Some(at) = segment.locate(environment, &map, largest.offset)? else { return Ok(None) };
     check_through(state, (segment, &map), largest.offset, at.position)?;
+    check_confirmed(segment, largest.offset)?;
     segment.visit(&map, at.position..segment.limit(&map), |_, batch| {
         found = first_record(batch, start, |at| at == largest.timestamp);
         false
@@ -476,6 +491,11 @@ fn check_through(
 ) -> Result<(), ReadError> {
     let rules = || state.batch_rules(segment);
     segment.checked_end(&state.environment, map, (from, position..position + 1), rules).map(drop)
+}
+
+/// Fails if a search for `from` would begin among unconfirmed batches.
+fn check_confirmed(segment: &Segment, from: Offset) -> Result<(), ReadError> {
+    segment.integrity.unconfirmed_position(from).map_or(Ok(()), |at| Err(segment.corrupt(at)))
 }
 
 fn largest_of(state: &LogState, segment: &Arc<Segment>) -> Result<TimestampOffset, ReadError> {
@@ -570,6 +590,9 @@ fn read_now(
             // Prefault before touching any page: an unreadable page is an error here, but would be
             // a fault later.
             segment.prefault(environment, &map, from, limit.max_bytes)?;
+        }
+        if !limit.includes_unconfirmed {
+            check_confirmed(segment, from)?;
         }
         match search(environment, segment, &map, from, limit)? {
             SearchOutcome::Found(at) => {

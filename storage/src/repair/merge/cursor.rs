@@ -129,7 +129,8 @@ impl ReplicaCursor {
             self.unreadable_end = range.offsets.end;
             return Ok(());
         }
-        match log.read_blocking(offsets.start, ReadLimit::new(offsets.end, LOCAL_READ_BYTES)) {
+        match log.read_blocking(offsets.start, ReadLimit::for_repair(offsets.end, LOCAL_READ_BYTES))
+        {
             Ok(slice) if slice.records.is_empty() => self.gap_end = offsets.end,
             Ok(slice) => {
                 let len = Batches::new(&slice.records).map(|batch| batch.total_bytes()).sum();

@@ -24,6 +24,11 @@ impl Boundaries {
         }
     }
 
+    /// The first recorded position that is not before `position`.
+    pub(crate) fn first_from(&self, position: u64) -> Option<u64> {
+        self.0.range(position..).next().map(|(position, _)| *position)
+    }
+
     /// Whether batches that end at `end_offset` may be those before a recorded `position`.
     pub(super) fn confirm(&self, position: u64, end_offset: Offset) -> bool {
         self.0.get(&position).is_some_and(|recorded| end_offset <= *recorded)

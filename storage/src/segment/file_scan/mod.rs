@@ -148,6 +148,10 @@ impl FileScan {
     pub(crate) fn take_missing_witnesses(&mut self) -> Vec<GapWitness> {
         let last = self.gaps.finish(self.rules.offsets.end).filter(|_| self.open.is_none());
         self.missing_witnesses.extend(last.filter(|last| !self.witnesses.contains(last)));
+        // A witness would confirm its batch to the next scan.
+        for range in &self.found {
+            self.missing_witnesses.retain(|it| !range.is_unconfirmed(it.position));
+        }
         std::mem::take(&mut self.missing_witnesses)
     }
 
@@ -292,6 +296,8 @@ impl FileScan {
 
     fn range(&self, start: u64, kind: DamageKind, offsets: Range<Offset>) -> DamagedRange {
         let (path, segment) = (self.path.clone(), self.rules.offsets.start);
-        DamagedRange { path, segment, bytes: start..self.position, offsets, kind }
+        let (unconfirmed, confirmed_position) = (offsets.end..offsets.end, self.position);
+        let bytes = start..self.position;
+        DamagedRange { path, segment, bytes, offsets, kind, unconfirmed, confirmed_position }
     }
 }

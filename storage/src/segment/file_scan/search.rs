@@ -10,7 +10,8 @@
 //!   the damage.
 //!
 //! A forged batch that ends with the last byte of the batch around it, and has offsets of that
-//! batch, is the same on the disk as one of the log. The repair from another replica replaces it.
+//! batch, is the same on the disk as one of the log. The batches before the recorded position are
+//! therefore unconfirmed, and must get neither an index entry nor a witness.
 
 use std::io;
 
@@ -58,7 +59,7 @@ impl FileScan {
             // The damaged batch would have had no offset.
             Some(start + len)
         } else {
-            self.end_of_unconfirmed(start)?
+            return self.follow_batches(base_offset, found);
         };
         match nested_end {
             Some(end) => self.position = end,
@@ -106,21 +107,35 @@ impl FileScan {
         Ok(head.get(CRC_POSITION..) == Some(&crc32c(covered).to_be_bytes()))
     }
 
-    /// Returns the end of the intact batches from `start` on, unless they are proven to be real.
-    fn end_of_unconfirmed(&mut self, start: u64) -> io::Result<Option<u64>> {
+    /// Ends the damage before the batch `first` at the position, if the batches from there on lead
+    /// to a recorded position. Otherwise moves past them.
+    fn follow_batches(&mut self, base_offset: Offset, first: Option<GapWitness>) -> io::Result<()> {
+        let start = self.position;
+        if start - self.claimed.start <= LARGE_BATCH_BYTES as u64
+            && self.is_end_of_claimed(start)?
+        {
+            self.end_damage(first);
+            return Ok(());
+        }
         self.read_index()?;
         let (mut end, mut cursor) = (start, self.cursor);
         while !self.is_recorded(end, cursor.next_offset) {
             let Ok((len, next)) = self.check_at(end, cursor, &mut |_| ())? else {
-                let is_last = cursor.next_offset >= self.allocated_from
-                    && self.window.bytes(end, PREFIX_BYTES)? == [0; PREFIX_BYTES];
-                let is_near = start - self.claimed.start <= LARGE_BATCH_BYTES as u64;
-                let is_confirmed = is_last || is_near && self.is_end_of_claimed(start)?;
-                return Ok((!is_confirmed).then_some(end));
+                if cursor.next_offset >= self.allocated_from
+                    && self.window.bytes(end, PREFIX_BYTES)? == [0; PREFIX_BYTES]
+                {
+                    break;
+                }
+                self.position = end;
+                return Ok(());
             };
             (end, cursor) = (end + len, next);
         }
-        Ok(None)
+        self.end_damage(first);
+        if let Some(range) = self.found.last_mut().filter(|_| end > start) {
+            (range.unconfirmed, range.confirmed_position) = (base_offset..cursor.next_offset, end);
+        }
+        Ok(())
     }
 
     fn is_recorded(&self, position: u64, end_offset: Offset) -> bool {

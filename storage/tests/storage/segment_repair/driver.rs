@@ -94,6 +94,6 @@ fn copy<R: RepairRules>(source: &LogReader, repair: &mut LogRepair<R>) -> Result
 }
 
 fn fetch(source: &LogReader, offset: Offset) -> Option<Bytes> {
-    let limit = ReadLimit::new(source.offsets().log_end_offset, 400);
+    let limit = ReadLimit::for_repair(source.offsets().log_end_offset, 400);
     source.read(offset, limit).ok().map(|slice| slice.records)
 }

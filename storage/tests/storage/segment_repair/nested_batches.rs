@@ -5,7 +5,7 @@ use std::path::Path;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
-use milena_storage::LogRepair;
+use milena_storage::{LogRepair, ReadLimit};
 
 use super::fixture::{Replica, config, flip, positions};
 use crate::support::keyed::batches;
@@ -178,5 +178,78 @@ fn indexed_batches_between_destroyed_ones_stay_through_repairs_and_restarts() {
         repair.skip(&damage[0].offsets).unwrap();
         repair.commit().unwrap();
         replica = replica.restart(|_| ());
+    }
+}
+
+/// Every batch has one offset, except that at 1 to 5, which ends with batches at 2 to 5.
+fn with_forged_end() -> Replica {
+    let forge = |offset| {
+        let mut inner = batch(&[vec![0xff; 60]]);
+        patch::place(&mut inner, Offset(offset), LeaderEpoch(0));
+        inner
+    };
+    let forged = Vec::from_iter((2..6).flat_map(forge));
+    let mut outer = BatchBuilder::new(BatchOptions::default());
+    for _ in 0..4 {
+        outer.append(NOW, None, Some(b"outer"), &[]);
+    }
+    outer.append(NOW, None, Some(b"outer"), &[("last", Some(&forged[..]))]);
+    let mut replica = Replica::new(config());
+    append(&mut replica.log, &[vec![1; 9]]).unwrap();
+    replica.log.append_as_leader(&outer.build().unwrap(), context(0)).unwrap();
+    (6..12).for_each(|number| _ = append(&mut replica.log, &[vec![number; 9]]).unwrap());
+    replica.settle();
+    replica
+}
+
+fn skip_last_range(replica: &Replica) {
+    let damage = replica.scrub().pop().unwrap();
+    let mut repair = LogRepair::begin(&replica.log.reader(), &damage).unwrap();
+    repair.skip(&damage.offsets).unwrap();
+    repair.commit().unwrap();
+}
+
+#[test]
+fn batches_that_may_end_a_destroyed_one_are_withheld_until_it_is_repaired_or_skipped() {
+    let served = |replica: &Replica| {
+        Vec::from_iter((0..8).filter(|it| !replica.read_from(Offset(*it)).0.is_empty()))
+    };
+    for (rebuilds_index, is_skipped) in [(false, false), (true, false), (true, true)] {
+        let replica = with_forged_end();
+        let starts = positions(&replica.segments()[0]);
+        let checkpoint = replica.root.path().join("milena-tail-checkpoint");
+        let replica = replica.restart(|files| {
+            let mut bytes = std::fs::read(&files[0]).unwrap();
+            bytes[starts[1]..][..64].fill(0xa5);
+            bytes[starts[6] + 70] ^= 1;
+            std::fs::write(&files[0], bytes).unwrap();
+            if rebuilds_index {
+                std::fs::remove_file(checkpoint).unwrap();
+            }
+        });
+        let assert_withheld = |replica: &Replica| {
+            assert!(!served(replica).iter().any(|it| (1..6).contains(it)), "before a scan");
+            let cause = replica.scrub()[0].cause();
+            assert_eq!(cause, "unreadable batch header; unconfirmed offsets 2 to 5");
+            let limit = ReadLimit::for_repair(Offset(6), 1);
+            assert_eq!(
+                replica.log.reader().read(Offset(3), limit).unwrap().first_offset,
+                Offset(3)
+            );
+            assert_eq!(served(replica), [0, 6, 7]);
+        };
+        assert_withheld(&replica);
+        skip_last_range(&replica);
+        assert_withheld(&replica);
+        let replica = replica.restart(|_| ());
+        assert_withheld(&replica);
+        if is_skipped {
+            skip_last_range(&replica);
+        } else {
+            let source = with_forged_end();
+            assert_eq!(replica.repair_from(&source), Ok(()));
+            assert!(batches(&replica.log)[..6] == batches(&source.log)[..6]);
+        }
+        assert_eq!((served(&replica).len(), replica.scrub()), (8, vec![]));
     }
 }

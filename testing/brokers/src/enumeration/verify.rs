@@ -117,8 +117,25 @@ impl Verification {
         self.step(&format!("{source:?}"), async |session, pending| {
             let offsets = pending.iter().map(|it| (it.partition, readings[&it.partition].next));
             let responses = session.fetch(source, offsets).await;
+            // The pass over the replica itself must find the records that consumers do not get.
+            let may_be_withheld = |it: &&Expectation| {
+                let code = responses.get(&it.partition).map(|response| response.error_code);
+                matches!(source, Source::Leader(ReadUncommitted))
+                    && !it.is_whole()
+                    && code == Some(ErrorCode::KAFKA_STORAGE_ERROR)
+            };
+            let health = match pending.iter().any(may_be_withheld) {
+                true => check_cluster(&session.admin).await.ok(),
+                false => None,
+            };
             let advance = |expected: &&Expectation| {
                 let reading = readings.get_mut(&expected.partition).expect("each has a reading");
+                if let Some(health) = health.as_ref().filter(|_| may_be_withheld(expected))
+                    && is_unconfirmed(&health.diagnosis, expected.partition, reading.next)
+                {
+                    reading.next += 1;
+                    return Verdict::Advanced;
+                }
                 reading.advance(expected, responses.get(&expected.partition))
             };
             pending.iter().map(advance).collect()
@@ -287,7 +304,8 @@ fn judge_health(
     let items = diagnosis.findings.iter().flat_map(|finding| &finding.which);
     let is_about = |item: &&String| item.split([' ', ':', ',']).any(|word| word == name);
     let about: Vec<&String> = items.filter(is_about).collect();
-    if let Some(offset) = missing.iter().find(|at| !about.iter().any(|it| names_offset(it, **at))) {
+    let is_named = |at| about.iter().any(|it| names_offset(split_unconfirmed(it).0, at));
+    if let Some(offset) = missing.iter().find(|at| !is_named(**at)) {
         return Verdict::Waiting(format!("does not name offset {offset}: {about:?}"));
     }
     if missing.is_empty() && !expected.is_in_doubt && !about.is_empty() {
@@ -306,6 +324,17 @@ fn judge_health(
         }
     }
     Verdict::Passed
+}
+
+/// Returns whether health names an offset as withheld until the damage before it is skipped.
+fn is_unconfirmed(diagnosis: &Diagnosis, partition: Partition, offset: i64) -> bool {
+    let name = format!("{partition} ");
+    let mut items = diagnosis.findings.iter().flat_map(|finding| &finding.which);
+    items.any(|it| it.starts_with(&name) && names_offset(split_unconfirmed(it).1, offset))
+}
+
+fn split_unconfirmed(item: &str) -> (&str, &str) {
+    item.split_once("; unconfirmed").unwrap_or((item, ""))
 }
 
 /// Returns whether a text such as `offsets 4 to 7`, `offset 4` or `offsets from 4` has an offset.

@@ -225,10 +225,12 @@ async fn report_transactions(
 /// Returns the existing report for a range, or creates and logs a new one.
 fn report(partition: &Partition, range: &DamagedRange, known: &[DamageReport]) -> DamageReport {
     let offsets @ (start_offset, end_offset) = (range.offsets.start.0, range.offsets.end.0);
+    let unconfirmed =
+        Some((range.unconfirmed.start.0, range.unconfirmed.end.0)).filter(|it| it.0 < it.1);
     if let Some(known) = known.iter().find(|it| (it.start_offset, it.end_offset) == offsets) {
-        return known.clone();
+        return DamageReport { cause: range.cause(), unconfirmed, ..known.clone() };
     }
-    let (path, position, cause) = (range.path.display(), range.bytes.start, range.kind.to_string());
+    let (path, position, cause) = (range.path.display(), range.bytes.start, range.cause());
     error!(
         %partition,
         start_offset,
@@ -239,7 +241,15 @@ fn report(partition: &Partition, range: &DamagedRange, known: &[DamageReport]) -
         "the log is damaged; these offsets are not served until they are repaired"
     );
     let (topic, partition) = (partition.topic().to_string(), partition.index().0);
-    DamageReport { topic, partition, start_offset, end_offset, cause, ..DamageReport::default() }
+    DamageReport {
+        topic,
+        partition,
+        start_offset,
+        end_offset,
+        unconfirmed,
+        cause,
+        ..DamageReport::default()
+    }
 }
 
 fn log_loss(range: &DamagedRange, report: &DamageReport) {
