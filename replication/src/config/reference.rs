@@ -12,7 +12,7 @@ const HEAD: &str = "\
 # Configuration
 
 This page is generated from the declarations in the code. To regenerate it, run `UPDATE=1 cargo \
-test -p milena-broker configuration_page`.
+test --workspace --lib configuration_page`.
 
 A node needs no configuration. It reads settings from four sources, each of which overrides the \
 ones before it:

@@ -364,7 +364,7 @@ mod tests {
 
     const HEAD: &str = "# Protocol support\n\n\
         This page is generated from the code. To regenerate it, run \
-        `UPDATE=1 cargo test -p milena-broker protocol_support`.\n\n\
+        `UPDATE=1 cargo test --workspace --lib protocol_support`.\n\n\
         The supported versions of each API. Any other request closes the connection, as in \
         Apache Kafka 4.4.0. Only Milena has DescribeNodeStatus, which reports a \
         broker's health and recent metrics, and ExecuteCommand, which carries an operator's \
