@@ -53,7 +53,10 @@ pub(super) fn plan_skip(
     }
     let before = producer_replay::as_of(state, lost.start)?;
     let mut open = before.active();
+    // After a partial repair, the damaged bytes still begin with the batches that it has replaced.
+    let is_own_head = len <= MARKER_BYTES as u64 || head.starts_with(&lost.start.0.to_be_bytes());
     if is_one_offset
+        && is_own_head
         && let Some(marker) = correct_marker(head).or_else(|| match_marker(head, &open))
     {
         plan.markers.insert(lost.start, marker);

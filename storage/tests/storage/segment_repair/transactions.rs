@@ -188,6 +188,24 @@ fn check_skip(script: &str, bumps: bool, lost: &[usize], evidence: Evidence) -> 
 }
 
 #[test]
+fn the_remains_of_a_repaired_marker_do_not_replace_the_next_one() {
+    let replica = scripted("wWcAWC", false);
+    let (committed, commit) = (replica.committed(), replica.read_from(Offset(2)).0.remove(0));
+    (2..4).for_each(|n| damage_batch(&replica.segments()[0], n));
+    let damage = replica.scrub().remove(0);
+    assert_eq!(damage.offsets, Offset(2)..Offset(4));
+    let mut repair = LogRepair::begin(&replica.log.reader(), &damage).unwrap();
+    repair.accept(&commit).unwrap();
+    repair.commit().unwrap();
+
+    let damage = replica.scrub().remove(0);
+    let mut repair = LogRepair::begin(&replica.log.reader(), &damage).unwrap();
+    assert_eq!(repair.skip(&damage.offsets), Ok(Some(Offset(3)..Offset(4))));
+    repair.commit().unwrap();
+    assert_eq!((replica.scrub(), replica.committed()), (vec![], committed));
+}
+
+#[test]
 fn skipping_changes_the_outcome_only_of_the_transactions_that_it_names() {
     for evidence in [Evidence::Memory, Evidence::Files, Evidence::Snapshot, Evidence::None] {
         for (script, bumps) in
