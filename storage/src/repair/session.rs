@@ -75,6 +75,8 @@ enum RepairScope {
         has_later_gap: Option<bool>,
         /// The offsets of the abort markers among the new batches.
         aborts: Vec<Offset>,
+        /// The offsets for which the result of another replica's skip is accepted.
+        skipped: Range<Offset>,
     },
     /// All sealed segments.
     Log { current: usize, producers: ProducerStateManager },
@@ -103,6 +105,7 @@ impl LogRepair {
             is_identical: true,
             has_later_gap: None,
             aborts: Vec::new(),
+            skipped: Offset::ZERO..Offset::ZERO,
         };
         Ok(Self::new(state, damage.offsets.clone(), vec![rewrite], scope))
     }
@@ -238,7 +241,7 @@ impl<R: RepairRules> LogRepair<R> {
         if base < end && !R::is_copy(self.rules.has_expected_epoch(batch)) {
             return Err(RepairError::Rejected("it has records of another leader epoch"));
         }
-        let RepairScope::Range { damage, remains, is_identical, has_later_gap, .. } =
+        let RepairScope::Range { damage, remains, is_identical, has_later_gap, skipped, .. } =
             &mut self.scope
         else {
             if base < end {
@@ -247,6 +250,12 @@ impl<R: RepairRules> LogRepair<R> {
             self.next = end;
             return Ok(());
         };
+        let is_skipped = skipped.contains(&base) && batch.next_offset() <= skipped.end;
+        let is_substitute = fill::is_placeholder(batch) || batch.attributes().is_control();
+        if base == wanted && is_skipped && is_substitute {
+            *is_identical = false;
+            return self.push(batch);
+        }
         let inserted = self.segments.first().map_or(0, |segment| segment.inserted_bytes);
         let position = damage.bytes.start + inserted;
         let old = remains.bytes(position, batch.total_bytes());
@@ -332,6 +341,14 @@ impl<R: RepairRules> LogRepair<R> {
             };
             segment.finish(Vec::new(), Some(&mut *producers))?;
             *current += 1;
+        }
+    }
+
+    /// Lets [`accept`](Self::accept) take the batches with which another replica has skipped
+    /// `lost`, so that transactions have the same outcome on both.
+    pub fn allow_skipped(&mut self, lost: Range<Offset>) {
+        if let RepairScope::Range { skipped, .. } = &mut self.scope {
+            *skipped = lost;
         }
     }
 

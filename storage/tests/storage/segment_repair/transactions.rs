@@ -225,6 +225,25 @@ fn skipping_changes_the_outcome_only_of_the_transactions_that_it_names() {
 }
 
 #[test]
+fn a_replica_without_evidence_takes_the_outcome_from_one_that_has_skipped() {
+    let [first, second] = [Evidence::Memory, Evidence::None]
+        .map(|evidence| lose_batches(scripted("wwwc", false), &[1], evidence));
+    let begin = |it: &Replica| LogRepair::begin(&it.log.reader(), &it.scrub()[0]).unwrap();
+    let (lost, mut repair) = (Offset(1)..Offset(2), begin(&first));
+    repair.skip(&lost).unwrap();
+    repair.commit().unwrap();
+    assert!(first.scrub().is_empty());
+
+    let (skipped, mut repair) = (first.read_from(lost.start).0.concat(), begin(&second));
+    assert_eq!(repair.plan_skip(&lost).unwrap().undecided.len(), 1);
+    assert!(repair.accept(&skipped).is_err(), "only an operator gives up records");
+    repair.allow_skipped(lost);
+    repair.accept(&skipped).unwrap();
+    repair.commit().unwrap();
+    assert_eq!((second.scrub(), second.committed()), (vec![], first.committed()));
+}
+
+#[test]
 fn one_offset_that_may_end_either_of_two_transactions_is_skipped_only_if_epochs_tell_which() {
     for bumps in [false, true] {
         assert_eq!(check_skip("wWawWcC", bumps, &[2], Evidence::None), bumps);

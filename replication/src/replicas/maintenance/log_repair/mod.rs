@@ -151,7 +151,9 @@ async fn repair_partition(
             let known = report.undecided_transactions.clone();
             let is_confirmed = report_transactions(partition, range, report).await
                 && report.undecided_transactions.iter().all(|it| known.contains(it));
-            skip = skip.filter(|_| is_confirmed);
+            if !is_confirmed {
+                (skip, log.skip) = (None, None);
+            }
         }
         match sources.repair(range, skip).await {
             RepairOutcome::Repaired { offsets, source } => {

@@ -102,11 +102,33 @@ impl<'a> RepairSources<'a> {
                 (repair, None) => repair,
             };
         }
-        let skipped = on_disk(move || {
-            let skipped = skip.map(|lost| repair.skip(&lost)).transpose()?.flatten();
+        let Some(lost) = skip else { return Ok(failures.into_outcome()) };
+        let skipped = self.skip(repair, lost).await?;
+        Ok(skipped.map_or_else(|| failures.into_outcome(), RepairOutcome::Skipped))
+    }
+
+    /// Skips offsets as another replica has, or else by this one's evidence, and returns them.
+    async fn skip(
+        &mut self,
+        mut repair: LogRepair,
+        lost: Range<Offset>,
+    ) -> Result<Option<Range<Offset>>, RepairError> {
+        let Some(start) = repair.next_offset().filter(|it| lost.contains(it)) else {
+            return Ok(None);
+        };
+        repair.allow_skipped(lost.clone());
+        for replica in self.replicas() {
+            (repair, _) = self.copy(replica, repair).await?;
+            if repair.can_commit() {
+                let replaced = on_disk(move || repair.commit()).await?;
+                return Ok(Some(start..replaced.end.min(lost.end)));
+            }
+        }
+        on_disk(move || {
+            let skipped = repair.skip(&lost)?;
             skipped.map(|offsets| repair.commit().map(|_| offsets)).transpose()
-        });
-        Ok(skipped.await?.map_or_else(|| failures.into_outcome(), RepairOutcome::Skipped))
+        })
+        .await
     }
 
     /// Collects the batches of one range. Also returns their source if they can be committed.
