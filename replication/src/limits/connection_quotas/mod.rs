@@ -315,8 +315,9 @@ impl ConnectionQuotaState {
         else {
             return false;
         };
-        self.groups(&listener).for_each(|group| group.closing += 1);
-        closer.is_notified.store(true, Ordering::Release);
+        if !closer.is_notified.swap(true, Ordering::AcqRel) {
+            self.groups(&listener).for_each(|group| group.closing += 1);
+        }
         closer.reported.notify_one();
         true
     }

@@ -172,3 +172,14 @@ async fn a_lowered_limit_closes_connections_that_become_idle() {
     assert!(silence.is_notified());
     assert!(!second.mark_idle(ConnectionPriority::Client).is_notified());
 }
+
+/// A connection can finish its admission just as it is evicted, and become idle again.
+#[tokio::test]
+async fn a_connection_that_is_evicted_twice_frees_one_slot() {
+    let connections = ConnectionQuotas::new(allowed(3, 10));
+    let [first, second, _busy] = [(); 3].map(|()| taken(&connections));
+    connections.allow(allowed(1, 10));
+    drop(first.mark_idle(ConnectionPriority::Unidentified));
+    drop(first.mark_idle(ConnectionPriority::Client));
+    assert!(second.mark_idle(ConnectionPriority::Client).is_notified());
+}
