@@ -41,6 +41,7 @@ const MOVED: &[(&str, &str)] = &[
     ("membership::reachability", "background::reachability"),
     ("membership::registration", "registration"),
     ("network::truststores", "background::truststores"),
+    ("network::zookeeper", "network::zookeeper::listener"),
     ("node::audit_topic", "background::audit_topic"),
     ("node::client_metrics_export", "background::client_metrics"),
     ("node::debug::socket", "debug::socket"),

@@ -19,6 +19,7 @@ use milena_protocol::api::create_topics::{
     CreateTopicsTopicResult,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::config::ConfigWarning;
 use milena_replication::request::RequestContext;
@@ -45,9 +46,14 @@ async fn decide(
 ) -> CreateTopicsResponse {
     let mut response = CreateTopicsResponse::default();
     let (topics, validate_only) = (std::mem::take(&mut request.topics), request.validate_only);
+    // The controller rejects too many topics, and those that are named twice.
     let is_within_limit = topics.len() <= MAX_CHANGES;
+    let mut seen = BTreeSet::new();
+    let names = topics.iter().map(|topic| topic.name.clone());
+    let repeated: BTreeSet<Text> = names.filter(|it| !seen.insert(it.clone())).collect_btree();
     for topic in topics {
-        let Some(command) = legacy::command_in_topic(&topic).filter(|_| is_within_limit) else {
+        let is_valid = is_within_limit && !repeated.contains(&topic.name);
+        let Some(command) = legacy::command_in_topic(&topic).filter(|_| is_valid) else {
             request.topics.push(topic);
             continue;
         };

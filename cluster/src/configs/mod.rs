@@ -11,8 +11,8 @@
 //! takes effect: `resolver.broker(broker_keys::NUM_PARTITIONS)`, `resolver.topic(name,
 //! topic_keys::RETENTION_MS)` or, if it is fixed at startup, `config.get(broker_keys::NODE_ID)`.
 //! Validation, `milena config explain`, DescribeConfigs and `docs/reference/configuration.md` are
-//! derived from the row; `UPDATE=1 cargo test -p milena-broker configuration_page` regenerates the
-//! page. Mark a key that Kafka does not list as `unlisted`; for any other, update the number of
+//! derived from the row; `UPDATE=1 cargo test --workspace --lib configuration_page` regenerates
+//! the page. Mark a key that Kafka does not list as `unlisted`; for any other, update the number of
 //! Kafka's keys in the test in `table.rs`.
 //!
 //! **To implement a key of Kafka that has no effect yet**, remove `without_effect` or `protects`
