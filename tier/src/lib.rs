@@ -38,4 +38,5 @@ pub use outdated::{
 };
 pub use presence::first_lost_object;
 pub use read::{RemoteSlice, TierReader};
-pub use writer::{FolderCheck, TierWriter};
+pub use writer::TierWriter;
+pub use writer::audit::FolderCheck;

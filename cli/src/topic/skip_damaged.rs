@@ -158,7 +158,7 @@ fn lost_ranges(reports: &Reports) -> Vec<Range<i64>> {
 /// Returns the offsets that a replica withholds until a lost range is skipped.
 fn unconfirmed_ranges(reports: &Reports, lost: &[Range<i64>]) -> Vec<Range<i64>> {
     let skipped = reports.iter().filter(|(_, report)| lost.iter().any(|it| overlaps(report, it)));
-    let ranges: BTreeSet<_> = skipped.filter_map(|(_, report)| report.unconfirmed).collect();
+    let ranges: BTreeSet<_> = skipped.filter_map(|(_, report)| report.unconfirmed).collect_btree();
     ranges.into_iter().map(|(start, end)| start..end).collect()
 }
 

@@ -3,7 +3,7 @@
 //! Every method can be cancelled or fail at any point, and can then be called again. An object is
 //! deleted only after a manifest has been seen that rules out its return.
 
-mod audit;
+pub(crate) mod audit;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,6 @@ use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, Timestamp};
 use tokio::time::Instant;
 
-pub use self::audit::FolderCheck;
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::format::object::ObjectContent;
 use crate::format::{manifest, object};
