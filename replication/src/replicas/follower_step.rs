@@ -306,7 +306,7 @@ impl<'a> FollowerStep<'a> {
     }
 
     fn restart_log_at(&mut self, start: Offset) -> Result<(), StepEnd> {
-        let begun = self.log.truncate_fully_and_start_at(start, self.time.appended_at);
+        let begun = self.log.reset_as_follower(start, self.time.appended_at);
         begun.map_err(|error| self.storage_failed(&error))
     }
 

@@ -12,7 +12,7 @@
 
 use std::sync::atomic::Ordering;
 
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Timestamp};
 
 use crate::error::StorageError;
 use crate::index::leader_epochs::{EpochEntry, LeaderEpochHistory};
@@ -21,6 +21,17 @@ use crate::log::state::LogState;
 use crate::log::writer::Log;
 
 impl Log {
+    /// Empties a follower's log and restarts it at `start`. A tiered log stores that start, unless
+    /// it is only assumed, because the manifest may still list records that the leader has deleted.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub fn reset_as_follower(&mut self, start: Offset, now: Timestamp) -> Result<(), StorageError> {
+        let is_assumed = self.state.remote.assumes_start() && start <= self.log_start_offset();
+        self.truncate_fully_and_start_at(start, now)?;
+        if is_assumed { Ok(()) } else { self.state.note_deleted_records() }
+    }
+
     /// Replaces a damaged history of leader epochs, oldest first. Recovery cannot check those of
     /// the records that are only in the remote tier.
     pub fn replace_epochs(&mut self, entries: &[EpochEntry]) {
@@ -91,7 +102,7 @@ impl LogState {
         Ok(())
     }
 
-    /// Updates the stored start of both tiers after retention has deleted records.
+    /// Updates the stored start of both tiers after records were deleted.
     pub(crate) fn note_deleted_records(&self) -> Result<(), StorageError> {
         if !self.remote.is_tiered() && !self.remote.has_file.load(Ordering::Acquire) {
             return Ok(());

@@ -142,3 +142,8 @@ fn no_manifest_is_claimed_without_the_token_when_a_mount_returns() {
 fn no_flush_succeeds_before_the_node_has_taken_its_token_from_a_snapshot() {
     assert_eq!(violation(&mut simulation(9382)), None);
 }
+
+#[test]
+fn a_new_replica_remembers_a_trim_that_the_manifest_lacks() {
+    assert_eq!(violation(&mut simulation(9927)), None);
+}
