@@ -194,7 +194,8 @@ impl LogState {
     /// Syncs the segments up to an offset.
     pub(crate) fn flush(&self, upto: Offset) -> Result<(), StorageError> {
         let upto = upto.min(self.log_end());
-        while self.recovery_point() < upto {
+        // A truncation may lower the log end meanwhile.
+        while self.recovery_point() < upto.min(self.log_end()) {
             let mut sync = self.sync.lock();
             if sync.running {
                 self.sync_ended.wait(&mut sync);

@@ -753,3 +753,30 @@ fn a_fresh_batch_after_a_pause_is_read_without_blocking() {
     append(&mut log, &[value(1)]).unwrap();
     assert!(!log.reader().may_block(Offset(1), limit(Offset(2), 1 << 20, true)));
 }
+
+/// A stopping node appends nothing that would reach the flush's offset again.
+#[test]
+fn a_flush_ends_if_the_log_is_truncated_below_its_offset() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    for number in 0..30 {
+        append(&mut log, &[value(number)]).unwrap();
+        let last = append(&mut log, &[value(number)]).unwrap().last_offset;
+        let (done, results) = std::sync::mpsc::channel();
+        let barrier = Arc::new(std::sync::Barrier::new(5));
+        for _ in 0..4 {
+            let (flush, done, barrier) = (log.flush_handle(), done.clone(), barrier.clone());
+            std::thread::spawn(move || {
+                barrier.wait();
+                done.send(flush.flush(last.plus(1)))
+            });
+        }
+        barrier.wait();
+        log.truncate_to(last, NOW).unwrap();
+        for _ in 0..4 {
+            let timeout = std::time::Duration::from_secs(20);
+            results.recv_timeout(timeout).expect("the flush does not end").unwrap();
+        }
+    }
+}
