@@ -10,7 +10,7 @@ const MAX_DELAY: Duration = Duration::from_millis(50);
 /// About the time in which a fast disk writes a chunk of the write buffer.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Waits until the log's disk has caught up, at most [`MAX_DELAY`].
+/// Waits until the log's disk has caught up, at most `MAX_DELAY`.
 pub async fn wait_for_disk(log: &LogReader) {
     let deadline = Instant::now() + MAX_DELAY;
     while log.is_congested() && Instant::now() < deadline {

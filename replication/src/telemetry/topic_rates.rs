@@ -1,7 +1,7 @@
 //! Per-topic throughput and size on this node, with a history of the last hour.
 //!
 //! The rates come from the counters that each request updates anyway, so they add no per-record
-//! cost. Only topics that change have samples: at most [`MAX_HISTORIES`], about 10 MB in all.
+//! cost. Only topics that change have samples: at most `MAX_HISTORIES`, about 10 MB in all.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -199,7 +199,7 @@ impl Partition {
         state.log_changed();
     }
 
-    /// Returns the file in which [`Self::report_loss`] has reported records, until an operator
+    /// Returns the file in which `report_loss` has reported records, until an operator
     /// deletes it. Blocks.
     pub fn unacknowledged_loss(&self) -> Option<PathBuf> {
         let path = self.state.lock(Work::Describe).log.loss_report_path();
