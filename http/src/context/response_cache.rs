@@ -77,12 +77,12 @@ where
     K: Ord + Clone + Send + 'static,
     T: Send + Sync + 'static,
 {
-    /// Refreshes an entry, waiting at most `patience` for the response. `fetch` returns `None` if
+    /// Refreshes an entry, waiting at most `max_wait` for the response. `fetch` returns `None` if
     /// no response arrived.
     pub async fn refresh<F>(
         &self,
         key: K,
-        patience: Duration,
+        max_wait: Duration,
         fetch: impl Fn() -> F + Send + 'static,
     ) -> CachedResponse<T>
     where
@@ -106,11 +106,11 @@ where
             if !was_asking {
                 tokio::spawn(self.clone().pursue(key.clone(), fetch));
             }
-            (attempts, was_asking && now - since >= patience)
+            (attempts, was_asking && now - since >= max_wait)
         };
         // Once one page has timed out, later pages do not wait.
         if !has_waited {
-            let _ = timeout(patience, attempts.changed()).await;
+            let _ = timeout(max_wait, attempts.changed()).await;
         }
         let known = self.0.lock();
         let question = known.get(&key);
