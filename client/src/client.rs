@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::backoff::Backoff;
 use crate::connection::{Connection, ConnectionOptions, Transport};
-use crate::error::{ClientError, Refused};
+use crate::error::{BoxedResult, ClientError, Refused};
 use crate::interceptor::{RequestInterceptor, SharedInterceptor};
 use crate::metadata::{Metadata, Topic};
 
@@ -406,6 +406,14 @@ impl Client {
         {
             return Ok(open);
         }
+        self.dial_any_boxed().await
+    }
+
+    fn dial_any_boxed(&self) -> BoxedResult<'_, Arc<Connection>> {
+        Box::pin(self.dial_any())
+    }
+
+    async fn dial_any(&self) -> Result<Arc<Connection>, ClientError> {
         let mut left = self.addresses().into_iter();
         let mut dialled = JoinSet::new();
         let mut silent = BTreeSet::new();

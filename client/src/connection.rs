@@ -15,14 +15,14 @@ use milena_protocol::api::header::{RequestHeader, ResponseHeader};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::api::{ApiKey, Request, request_header_version, response_header_version};
-use milena_protocol::codec::{Reader, Writer};
+use milena_protocol::codec::{DecodeError, Reader, Writer};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::{Message, Versions};
 use socket2::SockRef;
 use tokio::time::{Instant, timeout};
 
-use crate::error::{ClientError, Refused};
+use crate::error::{BoxedResult, ClientError, Refused};
 use crate::interceptor::SharedInterceptor;
 use crate::retirement::Retirement;
 use crate::security::Security;
@@ -120,6 +120,22 @@ impl Connection {
     /// As [`Connection::open`], and when either side rejects the other's certificate or
     /// credentials.
     pub async fn open_over(
+        address: &str,
+        options: ConnectionOptions,
+        transport: &Transport,
+    ) -> Result<Self, ClientError> {
+        Self::open_boxed(address, options, transport).await
+    }
+
+    fn open_boxed<'a>(
+        address: &'a str,
+        options: ConnectionOptions,
+        transport: &'a Transport,
+    ) -> BoxedResult<'a, Self> {
+        Box::pin(Self::establish(address, options, transport))
+    }
+
+    async fn establish(
         address: &str,
         options: ConnectionOptions,
         transport: &Transport,
@@ -269,20 +285,24 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Unsupported`] if there is none.
     pub fn version_of<R: Request>(&self) -> Result<i16, ClientError> {
-        let theirs = self.versions.get(&R::NUMBER).copied();
+        self.common_version(R::KEY, R::NUMBER, R::VERSIONS)
+    }
+
+    fn common_version(&self, api: ApiKey, number: i16, ours: Versions) -> Result<i16, ClientError> {
+        let theirs = self.versions.get(&number).copied();
         theirs
-            .and_then(|theirs| highest_common_version(R::VERSIONS, theirs))
-            .ok_or_else(|| self.unsupported::<R>())
+            .and_then(|theirs| highest_common_version(ours, theirs))
+            .ok_or_else(|| self.unsupported_api(api, number, ours))
     }
 
     /// Returns the error for a request that no common version can express in full.
     pub(crate) fn unsupported<R: Request>(&self) -> ClientError {
-        ClientError::Unsupported {
-            address: self.address().to_owned(),
-            api: R::KEY,
-            ours: R::VERSIONS,
-            theirs: self.versions.get(&R::NUMBER).copied(),
-        }
+        self.unsupported_api(R::KEY, R::NUMBER, R::VERSIONS)
+    }
+
+    fn unsupported_api(&self, api: ApiKey, number: i16, ours: Versions) -> ClientError {
+        let (address, theirs) = (self.address().to_owned(), self.versions.get(&number).copied());
+        ClientError::Unsupported { address, api, ours, theirs }
     }
 
     /// Sends a request in the highest common version and waits for the response.
@@ -322,37 +342,55 @@ impl Connection {
         version: i16,
         responded: bool,
     ) -> Result<Answer<R>, ClientError> {
+        let head = RequestHead {
+            api: R::KEY,
+            number: R::NUMBER,
+            version,
+            header_version: request_header_version::<R>(version),
+        };
+        let pending =
+            self.submit_body(head, responded, &|writer| request.write(writer, version))?;
+        Ok(Answer { pending, request: PhantomData })
+    }
+
+    fn submit_body(
+        &self,
+        head: RequestHead,
+        responded: bool,
+        write_body: &dyn Fn(&mut Writer),
+    ) -> Result<PendingResponse, ClientError> {
+        let RequestHead { api, version, .. } = head;
         let encode = |correlation_id| {
             let mut writer = Writer::new();
             writer.plain().extend_from_slice(&[0; 4]);
             let header = RequestHeader {
-                api_key: R::NUMBER,
+                api_key: head.number,
                 api_version: version,
                 correlation_id,
                 client_id: Some(self.options.client_id.as_str().into()),
             };
-            header.write(&mut writer, request_header_version::<R>(version));
-            request.write(&mut writer, version);
+            header.write(&mut writer, head.header_version);
+            write_body(&mut writer);
             writer.patch_frame_length();
             writer
                 .into_chunks()
-                .map_err(|error| ClientError::Unwritable { api: R::KEY, why: error.to_string() })
+                .map_err(|error| ClientError::Unwritable { api, why: error.to_string() })
         };
         let outcome = match &self.interceptor {
-            Some(SharedInterceptor(interceptor)) if interceptor.intercepts(R::KEY) => {
+            Some(SharedInterceptor(interceptor)) if interceptor.intercepts(api) => {
                 let frame = Bytes::from(encode(0)?.concat()).slice(4..);
                 interceptor.submit(self.verified_broker.get().copied(), frame)
             }
             _ => self.wire.submit(responded, encode)?,
         };
-        Ok(Answer {
+        Ok(PendingResponse {
             wire: Arc::clone(&self.wire),
             throttle: Arc::clone(&self.throttle),
             limit: self.options.request_timeout,
             outcome,
+            api,
             version,
             responded,
-            request: PhantomData,
         })
     }
 
@@ -367,8 +405,9 @@ impl Connection {
                 client_software_version: env!("CARGO_PKG_VERSION").into(),
                 ..Default::default()
             };
-            let reply = self.submit(&request, version)?.bytes(self.options.connect_timeout);
-            let response = self.read_versions(reply.await?, version)?;
+            let mut pending = self.submit(&request, version)?.pending;
+            let bytes = pending.receive(self.options.connect_timeout).await?;
+            let response = self.read_versions(bytes, version)?;
             if response.error_code == ErrorCode::UNSUPPORTED_VERSION && version > 0 {
                 let listed = response.api_keys.iter().find(|api| {
                     api.api_key == ApiKey::ApiVersions.number() && api.max_version < version
@@ -394,7 +433,7 @@ impl Connection {
         let rejected = code == Some(ErrorCode::UNSUPPORTED_VERSION);
         let version = if rejected { 0 } else { version };
         read_response::<ApiVersionsRequest>(bytes, version)
-            .map_err(|why| garbled(&self.wire, ApiKey::ApiVersions, why))
+            .map_err(|why| garbled(&self.wire, ApiKey::ApiVersions, &why))
     }
 
     fn learn(&mut self, response: &ApiVersionsResponse) {
@@ -418,15 +457,19 @@ impl Connection {
     }
 }
 
+/// What a frame needs of its request's type, so that framing is compiled once for all APIs.
+#[derive(Clone, Copy)]
+struct RequestHead {
+    api: ApiKey,
+    number: i16,
+    version: i16,
+    header_version: i16,
+}
+
 /// A pending response. Dropping it discards the response; the broker still carries out the request.
 #[derive(Debug)]
 pub struct Answer<R> {
-    wire: Arc<FramedTransport>,
-    throttle: Arc<Throttle>,
-    limit: Duration,
-    outcome: ResponseReceiver,
-    version: i16,
-    responded: bool,
+    pending: PendingResponse,
     request: PhantomData<R>,
 }
 
@@ -436,7 +479,7 @@ impl<R: Request> Answer<R> {
     /// # Errors
     /// When the response does not arrive in time, or cannot be decoded.
     pub async fn wait(self) -> Result<R::Response, ClientError> {
-        let limit = self.limit;
+        let limit = self.pending.limit;
         self.wait_at_most(limit).await
     }
 
@@ -444,38 +487,56 @@ impl<R: Request> Answer<R> {
     ///
     /// # Errors
     /// As [`Answer::wait`].
-    pub async fn wait_at_most(self, limit: Duration) -> Result<R::Response, ClientError> {
-        let (wire, version, responded) = (Arc::clone(&self.wire), self.version, self.responded);
-        let throttle = Arc::clone(&self.throttle);
-        let bytes = self.bytes(limit).await?;
-        if !responded {
-            return Ok(R::Response::default());
-        }
-        let mut response = read_response::<R>(bytes, version);
-        if let Ok(Some(wait_ms)) = response.as_mut().map(Message::throttle_time_ms) {
-            throttle.note(*wait_ms);
-        }
-        response.map_err(|why| garbled(&wire, R::KEY, why))
+    pub async fn wait_at_most(mut self, limit: Duration) -> Result<R::Response, ClientError> {
+        let bytes = self.pending.receive(limit).await?;
+        self.pending.decode::<R>(bytes)
     }
+}
 
-    async fn bytes(self, limit: Duration) -> Result<Bytes, ClientError> {
+/// The part of an [`Answer`] that does not depend on the request's type.
+#[derive(Debug)]
+struct PendingResponse {
+    wire: Arc<FramedTransport>,
+    throttle: Arc<Throttle>,
+    limit: Duration,
+    outcome: ResponseReceiver,
+    api: ApiKey,
+    version: i16,
+    responded: bool,
+}
+
+impl PendingResponse {
+    async fn receive(&mut self, limit: Duration) -> Result<Bytes, ClientError> {
         let address = || self.wire.address().to_owned();
-        match self.throttle.within(limit, self.outcome).await {
+        match self.throttle.within(limit, &mut self.outcome).await {
             Some(Ok(outcome)) => outcome,
             Some(Err(_)) => Err(ClientError::Disconnected {
                 address: address(),
                 why: "it was closed".to_owned(),
             }),
             None => {
-                let error = ClientError::TimedOut { address: address(), api: R::KEY, after: limit };
+                let error =
+                    ClientError::TimedOut { address: address(), api: self.api, after: limit };
                 self.wire.close(error.clone());
                 Err(error)
             }
         }
     }
+
+    fn decode<R: Request>(&self, bytes: Bytes) -> Result<R::Response, ClientError> {
+        if !self.responded {
+            return Ok(R::Response::default());
+        }
+        let response = read_response::<R>(bytes, self.version);
+        let mut response = response.map_err(|why| garbled(&self.wire, self.api, &why))?;
+        if let Some(wait_ms) = response.throttle_time_ms() {
+            self.throttle.note(*wait_ms);
+        }
+        Ok(response)
+    }
 }
 
-fn garbled(wire: &FramedTransport, api: ApiKey, why: impl std::fmt::Display) -> ClientError {
+fn garbled(wire: &FramedTransport, api: ApiKey, why: &DecodeError) -> ClientError {
     let address = wire.address().to_owned();
     ClientError::Garbled { address, why: format!("response to {api:?}: {why}") }
 }
@@ -486,11 +547,15 @@ fn highest_common_version(ours: Versions, theirs: Versions) -> Option<i16> {
     (highest >= ours.min.max(theirs.min)).then_some(highest)
 }
 
-fn read_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, String> {
-    let mut reader = Reader::of_answer(bytes);
-    ResponseHeader::read(&mut reader, response_header_version::<R>(version))
-        .map_err(|error| error.to_string())?;
-    R::Response::read(&mut reader, version).map_err(|error| error.to_string())
+fn read_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
+    let mut reader = skip_header(bytes, response_header_version::<R>(version))?;
+    R::Response::read(&mut reader, version)
+}
+
+fn skip_header(response: Bytes, header_version: i16) -> Result<Reader, DecodeError> {
+    let mut reader = Reader::of_answer(response);
+    ResponseHeader::read(&mut reader, header_version)?;
+    Ok(reader)
 }
 
 #[cfg(test)]

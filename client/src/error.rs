@@ -1,12 +1,18 @@
 //! The errors of a client.
 
 use std::fmt;
+use std::pin::Pin;
 use std::time::Duration;
 
 use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::message::Versions;
+
+/// A future that is compiled in this crate. That of an `async fn` is compiled again in every crate
+/// that awaits it.
+pub(crate) type BoxedResult<'a, T> =
+    Pin<Box<dyn Future<Output = Result<T, ClientError>> + Send + 'a>>;
 
 /// An error from a client operation.
 #[derive(Clone, Debug)]
