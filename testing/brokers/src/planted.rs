@@ -8,13 +8,16 @@ pub enum PlantedBug {
     AcknowledgedByLeader,
     /// A node that restarts without its unsynced records claims to have lost nothing.
     LossyRestartStaysInIsr,
-    /// Votes and metadata count although they are not on disk. A cluster survives this.
+    /// Votes and metadata count although they are not on disk. A cluster survives this: a voter
+    /// detects that it has lost metadata, and does not vote until it has caught up.
     UnsyncedMetadataCounts,
     /// Any live replica may become leader, regardless of its log.
     UncleanElections,
     /// Retries are appended as duplicates.
     RetriesWithoutSequences,
-    /// Eligible leader replicas outside the ISR are not tracked (KIP-966).
+    /// Eligible leader replicas outside the ISR are not tracked (KIP-966). A cluster survives this
+    /// here: a leader that may have lost records waits 30 s for a better log, and no fault lasts
+    /// as long. `last_replica_standing` in `cluster`'s tests shows what they are needed for.
     NobodyIsEligible,
     /// Leaders return open and aborted transactions to read-committed consumers.
     UndecidedIsVisible,
@@ -40,10 +43,9 @@ impl PlantedBug {
         Self::ZnodeVersionIsIgnored,
     ];
 
-    /// Returns whether brokers tolerate the bug, so that no check can find it: a voter detects that
-    /// it has lost metadata, and does not vote until it has caught up.
+    /// Returns whether brokers tolerate the bug, so that no check can find it.
     pub fn is_survived(self) -> bool {
-        self == Self::UnsyncedMetadataCounts
+        matches!(self, Self::UnsyncedMetadataCounts | Self::NobodyIsEligible)
     }
 
     /// Returns a seed that exposes the bug quickly, or would if brokers did not tolerate it.

@@ -166,9 +166,12 @@ fn planted_bugs_are_found() {
 }
 
 #[test]
-fn a_cluster_survives_disks_that_do_not_sync_metadata() {
-    let bug = PlantedBug::UnsyncedMetadataCounts;
-    assert_eq!(Run::of(&mut simulation(bug.revealing_seed(), Some(bug))).end().1, None);
+fn a_cluster_survives_the_bugs_that_it_tolerates() {
+    let tolerated = PlantedBug::ALL.into_iter().filter(|bug| bug.is_survived());
+    for bug in tolerated.take(quick_or_long(1, usize::MAX)) {
+        let run = Run::of(&mut simulation(bug.revealing_seed(), Some(bug)));
+        assert_eq!(run.end().1, None, "{}", bug.name());
+    }
 }
 
 /// `ENUMERATION=PATTERN` runs the cases that match instead, such as a single one.
