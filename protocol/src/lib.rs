@@ -22,4 +22,6 @@ pub mod otlp;
 pub mod partition;
 pub mod record;
 mod schema;
+#[doc(hidden)]
+pub mod sort;
 mod struct_codec;
