@@ -20,7 +20,6 @@ fn ring(image: &MetadataImage) -> Vec<&BrokerImage> {
     image.brokers().filter(takes_part).collect()
 }
 
-/// The brokers that `node` connects to.
 pub fn brokers_to_check(image: &MetadataImage, node: NodeId) -> Vec<&BrokerImage> {
     let mut ring = ring(image);
     let Some(position) = ring.iter().position(|broker| broker.id == node) else {

@@ -16,7 +16,6 @@ const LEAF_ENTRIES: usize = 128;
 /// A leaf: a sorted run of entries.
 type SharedLeaf<K, V> = Arc<Vec<(K, V)>>;
 
-/// A sorted map that is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct SortedMap<K, V> {
     leaves: Vec<SharedLeaf<K, V>>,
@@ -82,19 +81,16 @@ impl<K, V> SortedMap<K, V> {
 }
 
 impl<K: Ord, V> SortedMap<K, V> {
-    /// The value of a key.
     pub fn get(&self, key: &K) -> Option<&V> {
         self.find(|other| other.cmp(key))
     }
 
-    /// The last key.
     pub fn last_key(&self) -> Option<&K> {
         self.leaves.last().and_then(|leaf| leaf.last()).map(|(key, _)| key)
     }
 }
 
 impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
-    /// Sets the value of a key and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let at = self.leaf_of(&|other: &K| other.cmp(&key));
         let Some(leaf) = self.leaves.get_mut(at) else {
@@ -117,7 +113,6 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         }
     }
 
-    /// Removes a key and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let at = self.leaf_of(&|other: &K| other.cmp(key));
         let leaf = self.leaves.get_mut(at)?;

@@ -12,7 +12,6 @@ use milena_protocol::ids::Timestamp;
 pub struct MonotonicTime(pub u64);
 
 impl MonotonicTime {
-    /// The instant after this duration.
     #[must_use]
     pub fn plus(self, span: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))

@@ -2,7 +2,6 @@
 
 use milena_cluster::tier::ChangeError;
 
-/// How a request to the store has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreErrorKind {
     /// The object does not exist.
@@ -15,7 +14,6 @@ pub enum StoreErrorKind {
     Unavailable,
 }
 
-/// A failed request to the store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {reason}")]
 pub struct StoreError {
@@ -42,7 +40,6 @@ impl StoreError {
 /// Why an operation on the bucket has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TierError {
-    /// A request has failed.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// An object has a wrong checksum or size, or a manifest is lost.
@@ -80,7 +77,6 @@ impl TierError {
         self.is_not_found() || matches!(self, Self::Damaged { .. })
     }
 
-    /// Whether the store has denied the request.
     pub fn is_denied(&self) -> bool {
         matches!(self, Self::Store(error) if error.kind == StoreErrorKind::Denied)
     }

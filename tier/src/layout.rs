@@ -21,14 +21,11 @@
 use milena_cluster::tier::{BucketOwner, ObjectId, TierPartition};
 use milena_protocol::ids::{NodeId, Timestamp, Uuid};
 
-/// The folder of all topics.
 pub const TOPICS: &str = "topics";
 
-/// The key of the saved metadata.
 pub const METADATA: &str = "cluster/metadata";
 pub(crate) const CHECKPOINTS: &str = "cluster/checkpoints";
 pub(crate) const TREES: &str = "cluster/zookeeper";
-/// The folder of the tokens of all nodes.
 pub const TOKENS: &str = "cluster/writers";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
@@ -81,17 +78,14 @@ pub(crate) fn token_key(owner: BucketOwner, node: NodeId) -> String {
     format!("{TOKENS}/{}-{}/{node}", owner.incarnation, owner.id)
 }
 
-/// The folder of a topic.
 pub fn topic_folder(topic_id: Uuid) -> String {
     format!("{TOPICS}/{topic_id}")
 }
 
-/// The folder of a partition.
 pub fn partition_folder(partition: TierPartition) -> String {
     format!("{TOPICS}/{}/{}", partition.topic_id, partition.index)
 }
 
-/// The key of a partition's manifest.
 pub fn manifest_key(partition: TierPartition) -> String {
     format!("{}/{MANIFEST}", partition_folder(partition))
 }
@@ -116,7 +110,6 @@ pub(crate) fn parse_outdated_name(name: &str) -> Option<u64> {
     name.strip_prefix(OUTDATED_MANIFEST)?.parse().ok()
 }
 
-/// The key of an object with records, or of a page.
 pub fn object_key(partition: TierPartition, id: ObjectId) -> String {
     format!("{}/{:08}-{:016x}", partition_folder(partition), id.generation, id.nonce)
 }

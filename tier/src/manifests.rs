@@ -28,7 +28,6 @@ pub(crate) async fn load_versioned(
     load_from(store, &layout::manifest_key(partition), partition, known).await
 }
 
-/// Reads the manifest at a key.
 pub(crate) async fn load_from(
     store: &dyn Store,
     key: &str,

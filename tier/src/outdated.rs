@@ -176,7 +176,6 @@ pub async fn mark_outdated(store: &dyn Store, outdated: &Manifest) -> Result<(),
     }
 }
 
-/// The error for a manifest that [`is_outdated`].
 pub fn outdated_manifest(partition: TierPartition) -> TierError {
     let reason = "it is an earlier version, which lacks later objects; put back its last version, \
                   or run `milena tier rebuild`";

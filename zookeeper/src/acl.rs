@@ -89,7 +89,6 @@ impl Identities {
     }
 }
 
-/// Returns the user name in a digest id.
 pub(crate) fn user_of(digest_id: &str) -> &str {
     digest_id.split(':').next().unwrap_or_default()
 }
@@ -99,7 +98,6 @@ pub(crate) fn user_of(digest_id: &str) -> &str {
 pub(crate) struct StoredAcl(Option<Arc<[u8]>>);
 
 impl StoredAcl {
-    /// Stores entries as they are.
     pub fn new(entries: &[Acl<'_>]) -> Self {
         if entries == [Acl::OPEN] {
             return Self(None);
@@ -147,7 +145,6 @@ impl StoredAcl {
         stored.chain(self.0.is_none().then_some(Acl::OPEN))
     }
 
-    /// Returns whether the caller has at least one of these permissions.
     pub fn permits(&self, caller: &Identities, permissions: i32) -> bool {
         let grants =
             |entry: Acl<'_>| entry.permissions & permissions != 0 && caller.matches(&entry);

@@ -17,10 +17,8 @@ const MAX_BACKLOG_BYTES: usize = 256 << 20;
 /// The largest buffer that a connection keeps while it has nothing to send.
 const IDLE_BYTES: usize = 16 << 10;
 
-/// Bytes for a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Output {
-    /// The connection to send them on.
     pub connection: u64,
     /// Whole frames.
     pub frames: Bytes,

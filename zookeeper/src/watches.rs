@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crate::path::{self, MAX_PATH_BYTES};
 use crate::wire::{ErrorCode, EventType, WatchKind};
 
-/// A set of watch kinds, as bits.
 pub(crate) type WatchSet = u8;
 pub(crate) const DATA: WatchSet = 1;
 pub(crate) const CHILDREN: WatchSet = 2;
@@ -74,7 +73,6 @@ impl Watches {
         Ok(())
     }
 
-    /// Returns the kinds of watch that a connection has on a path.
     pub fn kinds(&self, connection: u64, path: &str) -> WatchSet {
         let Some(watchers) = self.by_path.get(path) else { return 0 };
         let found = watchers.binary_search_by_key(&connection, |(id, _)| *id);

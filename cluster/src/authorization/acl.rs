@@ -33,7 +33,6 @@ impl Acl {
         self.0.first_chunk().map_or(Uuid::ZERO, |id| Uuid(*id))
     }
 
-    /// Returns the wire code of the resource type.
     pub fn resource_type(&self) -> i8 {
         self.code(0)
     }
@@ -43,7 +42,6 @@ impl Acl {
         text(self.name_bytes())
     }
 
-    /// Returns the wire code of the pattern type.
     pub fn pattern_type(&self) -> i8 {
         self.code(1)
     }
@@ -68,12 +66,10 @@ impl Acl {
         !self.host().is_empty() && (!self.is_for_network() || Network::read(self.host()).is_some())
     }
 
-    /// Returns the wire code of the operation.
     pub fn operation(&self) -> i8 {
         self.code(2)
     }
 
-    /// Returns the wire code of the permission type.
     pub fn permission_type(&self) -> i8 {
         self.code(3)
     }
@@ -91,7 +87,6 @@ impl Acl {
         self.permission_type() == AclPermission::Allow.code()
     }
 
-    /// Returns the metadata record that creates this ACL.
     pub fn to_record(&self) -> AccessControlEntryRecord {
         AccessControlEntryRecord {
             id: self.id(),

@@ -22,7 +22,6 @@ pub struct StandardAuthorizer {
     allows_without_acl: bool,
 }
 
-/// An action to authorize.
 #[derive(Clone, Copy, Debug)]
 pub struct AclRequest<'a> {
     /// The client that performs the action.
@@ -32,19 +31,15 @@ pub struct AclRequest<'a> {
     pub resource_name: &'a str,
 }
 
-/// A decision with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decision<'a> {
     pub is_allowed: bool,
     pub reason: AuthorizationReason<'a>,
 }
 
-/// What determined a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthorizationReason<'a> {
-    /// The principal is one of `super.users`.
     SuperUser,
-    /// This ACL matched.
     MatchingAcl(&'a Acl),
     /// No entry allows it.
     DefaultDeny,
@@ -81,7 +76,6 @@ impl StandardAuthorizer {
         self.super_users.iter().any(|user| subject.is_named(user.as_bytes()))
     }
 
-    /// Returns whether the request is authorized.
     pub fn allows(&self, acls: &AclIndex, request: &AclRequest<'_>) -> bool {
         self.permitted(acls, &request.subject, request.resource_type, request.resource_name)
             & bit(request.operation.code())
@@ -101,7 +95,6 @@ impl StandardAuthorizer {
         (permitted & supported_operations(resource_type)).cast_signed()
     }
 
-    /// Returns the bitmask of all operations that a resource type supports.
     pub const fn all_operations(resource_type: AclResourceType) -> i32 {
         supported_operations(resource_type).cast_signed()
     }
@@ -142,7 +135,6 @@ impl StandardAuthorizer {
         !denies_all && (allows_all || allowing.into_iter().any(|acl| !is_covered(acl)))
     }
 
-    /// Authorizes a request and returns the decision with a reason to display.
     pub fn decide<'a>(&self, acls: &'a AclIndex, request: &AclRequest<'_>) -> Decision<'a> {
         let of = |is_allowed, reason| Decision { is_allowed, reason };
         let AclRequest { subject, operation, resource_type, resource_name } = request;
@@ -166,7 +158,6 @@ impl StandardAuthorizer {
         }
     }
 
-    /// Returns the bitmask of the subject's authorized operations on a resource.
     fn permitted(
         &self,
         acls: &AclIndex,

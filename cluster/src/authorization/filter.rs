@@ -25,7 +25,6 @@ pub struct AclFilter {
     pub permission: Option<AclPermission>,
 }
 
-/// The patterns that a filter selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatternFilter {
     /// Patterns of any type whose name equals the filter's.
@@ -37,7 +36,6 @@ pub enum PatternFilter {
 }
 
 impl AclFilter {
-    /// Whether the filter selects an entry.
     pub fn selects(&self, acl: &Acl) -> bool {
         let fits = |wanted: Option<i8>, code: i8| wanted.is_none_or(|wanted| wanted == code);
         fits(self.resource_type.map(AclResourceType::code), acl.resource_type())
@@ -67,7 +65,6 @@ fn is_same_host(wanted: &str, host: &str) -> bool {
     wanted == host || address != AclHost::None && address == AclHost::read(host)
 }
 
-/// A code that is not valid in a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownAclCode;
 

@@ -10,11 +10,9 @@ const MAPPED_BITS: u8 = 96;
 /// The client addresses to which an ACL applies. Variants that can match many addresses sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AclHost {
-    /// Any address.
     Any,
     /// Any address in this network (KIP-1276).
     Network(Network),
-    /// Exactly this address.
     Address(IpAddr),
     /// No address: the host is not `*`, an address or a network. Apache Kafka does not support host
     /// names either.
@@ -41,12 +39,10 @@ impl AclHost {
         host.parse().map_or(Self::None, Self::of)
     }
 
-    /// The host of a client with this address.
     pub(super) fn of(address: IpAddr) -> Self {
         Self::Address(canonical(address))
     }
 
-    /// Returns whether this host matches a client.
     pub(super) fn includes(self, client: Self) -> bool {
         match (self, client) {
             (Self::Any, _) => true,
@@ -89,7 +85,6 @@ fn canonical(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Masks an address to its first `bits` bits.
 fn cut(address: IpAddr, bits: u8) -> IpAddr {
     match address {
         IpAddr::V4(address) => {

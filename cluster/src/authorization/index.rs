@@ -58,7 +58,6 @@ impl AclIndex {
         self.by_id.insert(acl.id(), acl);
     }
 
-    /// Removes the entry with this id, if there is one.
     pub fn remove(&mut self, id: Uuid) {
         let Some(acl) = self.by_id.remove(&id) else { return };
         if let Some(patterns) = self.by_resource.get_mut(&acl.resource_type()) {
@@ -143,7 +142,6 @@ impl AclIndex {
         self.topic_writers.visit(&subject.prepare(), &mut visit);
     }
 
-    /// Checks the invariants, and panics if one is violated.
     #[cfg(test)]
     pub(super) fn check_invariants(&self) {
         self.by_id.check_invariants();

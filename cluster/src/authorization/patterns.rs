@@ -18,7 +18,6 @@ use super::rules::PatternRules;
 /// in tests to cover both cases.
 const FEW_PATTERNS: usize = if cfg!(test) { 2 } else { 4 };
 
-/// The patterns for one type of resource.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PatternTree {
     /// The entries of the literal pattern `*`, which applies to every name.
@@ -133,7 +132,6 @@ impl PatternTree {
     }
 }
 
-/// Returns the length of the common prefix.
 fn common_length(one: &[u8], other: &[u8]) -> usize {
     if other.starts_with(one) {
         return one.len();
@@ -168,7 +166,6 @@ impl Node {
         self.children.get(self.first_bytes.rank(first)?).map(|child| &**child)
     }
 
-    /// Returns the node for a name, creating it if necessary.
     fn make(&mut self, name: &[u8]) -> &mut Self {
         let (mut node, mut rest) = (self, name);
         while let Some(first) = rest.first() {

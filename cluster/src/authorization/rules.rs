@@ -23,14 +23,11 @@ const MOST_IN_ONE_PIECE: usize = if cfg!(test) { 2 } else { 16 };
 pub struct AclSubject<'a> {
     /// The type of the principal: `User`.
     pub kind: &'a str,
-    /// The principal's name.
     pub name: &'a str,
-    /// The client's address.
     pub address: IpAddr,
 }
 
 impl AclSubject<'_> {
-    /// Returns whether `principal` equals the subject's `kind:name`.
     pub(super) fn is_named(&self, principal: &[u8]) -> bool {
         let rest = principal.strip_prefix(self.kind.as_bytes());
         rest.and_then(|rest| rest.strip_prefix(b":")) == Some(self.name.as_bytes())
@@ -179,7 +176,6 @@ impl PatternRules {
         self.one().into_iter().chain(self.from(|_| false).map(|rule| &rule.acl))
     }
 
-    /// Returns the entries with exactly this principal.
     pub(super) fn of_principal(&self, principal: &[u8]) -> impl Iterator<Item = &Acl> {
         let hash = hash_of(principal);
         let rules = self.from(move |rule| rule.principal < hash);

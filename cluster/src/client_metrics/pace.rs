@@ -17,13 +17,11 @@ pub struct AnnouncedPush {
     pub subscription_id: i32,
     /// Whether the client is terminating.
     pub is_last: bool,
-    /// The compression codec id.
     pub compression: i8,
     /// The compressed size.
     pub size_bytes: usize,
 }
 
-/// The request history of one client.
 #[derive(Clone, Debug, Default)]
 pub struct ClientPace {
     subscription_id: i32,
@@ -45,7 +43,6 @@ impl ClientPace {
         }
     }
 
-    /// Returns the push interval.
     pub fn interval(&self) -> Duration {
         self.interval
     }

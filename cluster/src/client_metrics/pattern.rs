@@ -5,20 +5,15 @@ use std::collections::BTreeMap;
 use crate::configs::elements;
 use crate::pattern::{Alphabet, NamePattern, StepBudget};
 
-/// The attributes of a client that requests its subscription.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAttributes<'a> {
     /// The client id, or empty if the client sent none.
     pub client_id: &'a str,
     /// The client instance id, assigned in the first response.
     pub instance_id: &'a str,
-    /// The name of the client library.
     pub software_name: &'a str,
-    /// The version of the client library.
     pub software_version: &'a str,
-    /// The source address of the connection.
     pub address: &'a str,
-    /// The source port of the connection.
     pub port: &'a str,
 }
 

@@ -13,34 +13,26 @@ const MAX_TEXT_CHARS: usize = 250;
 /// The maximum number of attributes per data point, and for the client itself.
 const MAX_ATTRIBUTES: usize = 8;
 
-/// A client's identity, taken from its connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientIdentity {
     pub client_id: String,
     /// The authenticated principal, such as `User:alice`.
     pub principal: String,
-    /// The source address of the connection.
     pub address: String,
-    /// The name of the client library.
     pub software_name: String,
-    /// The version of the client library.
     pub software_version: String,
 }
 
-/// One data point of a client metric.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientDataPoint {
-    /// The metric's name.
     pub name: String,
     /// The labels of the data point, such as `node_id`.
     pub attributes: Vec<(String, String)>,
-    /// How to interpret the value.
     pub kind: PointKind,
     /// The value. Deltas are accumulated since the client's first push to this node.
     pub value: f64,
 }
 
-/// The latest metrics of a client.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClientReport {
     pub identity: ClientIdentity,

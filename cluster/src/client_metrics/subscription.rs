@@ -31,7 +31,6 @@ const DEFAULT_METRICS: [&str; 12] = [
     "org.apache.kafka.producer.request.latency",
 ];
 
-/// All subscriptions of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Subscriptions(Vec<Subscription>);
 
@@ -42,12 +41,10 @@ struct Subscription {
     clients: ClientPatterns,
 }
 
-/// The metrics requested from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestedMetrics {
     /// Sorted metric name prefixes. A single empty prefix matches all metrics.
     prefixes: BTreeSet<Cow<'static, str>>,
-    /// The push interval.
     pub interval: Duration,
 }
 

@@ -26,7 +26,6 @@ const LIFETIME_INTERVALS: u32 = 3;
 /// The interval between scans for expired clients.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The clients of a broker.
 #[derive(Debug, Default)]
 pub struct ClientTable {
     clients: BTreeMap<Uuid, KnownClient>,
@@ -107,7 +106,6 @@ impl ClientTable {
             .collect()
     }
 
-    /// Returns the number of unexpired clients.
     pub fn count(&self, now: MonotonicTime) -> usize {
         self.clients.values().filter(|client| !client.is_over(now)).count()
     }

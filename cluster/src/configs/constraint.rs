@@ -4,29 +4,23 @@ use super::kind::ConfigType;
 use super::offset_reset::ShareOffsetReset;
 use super::values::ConfigValue as _;
 
-/// A constraint on values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ValueConstraint {
-    /// Every value of the type.
     Any,
     /// Numbers in a range, both ends included.
     Between {
-        /// The smallest number.
         least: i64,
-        /// The largest number.
         most: i64,
         /// Whether −1 is also valid.
         or_minus_one: bool,
     },
     /// Real numbers in a range, both ends included.
     Fraction(f64, f64),
-    /// Any value that is not empty.
     NotEmpty,
     /// One of these words; in a list, each element.
     OneOf(&'static [&'static str]),
     /// A list of at least one of these words.
     OneOrMoreOf(&'static [&'static str]),
-    /// One of these words in any case.
     OneOfAnyCase(&'static [&'static str]),
     /// `*`, or comma-separated pairs `partition:broker`.
     ThrottledReplicas,

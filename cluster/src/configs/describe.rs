@@ -17,27 +17,22 @@ use crate::metadata::image::ConfigResource;
 /// A source that sets the value, possibly overridden by one with higher precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The key's name in that source.
     pub name: String,
     /// The value in that source; none if it is a secret.
     pub value: Option<String>,
-    /// The type of source.
     pub source: ConfigValueSource,
 }
 
-/// The effective configuration of one key.
 #[derive(Clone, Debug)]
 pub struct ConfigDescription {
     /// The declaration; none for an unknown key from the file.
     pub declaration: Option<&'static ConfigDeclaration>,
-    /// The key's name.
     pub name: String,
     /// The effective value; none if it has none or is a secret.
     pub value: Option<String>,
     pub source: ConfigValueSource,
     /// Whether it can only be set at start.
     pub is_read_only: bool,
-    /// Whether its value is secret.
     pub is_sensitive: bool,
     /// All sources that set it, the effective one first.
     pub synonyms: Vec<ConfigSynonym>,
@@ -102,7 +97,6 @@ fn broker_synonyms(
     synonyms.into_iter().skip_while(|synonym| synonym.name != declaration.name).collect()
 }
 
-/// Describes a topic's keys, or those in `wanted`.
 pub fn describe_topic(
     resolver: &ConfigResolver<'_>,
     topic: &str,

@@ -1,11 +1,8 @@
 //! The types of configuration keys, with their numbers in DescribeConfigs.
 
-/// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigType {
-    /// `true` or `false`.
     Boolean,
-    /// Text.
     String,
     /// A 32-bit integer.
     Int,
@@ -17,7 +14,6 @@ pub enum ConfigType {
     Double,
     /// Words separated by commas.
     List,
-    /// The name of a Java class.
     Class,
     /// A secret string, which is never displayed.
     Password,
@@ -39,7 +35,6 @@ impl ConfigType {
         }
     }
 
-    /// The name, for users.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Boolean => "boolean",

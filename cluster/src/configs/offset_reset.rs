@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::values::ConfigValue;
 
-/// The value of `share.auto.offset.reset`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ShareOffsetReset {
     /// Start at the next new record.

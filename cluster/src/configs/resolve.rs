@@ -27,16 +27,13 @@ pub(super) const PLACES: [ConfigValueSource; 3] = [
 /// Resolves effective values. A stored value that does not fit its key's type counts as not set.
 #[derive(Clone, Copy, Debug)]
 pub struct ConfigResolver<'a> {
-    /// The node whose configuration is read.
     pub node: NodeId,
     /// The node's configuration from file, environment and command line.
     pub static_values: &'a StaticValues,
-    /// The image with the dynamic overrides.
     pub image: &'a MetadataImage,
 }
 
 impl<'a> ConfigResolver<'a> {
-    /// The effective value of a broker key.
     pub fn broker<T: ConfigValue>(&self, key: ConfigKey<T>) -> T {
         let set = self.broker_override(key.declaration);
         let grown = || self.grown_default(key.declaration).map(Cow::Borrowed);
@@ -68,7 +65,6 @@ impl<'a> ConfigResolver<'a> {
         }
     }
 
-    /// The effective value of a topic key.
     pub fn topic<T: ConfigValue>(&self, topic: &str, key: ConfigKey<T>) -> T {
         self.with_own(self.image.config_entry(ConfigResource::TOPIC, topic, key.name()), key)
     }
@@ -79,7 +75,6 @@ impl<'a> ConfigResolver<'a> {
         key.typed(own.or_else(|| self.inherited(key.declaration)).as_deref())
     }
 
-    /// A group's own override.
     pub fn group_override<T: ConfigValue>(&self, group: &str, key: ConfigKey<T>) -> Option<T> {
         let own = self.image.config_entry(ConfigResource::GROUP, group, key.name())?;
         key.declaration.normalised(own).map(|value| key.typed(Some(&value)))

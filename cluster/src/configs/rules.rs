@@ -14,10 +14,8 @@ const MIN_DEDUPE_BUFFER_BYTES: u64 = 1 << 20;
 /// The only authorizer of Apache Kafka 4. Its rules are built in.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// A rule that the configuration breaks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokenRule {
-    /// The keys that the rule involves.
     pub keys: Vec<&'static str>,
     /// What the rule requires, and the current values.
     pub why: String,
@@ -136,7 +134,6 @@ const RULES: &[ConfigRule] = &[
     ),
 ];
 
-/// The rules that a broker's configuration breaks.
 pub fn broken_rules(resolver: &ConfigResolver<'_>) -> Vec<BrokenRule> {
     let broken = |(keys, check): &ConfigRule| {
         let keys = keys.iter().map(|declaration| declaration.name).collect();

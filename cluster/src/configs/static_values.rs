@@ -19,13 +19,11 @@ impl StaticValues {
         Self::default()
     }
 
-    /// Adds a value.
     pub fn insert(&mut self, name: String, value: String) {
         self.secret.remove(&name);
         self.values.insert(name, value);
     }
 
-    /// Adds a secret value.
     pub fn insert_secret(&mut self, name: String, value: String) {
         self.secret.insert(name.clone());
         self.values.insert(name, value);

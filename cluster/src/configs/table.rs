@@ -23,12 +23,10 @@ pub fn of_brokers() -> &'static [&'static ConfigDeclaration] {
     &BROKER
 }
 
-/// All keys of topics, by name.
 pub fn of_topics() -> &'static [&'static ConfigDeclaration] {
     &TOPIC
 }
 
-/// All keys of groups, by name.
 pub fn of_groups() -> &'static [&'static ConfigDeclaration] {
     &GROUP
 }
@@ -48,17 +46,14 @@ pub fn broker(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&BROKER, name)
 }
 
-/// The declaration of a topic key.
 pub fn topic(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&TOPIC, name)
 }
 
-/// The declaration of a group key.
 pub fn group(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&GROUP, name)
 }
 
-/// The declaration of a client metrics subscription key.
 pub fn client_metrics(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&CLIENT_METRICS, name)
 }

@@ -128,7 +128,6 @@ impl TopicTiering {
         })
     }
 
-    /// The tiered topics.
     pub fn topics<'a>(resolver: &'a ConfigResolver<'_>) -> impl Iterator<Item = &'a TopicImage> {
         resolver.image.topics().filter(|it| Self::of(resolver, it.name()).is_some()).map(|it| &**it)
     }

@@ -87,7 +87,6 @@ impl<T: ConfigValue> ConfigValue for Vec<T> {
     }
 }
 
-/// A limit for one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostLimit {
     /// The host name or address, without brackets.
@@ -177,7 +176,6 @@ pub enum BalanceMode {
 }
 
 impl BalanceMode {
-    /// The value of the setting.
     pub fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -233,10 +231,8 @@ pub(super) const RACK_AWARE_SELECTOR: &str =
 /// The replica from which consumers read (KIP-392).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplicaSelector {
-    /// The leader.
     #[default]
     Leader,
-    /// A replica in the consumer's rack, if there is one.
     RackAware,
 }
 
@@ -264,7 +260,6 @@ pub enum AssignorKind {
 }
 
 impl AssignorKind {
-    /// Looks up an assignor by name.
     pub fn of_name(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range].into_iter().find(|kind| kind.name() == name)
     }
@@ -286,13 +281,11 @@ impl ConfigValue for AssignorKind {
 /// The directions in which a group may migrate between protocols while it has members of both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupMigrationPolicy {
-    /// Neither direction.
     Disabled,
     /// Classic groups become consumer groups.
     Upgrade,
     /// Consumer groups become classic groups.
     Downgrade,
-    /// Both directions.
     #[default]
     Bidirectional,
 }

@@ -26,7 +26,6 @@ const NETWORKS_LEVEL: i16 = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclCreation {
     Added,
-    /// An identical ACL already existed.
     Existed,
 }
 

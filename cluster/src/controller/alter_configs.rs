@@ -29,12 +29,9 @@ use crate::request_limits::{MAX_BROKER_RESOURCES, MAX_CHANGES, MAX_METRICS_RESOU
 /// The eligible leader replicas depend on this key (KIP-966).
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// An operation on one configuration key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigOperation {
-    /// Set the override.
     Set,
-    /// Remove the override.
     Delete,
     /// Add values to a list.
     Append,
@@ -43,14 +40,12 @@ pub enum ConfigOperation {
 }
 
 impl ConfigOperation {
-    /// The operation with this number in Kafka's API.
     pub fn from_number(number: i8) -> Option<Self> {
         let index = usize::try_from(number).ok()?;
         [Self::Set, Self::Delete, Self::Append, Self::Subtract].get(index).copied()
     }
 }
 
-/// Changes to the configuration of one resource.
 #[derive(Clone, Debug)]
 pub struct ConfigAlteration {
     pub resource: ConfigResource,
@@ -240,7 +235,6 @@ impl Controller {
         Ok(records)
     }
 
-    /// The records that turn one configuration into the other.
     fn records_between(
         &self,
         resource: &ConfigResource,
@@ -449,7 +443,6 @@ fn invalid(resource: &ConfigResource, message: String) -> ControllerError {
     }
 }
 
-/// Checks the number of resources in a request.
 fn check_count<'a>(
     resources: impl ExactSizeIterator<Item = &'a ConfigResource> + Clone,
 ) -> Result<(), ControllerError> {

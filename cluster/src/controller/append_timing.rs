@@ -50,7 +50,6 @@ pub struct IdleLogWatch {
 }
 
 impl IdleLogWatch {
-    /// Starts to watch a log with this end offset.
     pub fn begin(interval: Duration, end_offset: Offset, now: MonotonicTime) -> Self {
         Self { interval, end_offset, due_at: now.plus(interval) }
     }

@@ -28,7 +28,6 @@ use crate::trust::TrustRegistry;
 /// The first metadata version that supports unregistering controllers (KIP-1312).
 const UNREGISTER_CONTROLLER_LEVEL: i16 = 33;
 
-/// A broker's registration.
 #[derive(Clone, Debug)]
 pub struct BrokerRegistration {
     pub id: NodeId,
@@ -40,7 +39,6 @@ pub struct BrokerRegistration {
     pub previous_epoch: Option<BrokerEpoch>,
     pub endpoints: Vec<EndpointImage>,
     pub rack: Option<Text>,
-    /// The ids of its log directories.
     pub log_dirs: Vec<Uuid>,
 }
 
@@ -62,20 +60,17 @@ impl BrokerRegistration {
 #[derive(Clone, Debug)]
 pub struct UncheckedRegistration {
     pub registration: BrokerRegistration,
-    /// The features that the broker supports.
     pub features: Vec<FeatureRange>,
     /// Whether the broker belongs to a ZooKeeper cluster that is being migrated.
     pub is_migrating: bool,
 }
 
-/// A controller's registration.
 #[derive(Clone, Debug)]
 pub struct ControllerRegistration {
     pub id: NodeId,
     /// The incarnation id, which is new at every start of the process.
     pub incarnation_id: Uuid,
     pub endpoints: Vec<EndpointImage>,
-    /// The features that it supports.
     pub features: Vec<FeatureRange>,
 }
 
@@ -90,7 +85,6 @@ impl Controller {
         self.register(registration, &ranges())
     }
 
-    /// Registers another node's broker.
     pub fn admit_broker(
         &self,
         now: MonotonicTime,

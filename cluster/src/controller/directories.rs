@@ -127,7 +127,6 @@ impl Controller {
         self.is_active(id) && self.is_reachable(partition, id)
     }
 
-    /// Whether a replica's directory is online.
     pub(super) fn is_reachable(&self, partition: &PartitionImage, id: NodeId) -> bool {
         let directory = partition.directory_of(id).unwrap_or(Uuid::UNASSIGNED_DIRECTORY);
         self.image.broker(id).is_some_and(|broker| broker.has_online_directory(directory))
@@ -190,7 +189,6 @@ impl Controller {
     }
 }
 
-/// Whether all directories of a broker have failed.
 pub(super) fn has_lost_all(broker: &BrokerImage, offline: &[Uuid]) -> bool {
     let mut directories = broker.log_dirs.iter();
     !broker.log_dirs.is_empty() && directories.all(|directory| offline.contains(directory))

@@ -46,19 +46,15 @@ pub(super) const SWITCH_OFF_FLAG: &str = "milena.tier.switch.off";
 /// Fixed for all brokers while eligible leader replicas are on.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// A feature that this release supports.
 #[derive(Clone, Copy, Debug)]
 pub struct FeatureSupport {
     pub name: &'static str,
-    /// The lowest supported level.
     pub min_level: i16,
-    /// The highest supported level.
     pub max_level: i16,
     /// The level in a new cluster.
     pub initial_level: i16,
 }
 
-/// The features that this release supports.
 pub const SUPPORTED: &[FeatureSupport] = &[
     FeatureSupport { name: ELIGIBLE_LEADERS, min_level: 0, max_level: 1, initial_level: 1 },
     FeatureSupport { name: GROUP_VERSION, min_level: 0, max_level: 1, initial_level: 1 },
@@ -74,13 +70,11 @@ pub const SUPPORTED: &[FeatureSupport] = &[
 /// A feature with its lowest and highest supported level.
 pub type FeatureRange = (Text, i16, i16);
 
-/// The features of this release, for registrations.
 pub fn ranges() -> Vec<FeatureRange> {
     let range = |it: &FeatureSupport| (Text::from_static(it.name), it.min_level, it.max_level);
     SUPPORTED.iter().map(range).chain([(Text::from_static(SWITCH_OFF_FLAG), 0, 0)]).collect()
 }
 
-/// A change of one feature's level.
 #[derive(Clone, Debug)]
 pub struct FeatureUpdate {
     pub name: String,

@@ -18,16 +18,13 @@ const FENCE: i8 = 1;
 const UNFENCE: i8 = -1;
 const STOPS: i8 = 1;
 
-/// A broker's heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerHeartbeat {
     pub id: NodeId,
     pub epoch: BrokerEpoch,
     /// The offset of the last metadata record that the broker has read.
     pub metadata_offset: Offset,
-    /// Whether it wants to be fenced.
     pub wants_fence: bool,
-    /// Whether it wants to shut down.
     pub wants_shut_down: bool,
     /// The ids of its failed log directories (KIP-858).
     pub offline_log_dirs: Vec<Uuid>,
@@ -50,18 +47,15 @@ impl BrokerHeartbeat {
     }
 }
 
-/// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAnswer {
     /// Whether the broker has read its own registration.
     pub is_caught_up: bool,
-    /// Whether the broker is fenced.
     pub is_fenced: bool,
     /// Whether the broker may stop now.
     pub should_shut_down: bool,
 }
 
-/// The state transition that a heartbeat causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BrokerTransition {
     Stays,

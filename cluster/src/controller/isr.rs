@@ -21,7 +21,6 @@ use crate::metadata::image::{PartitionImage, TopicImage};
 pub struct IsrChange {
     pub topic_id: Uuid,
     pub partition: PartitionIndex,
-    /// The leader epoch of the proposer.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch that the proposal is based on.
     pub partition_epoch: i32,
@@ -36,7 +35,6 @@ pub struct IsrChange {
 pub struct LeaderAndIsr {
     pub leader: NodeId,
     pub leader_epoch: LeaderEpoch,
-    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
     /// 1 while the leader is recovering, else 0.
     pub leader_recovery_state: i8,

@@ -17,10 +17,8 @@ use crate::metadata::delta::{MetadataChanges, MetadataDelta, ReplayError};
 use crate::metadata::image::MetadataImage;
 use crate::quorum;
 
-/// A batch in the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AppendedBatch {
-    /// The offset of its first record.
     pub base_offset: Offset,
     /// The offset after its last record.
     pub end_offset: Offset,
@@ -44,7 +42,6 @@ impl AppendedBatch {
     }
 }
 
-/// The metadata that a node holds.
 #[derive(Clone, Debug)]
 pub struct MetadataLedger {
     node: NodeId,

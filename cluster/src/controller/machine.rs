@@ -16,7 +16,6 @@ use crate::metadata::topic_names::ambiguous_metric_name;
 /// The number of producer ids in one block (KIP-730).
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
 
-/// The result of a decision.
 #[derive(Clone, Debug)]
 pub struct ControllerDecision<A> {
     /// Records to append as one atomic batch; none if nothing changes.
@@ -56,7 +55,6 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Starts from an image.
     pub fn new(node: NodeId, static_values: StaticValues, image: MetadataImage) -> Self {
         let names: Vec<Text> = image.topics().map(|topic| topic.name().clone()).collect();
         let mut controller = Self { node, static_values, image, metric_names: BTreeMap::new() };

@@ -16,7 +16,6 @@ const MAX_BYTES: usize = 8 << 20;
 #[derive(Clone, Debug)]
 pub struct MetadataProposal {
     pub records: Vec<MetadataRecord>,
-    /// The encoded records.
     pub values: Vec<Bytes>,
 }
 

@@ -11,7 +11,6 @@ use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::metadata::image::{MetadataImage, QuotaEntity};
 use crate::quota::{CLIENT_ID, CONNECTION_CREATION_RATE, IP, QuotaKind, USER};
 
-/// Changes of one entity's quotas.
 #[derive(Clone, Debug)]
 pub struct QuotaAlteration {
     pub entity: QuotaEntity,
@@ -30,11 +29,8 @@ pub struct QuotaFilter {
 /// A condition on one component of an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuotaMatch {
-    /// This name.
     Name(Text),
-    /// The default of its type.
     Default,
-    /// Any name, or the default.
     Any,
 }
 
@@ -177,7 +173,6 @@ fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), Contro
     }
 }
 
-/// Formats an entity for messages.
 fn display(entity: &QuotaEntity) -> String {
     let part = |(entity_type, name): &(Text, Option<Text>)| match name {
         Some(name) => format!("{entity_type} {name}"),
@@ -186,7 +181,6 @@ fn display(entity: &QuotaEntity) -> String {
     entity.iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
-/// An entity with its quotas by key.
 pub type EntityQuotas<'a> = (&'a QuotaEntity, &'a BTreeMap<Text, f64>);
 
 /// Returns the quotas of the entities that match all filters. `strict` excludes entities with

@@ -27,7 +27,6 @@ const LEADER_UNCHANGED: NodeId = NodeId(-2);
 /// The leader has not recovered from an unclean election yet.
 const RECOVERING: i8 = 1;
 
-/// A request to reassign one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReassignment {
     pub topic: Text,
@@ -36,16 +35,13 @@ pub struct PartitionReassignment {
     pub replicas: Option<Vec<NodeId>>,
 }
 
-/// A partition that is being reassigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OngoingReassignment {
     pub topic: Text,
     pub partition: PartitionIndex,
     /// Its replicas, the preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// The replicas that are being added.
     pub adding: Vec<NodeId>,
-    /// The replicas that are being removed.
     pub removing: Vec<NodeId>,
 }
 
@@ -61,7 +57,6 @@ impl OngoingReassignment {
     }
 }
 
-/// The reassignments in progress, of the given partitions or of all.
 pub fn ongoing_reassignments(
     image: &MetadataImage,
     named: Option<&[(Text, Vec<PartitionIndex>)]>,
@@ -90,7 +85,6 @@ fn invalid(message: String) -> ControllerError {
 }
 
 impl Controller {
-    /// Starts, changes and cancels reassignments.
     pub fn reassign(
         &self,
         wanted: &[PartitionReassignment],

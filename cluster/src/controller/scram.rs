@@ -35,7 +35,6 @@ pub fn needs_decoy_secret(image: &MetadataImage) -> bool {
     image.credentials().next().is_some() && decoy_secret(image).is_none()
 }
 
-/// A change of one credential.
 #[derive(Clone, Debug)]
 pub enum CredentialChange {
     /// Creates or replaces the user's credential for this mechanism.
@@ -44,7 +43,6 @@ pub enum CredentialChange {
 }
 
 impl CredentialChange {
-    /// The user whose credential changes.
     pub fn user(&self) -> &Text {
         match self {
             Self::Set(record) => &record.name,

@@ -23,7 +23,6 @@ pub struct BrokerSessions {
     brokers: BTreeMap<NodeId, BrokerSession>,
 }
 
-/// The session of one registration.
 #[derive(Clone, Debug)]
 struct BrokerSession {
     epoch: BrokerEpoch,
@@ -38,7 +37,6 @@ struct BrokerSession {
     metadata_offset: Offset,
     /// The offset that all other brokers must have read before this one may stop.
     stops_after: Option<Offset>,
-    /// Whether the broker registered with an earlier controller.
     is_inherited: bool,
 }
 

@@ -35,7 +35,6 @@ impl Controller {
         records
     }
 
-    /// Whether a topic with these overrides is tiered.
     pub(super) fn enables_tiering(&self, overrides: &ConfigOverrides) -> bool {
         let key = topic_keys::REMOTE_STORAGE_ENABLE;
         TopicTiering::has_bucket(&self.image)

@@ -35,7 +35,6 @@ pub struct NewToken {
     pub id: Text,
     /// The principal as which the token authenticates.
     pub owner: Text,
-    /// The principal that requested the token.
     pub requester: Text,
     /// The principals that may renew it, in addition to the owner.
     pub renewers: Vec<Text>,
@@ -198,7 +197,6 @@ impl Controller {
         Ok((token, is_expired(token, now)))
     }
 
-    /// Returns the expiry time of a token that is renewed now.
     fn renewed(&self, now: Timestamp, period: Option<Duration>) -> Timestamp {
         let usual = self.resolver().broker(broker_keys::DELEGATION_TOKEN_EXPIRY_TIME_MS);
         after(now, period.map_or(usual, |period| period.min(usual)))

@@ -35,17 +35,14 @@ pub struct CoordinatorRecord {
     pub value: Option<Bytes>,
 }
 
-/// Records that are appended as one atomic batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AtomicAppend {
     pub records: Vec<CoordinatorRecord>,
     /// The producer in whose transaction they are written, if any.
     pub transaction: Option<ProducerIdentity>,
-    /// What happens if the append fails.
     pub on_failure: OnFailure,
 }
 
-/// A producer id with its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProducerIdentity {
     pub id: ProducerId,
@@ -73,11 +70,9 @@ pub enum CoordinatorOutput<A, E> {
     Effect(E),
 }
 
-/// The outputs of one step.
 pub type CoordinatorOutputs<M> =
     Vec<CoordinatorOutput<<M as CoordinatorMachine>::Reply, <M as CoordinatorMachine>::Effect>>;
 
-/// A record read from the log.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayedRecord<'a> {
     pub offset: Offset,
@@ -105,11 +100,8 @@ pub fn belongs<M: CoordinatorMachine>(
     M::owner(key).is_none_or(|owner| placement.partition(&owner, count) == index)
 }
 
-/// The state machine of a coordinator for one partition.
 pub trait CoordinatorMachine: Sized + Send + 'static {
-    /// A request to the coordinator.
     type Request: Send + 'static;
-    /// A response from the coordinator.
     type Reply: Send + 'static;
     /// An action other than an append or a response.
     type Effect: Send + 'static;
@@ -154,7 +146,6 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// Called after the whole partition has been replayed.
     fn on_loaded(&mut self, now: ClockReading, outputs: &mut CoordinatorOutputs<Self>);
 
-    /// Checks the invariants.
     fn check_invariants(&self);
 }
 

@@ -40,7 +40,6 @@ impl KeyPlacement {
         Self::without_broker(image, NodeId::NONE)
     }
 
-    /// The placement of a cluster once a broker is unregistered.
     pub fn without_broker(image: &MetadataImage, id: NodeId) -> Self {
         if !allows_legacy_release(image) {
             return Self::Kafka;

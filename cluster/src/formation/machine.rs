@@ -6,7 +6,6 @@ use milena_protocol::ids::Uuid;
 /// was sent after the first response arrived.
 const RESPONSES_WITHOUT_CANDIDATE: u8 = 2;
 
-/// A node's vote for the node that forms the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FormationVote {
     /// The node that votes.
@@ -16,16 +15,13 @@ pub struct FormationVote {
 }
 
 impl FormationVote {
-    /// The initial vote of a new node, for itself.
     pub fn for_itself(voter: Uuid) -> Self {
         Self { voter, candidate: voter }
     }
 }
 
-/// The response of a server in the bootstrap list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BootstrapResponse {
-    /// No response.
     Silence,
     /// The server is a new node, possibly the requester itself.
     New(FormationVote),
@@ -41,10 +37,7 @@ pub enum FormationOutput {
     /// Form the cluster. The machine's work is done.
     FormCluster,
     /// Join the cluster of this server. The machine's work is done.
-    Join {
-        /// The server's index in the list.
-        server: usize,
-    },
+    Join { server: usize },
     /// Start over with a new node id: the node that this one votes for has lost its disk.
     StartOver,
 }
@@ -82,7 +75,6 @@ impl ClusterFormation {
         matches!(response, BootstrapResponse::New(vote) if vote.voter == self.vote.voter)
     }
 
-    /// Handles a server's response.
     pub fn step(
         &mut self,
         server: usize,

@@ -14,7 +14,6 @@ use super::machine::{BootstrapResponse, ClusterFormation, FormationOutput, Forma
 /// More states than any of these models has; a mistake in a model would otherwise run for ever.
 const MAX_STATES: usize = 3_000_000;
 
-/// A node and its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct FormingNode {
     vote: FormationVote,
@@ -167,7 +166,6 @@ impl FormationModel {
         self.nodes.iter().filter_map(|node| node.cluster).collect()
     }
 
-    /// Whether all nodes are in a cluster.
     fn is_whole(&self) -> bool {
         self.nodes.iter().all(|node| node.cluster.is_some())
     }

@@ -30,7 +30,6 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(300);
 /// pauses.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Inputs of the detector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DetectorInput {
     /// Watch exactly these peers from now on.
@@ -39,7 +38,6 @@ pub enum DetectorInput {
     Tick,
 }
 
-/// An action for the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DetectorOutput {
     /// Probe the peer, and [record](FailureDetector::record_contact) its response.

@@ -26,7 +26,6 @@ pub trait DetectorRules {
     }
 }
 
-/// The rules, unchanged.
 #[derive(Clone, Copy, Debug)]
 pub enum DefaultDetectorRules {}
 

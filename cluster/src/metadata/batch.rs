@@ -24,7 +24,6 @@ use crate::quorum::{
 /// The reason why a batch cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum BadBatch {
-    /// The batch is corrupt.
     #[error("a metadata batch is damaged: {0}")]
     Damaged(String),
     /// A record in it is malformed or of an unknown type.

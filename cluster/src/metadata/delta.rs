@@ -51,24 +51,19 @@ pub struct MetadataChanges {
     /// New and changed partitions, by topic id; all partitions of a new topic.
     pub partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>>,
     pub created_topics: BTreeSet<Uuid>,
-    /// Deleted topics with their names.
     pub removed_topics: BTreeMap<Uuid, Text>,
-    /// Resources whose overrides changed.
     pub configs: BTreeSet<ConfigResource>,
     /// Brokers that registered, changed their state, or were unregistered.
     pub brokers: BTreeSet<NodeId>,
-    /// Whether a feature level changed.
     pub features: bool,
     /// Whether ACLs, credentials, tokens or quotas changed.
     pub security: bool,
-    /// Whether quotas of clients changed.
     pub quotas: bool,
     /// Users whose last credential was removed, even if they have a new one since.
     pub removed_users: BTreeSet<Text>,
 }
 
 impl MetadataChanges {
-    /// Whether only settings of groups changed.
     pub fn is_only_about_groups(&self) -> bool {
         let is_group = |resource: &ConfigResource| resource.kind == ConfigResource::GROUP;
         !self.configs.is_empty()
@@ -123,7 +118,6 @@ pub struct MetadataDelta {
 }
 
 impl MetadataDelta {
-    /// Starts from an image.
     pub fn new(base: &MetadataImage) -> Self {
         Self { image: base.clone(), changes: MetadataChanges::default() }
     }
@@ -133,7 +127,6 @@ impl MetadataDelta {
         &self.image
     }
 
-    /// Returns the new image and the changes.
     pub fn finish(self) -> (MetadataImage, MetadataChanges) {
         (self.image, self.changes)
     }
@@ -530,7 +523,6 @@ fn detached(record: &UserScramCredentialRecord) -> UserScramCredentialRecord {
 const LEADER_UNCHANGED: NodeId = NodeId(-2);
 
 impl PartitionImage {
-    /// The partition with a change applied.
     #[must_use]
     pub fn changed(&self, record: &PartitionChangeRecord) -> Self {
         let mut after = self.clone();

@@ -41,7 +41,6 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The log of the ZooKeeper service. It holds session passwords, so no client may read or write it.
 pub const ZOOKEEPER_TOPIC: &str = "__milena_zookeeper";
 
-/// A resource that has a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
     /// The type: 2 topic, 4 broker, 8 broker loggers, 16 client metrics, 32 group.
@@ -51,7 +50,6 @@ pub struct ConfigResource {
 }
 
 impl ConfigResource {
-    /// The type of topics.
     pub const TOPIC: i8 = 2;
     /// The type of brokers; an empty name means all brokers.
     pub const BROKER: i8 = 4;
@@ -62,24 +60,20 @@ impl ConfigResource {
     /// The type of groups (KIP-848).
     pub const GROUP: i8 = 32;
 
-    /// The resource of a topic.
     pub fn topic(name: Text) -> Self {
         Self { kind: Self::TOPIC, name }
     }
 
-    /// The resource of a broker.
     pub fn broker(name: Text) -> Self {
         Self { kind: Self::BROKER, name }
     }
 }
 
-/// The overrides of one resource, by key.
 pub type ConfigOverrides = BTreeMap<Text, Text>;
 /// The users, clients or addresses that a quota applies to: pairs of entity type and name. No name
 /// means the default.
 pub type QuotaEntity = Vec<(Text, Option<Text>)>;
 
-/// The cluster's metadata at an offset of the metadata log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataImage {
     pub(super) offset: Offset,
@@ -155,7 +149,6 @@ impl MetadataImage {
         self.topics.get(&id)
     }
 
-    /// A partition of the topic with this id.
     pub fn partition(&self, id: Uuid, index: PartitionIndex) -> Option<&PartitionImage> {
         self.topic_by_id(id)?.partition(index)
     }
@@ -165,7 +158,6 @@ impl MetadataImage {
         self.brokers.values().map(|broker| &**broker)
     }
 
-    /// A registered broker.
     pub fn broker(&self, id: NodeId) -> Option<&BrokerImage> {
         self.brokers.get(&id).map(|broker| &**broker)
     }
@@ -175,7 +167,6 @@ impl MetadataImage {
         self.broker(id).is_some_and(|broker| !broker.fenced)
     }
 
-    /// The overrides of a resource, if any.
     pub fn config(&self, resource: &ConfigResource) -> Option<&Arc<ConfigOverrides>> {
         self.configs.get(resource)
     }
@@ -200,17 +191,14 @@ impl MetadataImage {
         image
     }
 
-    /// All resources that have overrides.
     pub fn config_resources(&self) -> impl Iterator<Item = &ConfigResource> {
         self.configs.iter().map(|(resource, _)| resource)
     }
 
-    /// All resources with their overrides.
     pub fn configs(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigOverrides)> {
         self.configs.iter().map(|(resource, entries)| (resource, &**entries))
     }
 
-    /// The finalized features with their levels.
     pub fn features(&self) -> impl Iterator<Item = (&str, i16)> {
         self.features.iter().map(|(name, level)| (name.as_str(), *level))
     }
@@ -220,7 +208,6 @@ impl MetadataImage {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// The level of `metadata.version`.
     pub fn metadata_version(&self) -> i16 {
         self.feature(METADATA_VERSION).max(MINIMUM_METADATA_VERSION)
     }
@@ -237,12 +224,10 @@ impl MetadataImage {
         self.next_producer_id
     }
 
-    /// The registered controllers.
     pub fn controllers(&self) -> impl Iterator<Item = &RegisterControllerRecord> {
         self.controllers.values()
     }
 
-    /// The quotas by entity.
     pub fn quotas(&self) -> impl Iterator<Item = (&QuotaEntity, &BTreeMap<Text, f64>)> {
         self.quotas.iter().map(|(entity, quotas)| (entity, &**quotas))
     }
@@ -274,17 +259,14 @@ impl MetadataImage {
         self.credentials.iter().map(|(_, credential)| &**credential)
     }
 
-    /// The delegation token with this id.
     pub fn token(&self, id: &str) -> Option<&DelegationTokenRecord> {
         self.tokens.find(|other| other.as_str().cmp(id)).map(|token| &**token)
     }
 
-    /// The delegation tokens.
     pub fn tokens(&self) -> impl Iterator<Item = &DelegationTokenRecord> {
         self.tokens.iter().map(|(_, token)| &**token)
     }
 
-    /// The partitions that are being reassigned, with their topics.
     pub fn reassignments(
         &self,
     ) -> impl Iterator<Item = (&Arc<TopicImage>, PartitionIndex, &PartitionImage)> {
@@ -316,7 +298,6 @@ impl MetadataImage {
     }
 }
 
-/// A topic and its partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
     pub(super) name: Text,
@@ -338,7 +319,6 @@ impl TopicImage {
         INTERNAL_TOPICS.contains(&self.name.as_str())
     }
 
-    /// Its partitions in order.
     pub fn partitions(&self) -> impl ExactSizeIterator<Item = (PartitionIndex, &PartitionImage)> {
         self.partitions.iter().map(|(index, partition)| (*index, &**partition))
     }
@@ -359,7 +339,6 @@ impl TopicImage {
     }
 }
 
-/// The state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionImage {
     /// The replicas, the preferred leader first.
@@ -370,7 +349,6 @@ pub struct PartitionImage {
     pub isr: Vec<NodeId>,
     /// Replicas that a reassignment removes when it completes.
     pub removing_replicas: Vec<NodeId>,
-    /// Replicas that a reassignment adds.
     pub adding_replicas: Vec<NodeId>,
     /// Replicas out of the ISR that still hold every acknowledged record (KIP-966).
     pub elr: Vec<NodeId>,
@@ -386,7 +364,6 @@ pub struct PartitionImage {
 }
 
 impl PartitionImage {
-    /// Whether it is being reassigned.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
@@ -402,7 +379,6 @@ impl PartitionImage {
         Some(self.directories.get(index).copied().unwrap_or(Uuid::UNASSIGNED_DIRECTORY))
     }
 
-    /// The record that creates this partition in its present state.
     pub fn to_record(&self, topic_id: Uuid, partition_id: PartitionIndex) -> PartitionRecord {
         let filled = |nodes: &Vec<NodeId>| (!nodes.is_empty()).then(|| nodes.clone());
         PartitionRecord {
@@ -439,7 +415,6 @@ impl PartitionImage {
     }
 }
 
-/// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerImage {
     pub id: NodeId,
@@ -455,7 +430,6 @@ pub struct BrokerImage {
     pub fenced: bool,
     /// Whether it is moving its leaderships away before it stops.
     pub in_controlled_shutdown: bool,
-    /// The ids of its log directories.
     pub log_dirs: Vec<Uuid>,
     /// Directories that get no new replicas.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
@@ -490,12 +464,9 @@ impl BrokerImage {
     }
 }
 
-/// An endpoint of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointImage {
-    /// The listener name.
     pub name: Text,
-    /// The host name or address.
     pub host: Text,
     pub port: u16,
     /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.

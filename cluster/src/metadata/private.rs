@@ -41,7 +41,6 @@ impl PrivateResource<'_> {
         all.map(|(resource, entries)| (resource.name.as_str(), entries))
     }
 
-    /// Whether a record changes this resource.
     pub fn owns(self, record: &ConfigRecord) -> bool {
         record.resource_type == self.kind && record.resource_name == self.name
     }
@@ -57,7 +56,6 @@ impl PrivateResource<'_> {
         entries.map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// The value of a key.
     pub fn text<'i>(self, image: &'i MetadataImage, key: &str) -> Option<&'i str> {
         image.config_entry(self.kind, self.name, key)
     }

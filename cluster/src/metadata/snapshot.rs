@@ -29,7 +29,6 @@ use super::batch::{self, BadBatch};
 use super::image::{BrokerImage, METADATA_VERSION, MetadataImage, TopicImage};
 use crate::quorum::{DYNAMIC_VOTERS, MembershipRecord, QuorumMembership};
 
-/// Upper bound on the records in a batch.
 const RECORDS_PER_BATCH: usize = 1024;
 
 /// The content of a checkpoint file.
@@ -43,7 +42,6 @@ pub struct MetadataSnapshot {
 /// The reason why a checkpoint file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum BadSnapshot {
-    /// A batch in it is corrupt.
     #[error(transparent)]
     Batch(BadBatch),
     /// The header or the footer is missing, or the file has trailing bytes.

@@ -3,7 +3,6 @@
 /// The topic name of the metadata log, which the controller does not manage as a topic.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The maximum length of a topic name in bytes.
 const MAX_NAME_BYTES: usize = 249;
 
 /// Whether a topic name is valid: 1 to 249 ASCII letters, digits, dots, dashes or underscores, and

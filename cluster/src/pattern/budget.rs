@@ -3,7 +3,6 @@
 /// Why a regular expression is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// Its syntax is invalid, for this reason.
     #[error("{0}")]
     Invalid(String),
     /// Compiling or matching it exceeds the limit.

@@ -68,7 +68,6 @@ struct DfaState {
     active: Vec<StateID>,
 }
 
-/// Matches names with one [`NamePattern`].
 #[derive(Debug)]
 pub struct NameMatcher<'a> {
     nfa: &'a NFA,

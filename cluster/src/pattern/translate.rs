@@ -24,7 +24,6 @@ const RANGE_STEPS: usize = 16;
 pub enum Alphabet {
     /// Only ASCII, as in topic names.
     Ascii,
-    /// Any character.
     Unicode,
 }
 

@@ -8,10 +8,8 @@ use milena_protocol::partition::TopicPartition;
 
 use super::snapshot::PartitionPlacement;
 
-/// The goal of a partition reassignment.
 #[derive(Clone, Debug)]
 pub enum PlacementGoal {
-    /// The broker has no replicas.
     DrainBroker(NodeId),
     /// Each partition of the topic has this many replicas.
     ReplicationFactor(String, usize),

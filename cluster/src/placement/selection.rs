@@ -29,7 +29,6 @@ pub(super) fn next_replica<'a, Cost: Ord>(
     })
 }
 
-/// A number of replicas for each broker.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaCounts(BTreeMap<NodeId, usize>);
 

@@ -13,7 +13,6 @@ pub struct ClusterSnapshot {
     pub partitions: Vec<PartitionPlacement>,
 }
 
-/// A registered broker.
 #[derive(Clone, Debug)]
 pub struct BrokerState {
     pub id: NodeId,
@@ -22,7 +21,6 @@ pub struct BrokerState {
     pub is_live: bool,
 }
 
-/// The replicas of a partition.
 #[derive(Clone, Debug)]
 pub struct PartitionPlacement {
     pub id: TopicPartition,
@@ -33,7 +31,6 @@ pub struct PartitionPlacement {
     pub reassignment: Option<OngoingReassignment>,
 }
 
-/// A reassignment in progress.
 #[derive(Clone, Debug)]
 pub struct OngoingReassignment {
     /// The replicas once it is complete.
@@ -78,12 +75,10 @@ impl ClusterSnapshot {
         Self { brokers: brokers.collect(), partitions }
     }
 
-    /// The ids of the live brokers.
     pub fn live_brokers(&self) -> impl Iterator<Item = NodeId> {
         self.brokers.iter().filter(|broker| broker.is_live).map(|broker| broker.id)
     }
 
-    /// Whether a broker is registered and live.
     pub fn is_live(&self, id: NodeId) -> bool {
         self.live_brokers().any(|live| live == id)
     }

@@ -6,32 +6,25 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
 use super::voters::{QuorumMembership, ReplicaKey, VoterSet};
 
-/// A batch that a leader appends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderBatch {
-    /// The offset of its first record.
     pub base_offset: Offset,
     pub epoch: LeaderEpoch,
-    /// The timestamp of its records.
     pub timestamp: Timestamp,
     pub content: BatchContent,
 }
 
-/// The content of a batch of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BatchContent {
     /// The control record that begins an epoch.
     LeaderChange {
         leader: ReplicaKey,
-        /// All voters.
         voters: Vec<ReplicaKey>,
-        /// The voters that granted their vote.
         granting: Vec<ReplicaKey>,
     },
     /// The control records of `kraft.version` and of the voters, in one batch so that they take
     /// effect together.
     Membership(QuorumMembership),
-    /// The control record of the voter set.
     Voters(VoterSet),
     /// Encoded metadata records from the controller.
     Records(Vec<Bytes>),
@@ -77,16 +70,13 @@ impl LeaderBatch {
 /// A control record that changes the voters or `kraft.version`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipRecord {
-    /// The finalized level of `kraft.version`.
     KraftVersion(i16),
-    /// The voter set.
     Voters(VoterSet),
 }
 
 /// A batch that a follower copies from the leader, byte for byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicatedBatch {
-    /// The offset of its first record.
     pub base_offset: Offset,
     /// The offset after its last record.
     pub end_offset: Offset,

@@ -18,7 +18,6 @@ use super::rules::{LogEnd, QuorumRules};
 use super::state::QuorumState;
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// Records the end of a candidate's log.
     pub(super) fn note_candidate_log(&mut self, request: &VoteRequest) {
         let id = request.candidate.id;
         if self.state.is_catching_up && id != self.me.key.id && self.voters().voter(id).is_some() {

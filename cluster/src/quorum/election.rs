@@ -145,7 +145,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         };
     }
 
-    /// Handles a Vote request, which is a pre-vote or a vote.
     pub(super) fn on_vote(
         &mut self,
         now: ClockReading,
@@ -216,7 +215,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Counts a voter's response.
     pub(super) fn on_vote_response(
         &mut self,
         now: ClockReading,
@@ -245,7 +243,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.conclude_election(now, outputs);
     }
 
-    /// Handles a new leader's BeginQuorumEpoch.
     pub(super) fn on_begin_quorum_epoch(
         &mut self,
         now: ClockReading,

@@ -23,7 +23,6 @@ use super::rules::QuorumRules;
 use crate::time::{ClockReading, MonotonicTime};
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// Handles a replica's fetch.
     pub(super) fn on_fetch(
         &mut self,
         now: ClockReading,
@@ -471,7 +470,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs.push(QuorumOutput::Truncate(end_offset, self.log.generation()));
     }
 
-    /// Handles DescribeQuorum.
     pub(super) fn on_describe(
         &self,
         now: ClockReading,

@@ -9,10 +9,8 @@ use super::message::{CorrelationId, SnapshotId};
 use super::voters::QuorumEndpoint;
 use crate::time::MonotonicTime;
 
-/// A voter that follows a leader.
 #[derive(Clone, Debug)]
 pub struct QuorumFollower {
-    /// The leader, and the state of replication from it.
     pub following: FollowedLeader,
     /// When it starts an election unless the leader responds.
     pub fetch_deadline: MonotonicTime,
@@ -29,19 +27,15 @@ pub struct QuorumObserver {
     pub fetch_deadline: MonotonicTime,
 }
 
-/// The two states of an observer.
 #[derive(Clone, Debug)]
 pub enum ObserverMode {
-    /// It follows a leader.
     Following(FollowedLeader),
     /// It queries voters and bootstrap servers in turn for the leader.
     Seeking(LeaderSearch),
 }
 
-/// The search for a leader.
 #[derive(Clone, Debug)]
 pub struct LeaderSearch {
-    /// The number of requests sent.
     pub requested_count: usize,
     /// The node that was queried last, and the correlation id of that request.
     pub awaited: Option<(NodeId, CorrelationId)>,
@@ -49,7 +43,6 @@ pub struct LeaderSearch {
     pub ask_at: MonotonicTime,
 }
 
-/// A leader, and the state of replication from it.
 #[derive(Clone, Debug)]
 pub struct FollowedLeader {
     pub leader: NodeId,
@@ -66,9 +59,7 @@ pub struct FollowedLeader {
 pub enum ReplicationPhase {
     /// No request is in flight. The next fetch may be sent from this instant on.
     Idle(MonotonicTime),
-    /// A fetch is in flight.
     Fetching(InFlightRequest),
-    /// A snapshot is being downloaded.
     Downloading {
         snapshot: SnapshotId,
         /// The number of bytes received.
@@ -76,16 +67,13 @@ pub enum ReplicationPhase {
         /// The request for the next chunk, or when to send it.
         pending: Result<InFlightRequest, MonotonicTime>,
     },
-    /// The driver is installing a snapshot.
     Installing(SnapshotId),
 }
 
-/// A request that is awaiting its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InFlightRequest {
     /// The correlation id that its response will carry.
     pub correlation: CorrelationId,
-    /// When it times out.
     pub give_up_at: MonotonicTime,
 }
 
@@ -95,7 +83,6 @@ impl FollowedLeader {
         Self { leader, endpoints, exchange: ReplicationPhase::Idle(now), high_watermark: None }
     }
 
-    /// The correlation id of the request in flight.
     pub fn awaited(&self) -> Option<CorrelationId> {
         match self.exchange {
             ReplicationPhase::Fetching(pending)
@@ -145,7 +132,6 @@ impl FollowedLeader {
 }
 
 impl LeaderSearch {
-    /// A search that starts at this instant.
     pub fn from(ask_at: MonotonicTime) -> Self {
         Self { requested_count: 0, awaited: None, ask_at }
     }
@@ -164,13 +150,11 @@ impl QuorumFollower {
 }
 
 impl QuorumObserver {
-    /// An observer that looks for a leader.
     pub fn seeking(now: MonotonicTime) -> Self {
         let pursuit = ObserverMode::Seeking(LeaderSearch::from(now));
         Self { pursuit, fetch_deadline: MonotonicTime(u64::MAX) }
     }
 
-    /// The leader that it follows, if any.
     pub fn following(&self) -> Option<&FollowedLeader> {
         match &self.pursuit {
             ObserverMode::Following(following) => Some(following),

@@ -21,12 +21,9 @@ pub struct QuorumEnvelope {
     pub message: QuorumMessage,
 }
 
-/// Inputs of the machine.
 #[derive(Clone, Debug)]
 pub enum QuorumInput {
-    /// A deadline passed.
     Tick,
-    /// A message arrived.
     Receive(QuorumEnvelope),
     /// The controller proposes these encoded records as one atomic batch.
     Propose(Vec<Bytes>),
@@ -71,7 +68,6 @@ pub enum QuorumOutput {
     /// This member leads the epoch, which begins at the offset.
     BecomeLeader {
         epoch: LeaderEpoch,
-        /// The offset of its first record.
         start_offset: Offset,
     },
     /// This member stopped leading. Records that it appended and did not commit may be lost.
@@ -79,7 +75,6 @@ pub enum QuorumOutput {
     /// The epoch or its leader changed, and this member does not lead.
     BecomeFollower {
         epoch: LeaderEpoch,
-        /// The leader, if it is known.
         leader: Option<NodeId>,
     },
     /// Append a batch of this leader; then sync, and report with [`QuorumInput::Flushed`].
@@ -91,7 +86,6 @@ pub enum QuorumOutput {
     Truncate(Offset, LogGeneration),
     /// Everything below the offset is committed.
     Commit(Offset),
-    /// Send a message.
     Send(QuorumEnvelope),
     /// Read the log from the first offset up to the second into the response, then send it. Read at
     /// least one batch, and otherwise at most this many bytes.

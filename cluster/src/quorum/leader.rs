@@ -17,11 +17,9 @@ const OBSERVER_SESSION: Duration = Duration::from_secs(300);
 /// Upper bound on remembered observers; beyond it the one that has been silent longest is dropped.
 const MAX_OBSERVERS: usize = 10_000;
 
-/// The leader of an epoch.
 #[derive(Clone, Debug)]
 pub struct QuorumLeader {
     me: ReplicaKey,
-    /// The offset of the first record of its epoch.
     pub epoch_start_offset: Offset,
     /// The time from which the silence of voters is measured.
     listening_since: MonotonicTime,
@@ -36,7 +34,6 @@ pub struct QuorumLeader {
     pub change: Option<PendingVoterChange>,
 }
 
-/// The progress of a replica, from its fetches.
 #[derive(Clone, Copy, Debug)]
 struct ReplicaProgress {
     key: ReplicaKey,
@@ -74,7 +71,6 @@ pub struct PendingVoterChange {
 }
 
 impl QuorumLeader {
-    /// The leader of a new epoch.
     pub fn new(
         me: ReplicaKey,
         voters: &VoterSet,
@@ -200,12 +196,10 @@ impl QuorumLeader {
         contacts.get(place).map(|at| at.plus(span))
     }
 
-    /// Restarts the timeout of [`Self::quorum_deadline`].
     pub fn restart_quorum_timeout(&mut self, now: MonotonicTime) {
         self.listening_since = now;
     }
 
-    /// The directory id of a voter, from its fetches.
     pub fn directory_of(&self, id: NodeId) -> Uuid {
         if id == self.me.id {
             return self.me.directory_id;

@@ -12,11 +12,9 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 use super::message::SnapshotId;
 use super::rules::{LogEnd, QuorumRules};
 
-/// An epoch and its first offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
     pub epoch: LeaderEpoch,
-    /// The offset of its first record.
     pub start_offset: Offset,
 }
 
@@ -37,7 +35,6 @@ pub enum LogComparison {
     Invalid,
 }
 
-/// An epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
     pub epoch: LeaderEpoch,
@@ -71,7 +68,6 @@ pub struct RestoredLog {
 }
 
 impl LogOutline {
-    /// The outline of a log found on disk.
     pub fn restore(restored: RestoredLog) -> Self {
         let start = restored.snapshot.map_or(Offset::ZERO, |snapshot| snapshot.end_offset);
         let end = restored.end_offset.max(start);
@@ -98,7 +94,6 @@ impl LogOutline {
         self.start
     }
 
-    /// The log end offset.
     pub fn end(&self) -> Offset {
         self.end
     }
@@ -113,7 +108,6 @@ impl LogOutline {
         self.generation
     }
 
-    /// The newest snapshot.
     pub fn snapshot(&self) -> Option<SnapshotId> {
         self.snapshot
     }
@@ -191,7 +185,6 @@ impl LogOutline {
         (common < self.end).then_some(common)
     }
 
-    /// Records an append.
     pub fn append(&mut self, epoch: LeaderEpoch, end_offset: Offset) {
         assert!(end_offset > self.end, "a batch without records");
         assert!(epoch >= self.last_epoch(), "an epoch below the last one");
@@ -226,7 +219,6 @@ impl LogOutline {
         self.generation.0 += 1;
     }
 
-    /// Records a newer snapshot.
     pub fn note_snapshot(&mut self, snapshot: SnapshotId) {
         assert!(self.snapshot <= Some(snapshot), "a snapshot older than the last one");
         self.snapshot = Some(snapshot);

@@ -36,15 +36,12 @@ use crate::time::{ClockReading, MonotonicTime};
 /// What a member reads from its disk and configuration at start.
 #[derive(Clone, Debug)]
 pub struct RestoredMember {
-    /// The member itself.
     pub me: Voter,
     pub cluster_id: String,
     /// The seed of its random numbers: unique to this member and this start.
     pub seed: u64,
     pub timing: QuorumTimeouts,
-    /// The persisted quorum state.
     pub state: QuorumState,
-    /// The metadata log.
     pub log: RestoredLog,
     /// `kraft.version` and voters below the log: from its snapshot, else from the configuration.
     pub base: QuorumMembership,
@@ -166,7 +163,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// The current epoch.
     pub fn epoch(&self) -> LeaderEpoch {
         self.state.leader_epoch
     }
@@ -183,17 +179,14 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// The role in the current epoch.
     pub fn role(&self) -> &QuorumRole {
         &self.role
     }
 
-    /// The current voters.
     pub fn voters(&self) -> &VoterSet {
         self.voters.voters()
     }
 
-    /// The current level of `kraft.version`.
     pub fn kraft_version(&self) -> i16 {
         self.voters.kraft_version()
     }
@@ -203,7 +196,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.voters.at(end_offset)
     }
 
-    /// Whether this member is a voter.
     pub fn is_voter(&self) -> bool {
         self.voters().contains(&self.me.key)
     }
@@ -220,7 +212,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             || removed_at.is_some_and(|at| self.voters.at(at).voters.contains(&self.me.key))
     }
 
-    /// The log's offsets and epochs.
     pub fn log(&self) -> &LogOutline {
         &self.log
     }
@@ -375,7 +366,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Responds to a request.
     pub(super) fn respond(
         &self,
         caller: RequestOrigin,
@@ -480,7 +470,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Appends a batch as leader.
     pub(super) fn append(
         &mut self,
         now: ClockReading,
@@ -537,7 +526,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         };
     }
 
-    /// The snapshot that the driver is installing, if any.
     pub(super) fn installing(&self) -> Option<SnapshotId> {
         self.installing
     }
@@ -586,7 +574,6 @@ pub(super) struct RequestOrigin {
 }
 
 impl RequestOrigin {
-    /// Addresses a response to the sender.
     pub(super) fn envelope(self, response: QuorumResponse) -> QuorumEnvelope {
         let message = QuorumMessage::Response(response);
         QuorumEnvelope { peer: self.peer, correlation: self.correlation, message }

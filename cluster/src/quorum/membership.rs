@@ -20,7 +20,6 @@ use super::voters::{DYNAMIC_VOTERS, QuorumMembership, ReplicaKey, Voter, VoterSe
 use crate::time::ClockReading;
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// Handles AddRaftVoter.
     pub(super) fn on_add_voter(
         &mut self,
         now: ClockReading,
@@ -57,7 +56,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         if is_caught_up { Ok(()) } else { Err(ErrorCode::REQUEST_TIMED_OUT) }
     }
 
-    /// Handles RemoveRaftVoter.
     pub(super) fn on_remove_voter(
         &mut self,
         now: ClockReading,

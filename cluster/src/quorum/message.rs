@@ -37,33 +37,24 @@ pub struct SnapshotId {
     pub epoch: LeaderEpoch,
 }
 
-/// A request or a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumMessage {
     Request(QuorumRequest),
     Response(QuorumResponse),
 }
 
-/// A request to a quorum member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumRequest {
-    /// Requests a vote or a pre-vote.
     Vote(VoteRequest),
-    /// Announces a new leader.
     BeginQuorumEpoch(BeginQuorumEpochRequest),
     /// Announces that a leader resigned.
     EndQuorumEpoch(EndQuorumEpochRequest),
-    /// Fetches batches of the log.
     Fetch(FetchRequest),
-    /// Fetches a chunk of a snapshot.
     FetchSnapshot(FetchSnapshotRequest),
-    /// Adds a voter.
     AddVoter(AddVoterRequest),
-    /// Removes a voter.
     RemoveVoter(RemoveVoterRequest),
     /// Changes a voter's endpoints or versions.
     UpdateVoter(UpdateVoterRequest),
-    /// Requests the progress of all replicas.
     DescribeQuorum,
 }
 
@@ -84,16 +75,12 @@ impl QuorumRequest {
     }
 }
 
-/// A response from a quorum member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumResponse {
-    /// The error, or NONE.
     pub error: ErrorCode,
-    /// The sender's epoch.
     pub epoch: LeaderEpoch,
     /// The leader of that epoch; −1 unknown.
     pub leader: NodeId,
-    /// The leader's endpoints.
     pub leader_endpoints: Vec<QuorumEndpoint>,
     /// The fields of the particular API.
     pub body: ResponseBody,
@@ -104,14 +91,10 @@ pub struct QuorumResponse {
 pub enum ResponseBody {
     /// The response to [`QuorumRequest::Vote`].
     Vote {
-        /// Whether the vote was granted.
         granted: bool,
     },
-    /// The response to [`QuorumRequest::BeginQuorumEpoch`].
     BeginQuorumEpoch,
-    /// The response to [`QuorumRequest::EndQuorumEpoch`].
     EndQuorumEpoch,
-    /// The response to [`QuorumRequest::Fetch`].
     Fetch(QuorumFetchResult),
     /// The response to [`QuorumRequest::FetchSnapshot`].
     FetchSnapshot(SnapshotChunk),
@@ -121,17 +104,13 @@ pub enum ResponseBody {
     RemoveVoter,
     /// The response to [`QuorumRequest::UpdateVoter`].
     UpdateVoter,
-    /// The response to [`QuorumRequest::DescribeQuorum`].
     DescribeQuorum(QuorumDescription),
 }
 
-/// A candidate's request for a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoteRequest {
-    /// The voter that is addressed.
     pub voter: ReplicaKey,
     pub candidate: ReplicaKey,
-    /// The candidate's epoch.
     pub epoch: LeaderEpoch,
     /// The epoch of the last record in the candidate's log.
     pub last_epoch: LeaderEpoch,
@@ -140,24 +119,18 @@ pub struct VoteRequest {
     pub pre_vote: bool,
 }
 
-/// A new leader's announcement of its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BeginQuorumEpochRequest {
-    /// The voter that is addressed.
     pub voter: ReplicaKey,
     pub leader: NodeId,
-    /// The leader's epoch.
     pub epoch: LeaderEpoch,
-    /// The leader's endpoints.
     pub endpoints: Vec<QuorumEndpoint>,
 }
 
 /// A leader's announcement that it resigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndQuorumEpochRequest {
-    /// The leader that resigned.
     pub leader: NodeId,
-    /// The epoch that it led.
     pub epoch: LeaderEpoch,
     /// Candidates for the next election, best first.
     pub preferred: Vec<ReplicaKey>,
@@ -167,7 +140,6 @@ pub struct EndQuorumEpochRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchRequest {
     pub replica: ReplicaKey,
-    /// The replica's epoch.
     pub epoch: LeaderEpoch,
     /// The end offset of the replica's log.
     pub fetch_offset: Offset,
@@ -181,14 +153,12 @@ pub struct FetchRequest {
     pub max_bytes: usize,
 }
 
-/// A leader's response to a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumFetchResult {
     /// Nothing, as with an error.
     Nothing,
     /// Batches from the fetch offset on; none at the end of the log.
     Batches {
-        /// The leader's high watermark.
         high_watermark: Option<Offset>,
         /// Consecutive batches, which the driver fills in.
         batches: Vec<ReplicatedBatch>,
@@ -204,14 +174,11 @@ pub enum QuorumFetchResult {
     Snapshot(SnapshotId),
 }
 
-/// A replica's request for a chunk of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchSnapshotRequest {
     pub replica: ReplicaKey,
-    /// The replica's epoch.
     pub epoch: LeaderEpoch,
     pub snapshot: SnapshotId,
-    /// The position of the first byte.
     pub position: u64,
     /// Upper bound on the bytes of the chunk.
     pub max_bytes: usize,
@@ -221,35 +188,27 @@ pub struct FetchSnapshotRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
     pub snapshot: SnapshotId,
-    /// The size of the whole snapshot in bytes.
     pub size: u64,
-    /// The position of the first byte.
     pub position: u64,
     pub bytes: Bytes,
 }
 
-/// Makes an observer a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddVoterRequest {
-    /// The new voter.
     pub voter: Voter,
     /// Whether the response is delayed until the change is committed (KIP-1186).
     pub ack_when_committed: bool,
 }
 
-/// Removes a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoveVoterRequest {
-    /// The voter to remove.
     pub voter: ReplicaKey,
 }
 
 /// Changes a voter's endpoints or supported versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpdateVoterRequest {
-    /// The voter's epoch.
     pub epoch: LeaderEpoch,
-    /// The voter with its new endpoints and versions.
     pub voter: Voter,
 }
 
@@ -263,7 +222,6 @@ pub struct QuorumDescription {
     pub observers: Vec<ReplicaDescription>,
 }
 
-/// The progress of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaDescription {
     pub key: ReplicaKey,

@@ -10,7 +10,6 @@ use super::message::SnapshotId;
 /// log after the older one, and a replica that is downloading the older one can finish.
 const MIN_SNAPSHOTS: usize = 2;
 
-/// The limits of retention.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotRetention {
     /// The size of all snapshots and the log in bytes; none for no limit.
@@ -19,11 +18,9 @@ pub struct SnapshotRetention {
     pub max_age: Option<Duration>,
 }
 
-/// A snapshot on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredSnapshot {
     pub id: SnapshotId,
-    /// When it was written.
     pub written_at: Timestamp,
     /// Its size in bytes, including the log from its end to that of the next snapshot.
     pub bytes: u64,

@@ -21,7 +21,6 @@ use super::leader::QuorumLeader;
 use super::message::CorrelationId;
 use crate::time::MonotonicTime;
 
-/// The role of a member in its epoch.
 #[derive(Clone, Debug)]
 pub enum QuorumRole {
     /// A voter that knows no leader and waits.
@@ -31,7 +30,6 @@ pub enum QuorumRole {
     /// A voter that requests votes.
     Candidate(ElectionCandidate),
     Leader(Box<QuorumLeader>),
-    /// A voter that follows a leader.
     Follower(QuorumFollower),
     /// A replica that does not vote.
     Observer(QuorumObserver),
@@ -59,7 +57,6 @@ impl QuorumRole {
         }
     }
 
-    /// The search for a leader, if this role is looking for one.
     pub fn seeking(&self) -> Option<&LeaderSearch> {
         match self {
             Self::Unattached(unattached) => unattached.seeking.as_ref(),
@@ -71,7 +68,6 @@ impl QuorumRole {
         }
     }
 
-    /// The search for a leader, mutable.
     pub fn seeking_mut(&mut self) -> Option<&mut LeaderSearch> {
         match self {
             Self::Unattached(unattached) => unattached.seeking.as_mut(),
@@ -148,13 +144,11 @@ impl ProspectiveVoter {
 }
 
 impl ElectionCandidate {
-    /// The voters that elected this candidate.
     pub fn into_granting_voters(self) -> Vec<NodeId> {
         self.tally.granted
     }
 }
 
-/// The votes or pre-votes of an election.
 #[derive(Clone, Debug)]
 pub struct VoteTally {
     /// When the election times out.
@@ -191,12 +185,10 @@ impl VoteTally {
         }
     }
 
-    /// The number of votes granted.
     pub fn granted_count(&self) -> usize {
         self.granted.len()
     }
 
-    /// Returns the number of rejections.
     pub fn rejected_count(&self) -> usize {
         self.refused.len()
     }
@@ -209,13 +201,11 @@ impl VoteTally {
         self.granted.len() + self.requested.iter().filter(may_grant).count()
     }
 
-    /// The voters that are due a request.
     pub fn due(&self, now: MonotonicTime) -> Vec<NodeId> {
         let due = self.requested.iter().filter(|(_, ask)| ask.repeat_at <= now);
         due.map(|(id, _)| *id).collect()
     }
 
-    /// Records a request to a voter.
     pub fn record_request(
         &mut self,
         voter: NodeId,
@@ -236,7 +226,6 @@ impl VoteTally {
         }
     }
 
-    /// The correlation id of the request in flight to a voter.
     pub fn awaited(&self, voter: NodeId) -> Option<CorrelationId> {
         self.requested.get(&voter)?.awaited
     }
@@ -254,7 +243,6 @@ impl VoteTally {
         }
     }
 
-    /// When to act next.
     pub fn next_at(&self) -> MonotonicTime {
         let repeat = self.requested.values().map(|ask| ask.repeat_at).min();
         repeat.map_or(self.deadline, |at| at.min(self.deadline))

@@ -12,7 +12,6 @@ use super::voters::ReplicaKey;
 /// offset.
 pub type LogEnd = (LeaderEpoch, Offset);
 
-/// The rules of KRaft.
 pub trait QuorumRules {
     /// The size of a majority among this many voters.
     fn majority(voters: usize) -> usize {

@@ -42,7 +42,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs.push(QuorumOutput::TrimLog(base.end_offset));
     }
 
-    /// Handles FetchSnapshot.
     pub(super) fn on_fetch_snapshot(
         &mut self,
         now: ClockReading,

@@ -26,7 +26,6 @@ pub struct QuorumState {
     pub leader_epoch: LeaderEpoch,
     /// The candidate that this member voted for in that epoch; −1 none.
     pub voted_id: NodeId,
-    /// The directory id of that candidate.
     pub voted_directory_id: Uuid,
     /// Whether the member started on an empty disk and has not caught up with a leader since.
     pub is_catching_up: bool,
@@ -72,7 +71,6 @@ impl QuorumStateJson {
     }
 }
 
-/// The data version written.
 const DATA_VERSION: i64 = 1;
 
 impl QuorumState {

@@ -14,7 +14,6 @@ const STEP_DOWN_DELAY: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterSnapshot {
     pub voters: Vec<NodeId>,
-    /// Whether this node is the leader.
     pub is_leading: bool,
 }
 
@@ -47,7 +46,6 @@ impl StepDownPolicy {
         Self { me, limit, seen: None }
     }
 
-    /// The action at this moment.
     pub fn decide(&mut self, snapshot: VoterSnapshot, now: MonotonicTime) -> VoterAction {
         let count = snapshot.voters.len();
         if count <= self.limit {

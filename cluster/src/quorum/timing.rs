@@ -11,7 +11,6 @@ use milena_protocol::ids::{LeaderEpoch, NodeId};
 
 use super::voters::VoterSet;
 
-/// Timeouts and size limits.
 #[derive(Clone, Copy, Debug)]
 pub struct QuorumTimeouts {
     /// How long a candidate waits for votes, and roughly how long a voter without a leader waits
@@ -81,13 +80,11 @@ impl ElectionJitter {
         Self { state: mix(seed), cluster }
     }
 
-    /// The next random number.
     pub fn next_random(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.state)
     }
 
-    /// A random duration below the given one.
     pub fn random_below(&mut self, span: Duration) -> Duration {
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1);
         Duration::from_millis(self.next_random() % millis)

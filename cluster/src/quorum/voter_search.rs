@@ -17,7 +17,6 @@ use super::voters::ReplicaKey;
 /// Upper bound on the addresses that one search learns from other nodes.
 const MAX_REPORTED_ADDRESSES: usize = 64;
 
-/// The result of probing an address.
 #[derive(Clone, Debug)]
 pub struct AddressVisit<A> {
     /// The voter of this cluster that listens there, with its directory; none for any other node,

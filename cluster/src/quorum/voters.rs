@@ -24,12 +24,9 @@ impl ReplicaKey {
     }
 }
 
-/// An endpoint of a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumEndpoint {
-    /// The listener name.
     pub name: String,
-    /// The host name or address.
     pub host: String,
     pub port: u16,
 }
@@ -37,7 +34,6 @@ pub struct QuorumEndpoint {
 /// A voter with its endpoints and supported versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// The node and directory.
     pub key: ReplicaKey,
     pub endpoints: Vec<QuorumEndpoint>,
     /// The lowest and highest supported level of `kraft.version`.
@@ -45,7 +41,6 @@ pub struct Voter {
 }
 
 impl Voter {
-    /// A voter known only by its key.
     pub fn bare(key: ReplicaKey) -> Self {
         Self { key, endpoints: Vec::new(), kraft_versions: KRAFT_VERSIONS }
     }
@@ -59,12 +54,10 @@ pub(super) struct MovedVoter {
     pub(super) endpoints: Vec<QuorumEndpoint>,
 }
 
-/// The supported levels of `kraft.version`.
 pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 /// The level of `kraft.version` from which the log holds the voters.
 pub const DYNAMIC_VOTERS: i16 = 1;
 
-/// The voters of the quorum, by node id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet(BTreeMap<NodeId, Voter>);
 
@@ -84,17 +77,14 @@ impl VoterSet {
         self.0.is_empty()
     }
 
-    /// The voter with this node id.
     pub fn voter(&self, id: NodeId) -> Option<&Voter> {
         self.0.get(&id)
     }
 
-    /// Whether this replica is a voter.
     pub fn contains(&self, key: &ReplicaKey) -> bool {
         self.0.get(&key.id).is_some_and(|voter| voter.key.matches(key))
     }
 
-    /// Whether this replica is the only voter.
     pub fn is_only(&self, key: &ReplicaKey) -> bool {
         self.len() == 1 && self.contains(key)
     }
@@ -114,7 +104,6 @@ impl VoterSet {
         self.iter().map(|voter| voter.key).collect()
     }
 
-    /// This set with a voter added or replaced.
     #[must_use]
     pub fn with(&self, voter: Voter) -> Self {
         let mut voters = self.clone();
@@ -122,7 +111,6 @@ impl VoterSet {
         voters
     }
 
-    /// This set without the voter of a node.
     #[must_use]
     pub fn without(&self, id: NodeId) -> Self {
         let mut voters = self.clone();
@@ -134,7 +122,6 @@ impl VoterSet {
 /// `kraft.version` and voters at one offset of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumMembership {
-    /// The level of `kraft.version`.
     pub kraft_version: i16,
     pub voters: VoterSet,
 }
@@ -154,12 +141,10 @@ impl VoterHistory {
         Self { base, versions: BTreeMap::new(), sets: BTreeMap::new() }
     }
 
-    /// The current voters.
     pub fn voters(&self) -> &VoterSet {
         self.sets.values().next_back().unwrap_or(&self.base.voters)
     }
 
-    /// The current level of `kraft.version`.
     pub fn kraft_version(&self) -> i16 {
         self.versions.values().next_back().copied().unwrap_or(self.base.kraft_version)
     }
@@ -185,7 +170,6 @@ impl VoterHistory {
         self.versions.insert(offset, version);
     }
 
-    /// Records an appended voter set.
     pub fn set_voters(&mut self, offset: Offset, voters: VoterSet) {
         self.sets.insert(offset, voters);
     }

@@ -18,7 +18,6 @@ pub enum QuotaKind {
 }
 
 impl QuotaKind {
-    /// All kinds.
     pub const ALL: [Self; 4] =
         [Self::Produce, Self::Fetch, Self::Request, Self::ControllerMutation];
 

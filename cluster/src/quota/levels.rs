@@ -8,7 +8,6 @@ use milena_protocol::codec::Text;
 use super::kind::QuotaKind;
 use crate::metadata::image::{MetadataImage, QuotaEntity};
 
-/// The entity type of users.
 pub const USER: &str = "user";
 /// The entity type of client ids.
 pub const CLIENT_ID: &str = "client-id";
@@ -17,7 +16,6 @@ pub const IP: &str = "ip";
 /// The key of the quota for IP addresses.
 pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
-/// A quota that applies to a client.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ApplicableQuota {
     /// The limit per second.
@@ -30,15 +28,11 @@ pub struct ApplicableQuota {
 /// default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotaScope {
-    /// Those with the same user and client id.
     UserAndClientId,
-    /// Those of the same user.
     User,
-    /// Those with the same client id.
     ClientId,
 }
 
-/// All quotas of the cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClientQuotas {
     /// In the order of [`QuotaKind::ALL`].
@@ -47,14 +41,12 @@ pub struct ClientQuotas {
     default_connections: Option<f64>,
 }
 
-/// The quotas of one kind.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct QuotaLevels {
     users: ByName<UserQuotas>,
     clients: ByName<f64>,
 }
 
-/// The quotas of one user, or the defaults for users.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct UserQuotas {
     clients: ByName<f64>,
@@ -86,7 +78,6 @@ impl ClientQuotas {
         quotas
     }
 
-    /// Whether any client has a quota of this kind.
     pub fn has(&self, kind: QuotaKind) -> bool {
         self.levels(kind) != &QuotaLevels::default()
     }

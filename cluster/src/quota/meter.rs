@@ -20,7 +20,6 @@ const LONGEST_WAIT: Duration = Duration::from_millis(i32::MAX as u64);
 /// The shortest time for which a client may use its quota in advance.
 const PORTION: Duration = Duration::from_secs(1);
 
-/// The limit of a quota, and how it is measured.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct QuotaRule {
     /// The amount that is allowed per second.

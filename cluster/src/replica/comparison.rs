@@ -111,7 +111,6 @@ impl LogSummary {
         LogExtent { last_epoch, end_offset: self.high_watermark }
     }
 
-    /// Whether `other` knows of committed records that this log lacks.
     fn lacks_committed_of(&self, other: &Self) -> bool {
         other.committed() > self.committed()
             && self.has_prefix(other, other.high_watermark) == Some(false)
@@ -141,7 +140,6 @@ mod tests {
     use super::*;
     use crate::replica::KafkaReplicaRules;
 
-    /// A log with records of these epochs.
     fn log(records: &[i32], followed_epoch: i32, high_watermark: i64) -> LogSummary {
         let mut epochs: Vec<EpochStart> = (0..)
             .zip(records)

@@ -35,12 +35,10 @@ pub const POWER_LOSS_WAIT: Duration = Duration::from_secs(30);
 /// would otherwise move the leadership back and forth forever.
 const MAX_WITHDRAWALS_FOR_GAP: u32 = 3;
 
-/// A follower's log, as reported by its fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerLog {
     /// The follower's broker epoch; brokers before KIP-903 send none.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The leader epoch that it follows.
     pub leader_epoch: LeaderEpoch,
     pub summary: LogSummary,
     /// The offset below which it appends no record if it leads next. `None` for Apache Kafka and
@@ -48,7 +46,6 @@ pub struct FollowerLog {
     pub reserved_end: Option<Offset>,
 }
 
-/// The state of the incomplete replica's own log.
 #[derive(Clone, Debug)]
 pub struct OwnLog {
     pub summary: LogSummary,
@@ -70,10 +67,8 @@ pub struct FormerEnd {
     pub min_isr: usize,
 }
 
-/// The next action of an incomplete replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IncompleteAction {
-    /// Follow the leader, if there is one.
     Follow,
     /// Report the log as lost to the controller, and do not lead.
     Withdraw,
@@ -81,14 +76,12 @@ pub enum IncompleteAction {
     WaitFor(Vec<NodeId>),
     /// Do not lead, and send this offset to the successor until it has reserved those below it.
     Reserve {
-        /// The replica with the best log.
         successor: NodeId,
         /// The end of the offsets that only this replica may have had.
         end_offset: Offset,
     },
     /// Do not lead, and send this proposal to the controller.
     HandOver {
-        /// The replica with the best log.
         successor: NodeId,
         /// The end offset of that log.
         end_offset: Offset,

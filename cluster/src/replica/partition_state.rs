@@ -7,7 +7,6 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uui
 
 use crate::metadata::image::MetadataImage;
 
-/// The broker of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaBroker {
     pub epoch: BrokerEpoch,
@@ -16,7 +15,6 @@ pub struct ReplicaBroker {
     pub rack: Option<Text>,
 }
 
-/// A partition at one partition epoch, with the brokers of its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionEpochState {
     pub leader_epoch: LeaderEpoch,
@@ -24,11 +22,9 @@ pub struct PartitionEpochState {
     pub partition_epoch: i32,
     /// The replicas, including those that a reassignment adds or removes.
     pub replicas: Vec<NodeId>,
-    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
     /// Whether its leader still has to recover from an unclean election (KIP-704).
     pub is_recovering: bool,
-    /// The registered brokers of the replicas.
     pub peers: BTreeMap<NodeId, ReplicaBroker>,
 }
 

@@ -14,7 +14,6 @@ pub struct FollowerFetch {
     pub follower: NodeId,
     /// Its broker epoch; brokers before KIP-903 send none.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
     /// The newest epoch in which it has recorded that its log is a prefix of the leader's. Earlier
     /// releases and Apache Kafka send none.
@@ -37,7 +36,6 @@ pub struct FollowerProgress {
     /// Its log end offset; none before its first fetch.
     pub end_offset: Option<Offset>,
     pub log_start_offset: Offset,
-    /// The time of its last fetch.
     pub fetched_at: Option<MonotonicTime>,
     /// When it last had all records that its leader had at that time.
     pub caught_up_at: Option<MonotonicTime>,
@@ -93,7 +91,6 @@ impl FollowerProgress {
             || self.caught_up_at.is_some_and(|at| now.since(at) <= lag)
     }
 
-    /// Whether it has fetched within this time.
     pub fn is_fetching(&self, now: MonotonicTime, within: Duration) -> bool {
         self.fetched_at.is_some_and(|at| now.since(at) <= within)
     }

@@ -18,10 +18,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// leader's metadata is probably older than the controller's.
 const REJECTION_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Identifies a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProposalId {
-    /// The epoch of the leader that sent it.
     pub leader_epoch: LeaderEpoch,
     /// Its number in this epoch.
     pub attempt: u64,
@@ -45,7 +43,6 @@ pub struct IsrProposal {
 pub struct CommittedIsr {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
-    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
     /// Whether the leader still has to recover from an unclean election.
     pub is_recovering: bool,
@@ -58,7 +55,6 @@ pub(super) struct ProposalTracker {
     status: ProposalStatus,
     /// Replicas that any of the proposals would add.
     joining: BTreeSet<NodeId>,
-    /// The ISR of the last proposal.
     last: Option<Vec<NodeId>>,
     no_joins_before: Option<MonotonicTime>,
 }
@@ -76,7 +72,6 @@ enum ProposalStatus {
 }
 
 impl ProposalTracker {
-    /// Whether another proposal may be sent.
     pub(super) fn may_begin(&self, now: MonotonicTime) -> bool {
         match self.status {
             ProposalStatus::Idle => true,
@@ -134,7 +129,6 @@ impl ProposalTracker {
         };
     }
 
-    /// Whether this proposal is in flight.
     pub(super) fn is_awaited(&self, attempt: u64) -> bool {
         self.status == ProposalStatus::Sent && self.attempts == attempt
     }

@@ -5,15 +5,11 @@ use milena_protocol::ids::{NodeId, Offset};
 
 use crate::time::MonotonicTime;
 
-/// A replica that a consumer could read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadReplica {
     pub node: NodeId,
-    /// The rack of its broker.
     pub rack: Option<Text>,
-    /// Its log end offset.
     pub end_offset: Offset,
-    /// When it was last caught up.
     pub caught_up_at: Option<MonotonicTime>,
 }
 

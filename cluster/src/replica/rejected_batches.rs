@@ -21,7 +21,6 @@ use milena_protocol::record::Batch;
 /// a gap.
 const MAX_REJECTIONS: usize = 4096;
 
-/// The rejections of one connection.
 #[derive(Clone, Debug, Default)]
 pub struct RejectedBatches {
     /// The errors, by a hash of the partition and sequence at which the following batch starts.

@@ -5,7 +5,6 @@
 
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
 
-/// The rules of a partition's leader.
 pub trait ReplicaRules {
     /// Whether the high watermark waits for a replica: if it is in the committed ISR, or would be
     /// once a proposal is accepted (KIP-497).
@@ -85,7 +84,6 @@ pub trait ReplicaRules {
     }
 }
 
-/// The rules of Kafka, unchanged.
 #[derive(Clone, Copy, Debug)]
 pub enum KafkaReplicaRules {}
 

@@ -8,12 +8,10 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 /// The partitions of a topic whose replicas on one broker are throttled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ThrottledPartitions {
-    /// No partition.
     #[default]
     Nothing,
     /// All partitions, including later ones.
     Everything,
-    /// These partitions.
     These(BTreeSet<PartitionIndex>),
 }
 
@@ -34,7 +32,6 @@ impl ThrottledPartitions {
         if these.is_empty() { Self::Nothing } else { Self::These(these) }
     }
 
-    /// Whether a partition is throttled.
     pub fn contains(&self, index: PartitionIndex) -> bool {
         match self {
             Self::Nothing => false,

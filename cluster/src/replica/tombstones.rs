@@ -31,7 +31,6 @@ pub trait TombstoneRules {
     }
 }
 
-/// The production rules.
 #[derive(Clone, Copy, Debug)]
 pub enum SafeTombstoneRules {}
 
@@ -81,11 +80,8 @@ pub struct InitialCopy {
 /// Fetched records of a compacted partition that a follower is about to append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingAppend {
-    /// The leader that sent them.
     pub leader: NodeId,
-    /// The leader's high watermark.
     pub high_watermark: Offset,
-    /// The follower's log end offset.
     pub log_end_offset: Offset,
     /// Whether the follower's log has no records.
     pub is_log_empty: bool,

@@ -11,7 +11,6 @@ use super::manifest::{
     AbortedRange, EpochStart, Fence, Manifest, ManifestPage, ObjectId, TierObject,
 };
 
-/// Who changes a manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Writer {
     pub fence: Fence,
@@ -19,7 +18,6 @@ pub struct Writer {
     pub id: u64,
 }
 
-/// One commit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
     /// Makes the writer the only one that can commit, and starts a generation.
@@ -67,7 +65,6 @@ pub enum ChangeError {
 }
 
 impl Manifest {
-    /// Whether this writer has made the last claim.
     pub fn is_claimed_by(&self, writer: Writer) -> bool {
         self.sequence > 0 && (self.fence, self.writer_id) == (writer.fence, writer.id)
     }

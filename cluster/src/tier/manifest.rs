@@ -5,7 +5,6 @@
 
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 
-/// A partition as the bucket identifies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TierPartition {
     pub topic_id: Uuid,
@@ -29,7 +28,6 @@ pub struct ObjectId {
     pub nonce: u64,
 }
 
-/// An object with record batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TierObject {
     pub id: ObjectId,
@@ -64,13 +62,10 @@ pub struct EpochStart {
     pub start_offset: Offset,
 }
 
-/// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AbortedRange {
     pub producer_id: ProducerId,
-    /// The offset of its first record.
     pub first_offset: Offset,
-    /// The offset of its abort marker.
     pub last_offset: Offset,
 }
 
@@ -115,7 +110,6 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest of a partition that has none in the bucket.
     pub fn empty(partition: TierPartition) -> Self {
         Self { partition, ..Self::default() }
     }
@@ -146,7 +140,6 @@ impl Manifest {
         self.objects.iter().rfind(|object| object.producers_bytes > 0)
     }
 
-    /// The ids of all objects and pages that the manifest needs.
     pub fn listed_ids(&self) -> impl Iterator<Item = ObjectId> {
         self.objects.iter().map(|object| object.id).chain(self.pages.iter().map(|page| page.id))
     }

@@ -29,7 +29,6 @@ pub struct FoundObject {
     pub open: BTreeMap<ProducerId, Offset>,
 }
 
-/// The result of [`rebuild_manifest`].
 #[derive(Clone, Debug)]
 pub struct RebuiltManifest {
     pub manifest: Manifest,

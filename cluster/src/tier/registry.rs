@@ -144,12 +144,10 @@ pub struct PendingSwitchOff {
 }
 
 impl PendingSwitchOff {
-    /// All of them.
     pub fn all(image: &MetadataImage) -> impl Iterator<Item = Self> {
         entries(image, SWITCHED_OFF_KEY).filter_map(|(id, _)| Self::of(image, Uuid::parse(id)?))
     }
 
-    /// That of one topic.
     pub fn of(image: &MetadataImage, topic_id: Uuid) -> Option<Self> {
         let value = BUCKET.text(image, &Self::key(topic_id))?;
         Some(Self { topic_id, offset: Offset(value.parse().ok()?) })

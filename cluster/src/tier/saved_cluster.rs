@@ -30,7 +30,6 @@ pub struct SavedMetadata {
     pub omitted_topics: Vec<Text>,
 }
 
-/// [`SavedMetadata`] with its origin.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SavedCluster {
     pub owner: BucketOwner,
@@ -53,7 +52,6 @@ pub struct SavedOffset {
 }
 
 impl SavedMetadata {
-    /// Saves the resolver's image.
     pub fn of(resolver: &ConfigResolver<'_>) -> Self {
         let image = resolver.image;
         let missing: BTreeMap<Uuid, usize> = registry::missing_replicas(image).collect_btree();

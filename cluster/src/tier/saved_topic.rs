@@ -16,7 +16,6 @@ pub struct SavedTopic {
     pub replication_factor: usize,
     /// At least as high as every leader epoch that its partitions have had.
     pub leader_epoch: LeaderEpoch,
-    /// Its own settings.
     pub overrides: ConfigOverrides,
     /// The defaults that decided how long it kept records. A cluster with other defaults would
     /// delete the records right after restoring them.
@@ -24,7 +23,6 @@ pub struct SavedTopic {
 }
 
 impl SavedTopic {
-    /// Saves a topic of the resolver's image.
     pub fn of(topic: &TopicImage, resolver: &ConfigResolver<'_>) -> Self {
         let resource = ConfigResource::topic(topic.name().clone());
         let mut overrides =
@@ -56,7 +54,6 @@ impl SavedTopic {
         }
     }
 
-    /// Whether its records are in the bucket.
     pub fn is_tiered(&self) -> bool {
         let value = self.overrides.get(topic_keys::REMOTE_STORAGE_ENABLE.name());
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
@@ -68,7 +65,6 @@ impl SavedTopic {
         self.overrides.get(key).or(self.inherited.get(key)).is_some_and(|it| it.contains("compact"))
     }
 
-    /// The stored form.
     pub fn to_json(&self) -> Value {
         let object = |settings: &ConfigOverrides| -> Value {
             settings.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()

@@ -5,7 +5,6 @@ use milena_protocol::ids::{Offset, Timestamp};
 use super::manifest::Manifest;
 use crate::configs::TopicTiering;
 
-/// The disk of one replica.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaDisk {
     pub local_start: Offset,

@@ -10,7 +10,6 @@ pub const MAX_JOIN_TOKENS: usize = 1000;
 /// What the registry says about a certificate of the cluster's CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeStanding {
-    /// It belongs to a node of the cluster.
     Member,
     /// Its key is not registered for the node that it names. This registry may be outdated.
     Unknown,
@@ -44,7 +43,6 @@ pub enum JoinRejection {
          `milena cluster token`"
     )]
     CreatorDenied,
-    /// The token has expired.
     #[error("the token has expired; create another one with `milena cluster token`")]
     Expired,
     /// Another key was certified with the token.

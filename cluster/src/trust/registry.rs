@@ -36,7 +36,6 @@ pub struct TrustRegistry {
     pub revoked: BTreeMap<String, i32>,
 }
 
-/// One CA.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaCertificate {
     /// 1 for the cluster's first CA; each later one has a higher number.
@@ -48,7 +47,6 @@ pub struct CaCertificate {
     pub chain: Vec<String>,
 }
 
-/// The progress of a CA rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RotationStage {
@@ -60,7 +58,6 @@ pub enum RotationStage {
     Reissuing,
 }
 
-/// The CAs that nodes trust.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaState {
     /// Increases with every change.
@@ -68,7 +65,6 @@ pub struct CaState {
     pub newest: CaCertificate,
     /// The CA that a rotation in progress replaces.
     pub previous: Option<CaCertificate>,
-    /// The progress of the rotation.
     pub stage: RotationStage,
     /// Whether the rotation waits until an operator confirms that clients trust the newest CA.
     pub waits_for_clients: bool,
@@ -81,12 +77,10 @@ pub struct CaState {
 }
 
 impl CaState {
-    /// The CA that signs certificates now.
     pub fn signer(&self) -> &CaCertificate {
         if self.stage == RotationStage::Distributing { self.oldest() } else { &self.newest }
     }
 
-    /// The oldest CA that is trusted.
     pub fn oldest(&self) -> &CaCertificate {
         self.previous.as_ref().unwrap_or(&self.newest)
     }
@@ -112,7 +106,6 @@ pub struct NodeEntry {
     pub previous_key: Option<String>,
     /// The generation of the CA that signed when the key was registered.
     pub key_generation: u32,
-    /// Whether it is a voter of the metadata quorum.
     pub is_voter: bool,
     /// The newest generation whose CA key it may have received; 0 if none.
     pub granted_generation: u32,
@@ -139,7 +132,6 @@ pub struct NodeReport {
     pub warnings: Vec<String>,
 }
 
-/// A join token, without its secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JoinTokenEntry {
@@ -169,7 +161,6 @@ impl TrustRegistry {
         TRUST.stored(image)
     }
 
-    /// The registry in an image.
     pub fn read(image: &MetadataImage) -> Self {
         let mut registry = Self::default();
         for (key, value) in TRUST.entries(image) {

@@ -16,7 +16,6 @@ const JOINING_MS: i64 = 30_000;
 /// The nodes as the active controller sees them.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterNodes {
-    /// The voters of the metadata quorum.
     pub voters: BTreeSet<i32>,
     /// Unfenced brokers, and nodes that have recently fetched metadata.
     pub alive: BTreeSet<i32>,

@@ -33,7 +33,6 @@ use crate::time::ClockReading;
 const NO_EPOCH: BrokerEpoch = BrokerEpoch(-1);
 
 impl UncheckedRegistration {
-    /// The registration in a request.
     pub fn of(request: &BrokerRegistrationRequest) -> Self {
         let endpoint = |it: &BrokerRegistrationListener| EndpointImage {
             name: it.name.clone(),
@@ -59,7 +58,6 @@ impl UncheckedRegistration {
         }
     }
 
-    /// The request for a cluster.
     pub fn to_request(&self, cluster_id: &Text) -> BrokerRegistrationRequest {
         let listener = |it: &EndpointImage| BrokerRegistrationListener {
             name: it.name.clone(),
@@ -117,7 +115,6 @@ pub fn broker_epoch(response: &BrokerRegistrationResponse) -> Result<BrokerEpoch
 }
 
 impl BrokerHeartbeat {
-    /// The heartbeat in a request.
     pub fn in_request(request: &BrokerHeartbeatRequest) -> Self {
         Self {
             id: request.broker_id,
@@ -130,7 +127,6 @@ impl BrokerHeartbeat {
         }
     }
 
-    /// The request for a heartbeat.
     pub fn to_request(&self) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest {
             broker_id: self.id,
@@ -278,7 +274,6 @@ impl ControllerApi for AllocateProducerIdsRequest {
 }
 
 impl ControllerRegistration {
-    /// The registration in a request.
     pub fn of(request: &ControllerRegistrationRequest) -> Self {
         let endpoint = |it: &ControllerRegistrationListener| EndpointImage {
             name: it.name.clone(),
@@ -297,7 +292,6 @@ impl ControllerRegistration {
         }
     }
 
-    /// The request for a registration.
     pub fn to_request(&self) -> ControllerRegistrationRequest {
         let listener = |it: &EndpointImage| ControllerRegistrationListener {
             name: it.name.clone(),

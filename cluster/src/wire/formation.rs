@@ -14,7 +14,6 @@ use crate::formation::FormationVote;
 /// The error that marks a new node's response.
 const HAS_NO_CLUSTER: ErrorCode = ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE;
 
-/// Builds the response of a new node, with its node id if one is configured.
 pub fn formation_vote_response(node_id: NodeId, vote: FormationVote) -> DescribeQuorumResponse {
     let replica = |replica_id, replica_directory_id| DescribeQuorumReplicaState {
         replica_id,

@@ -45,7 +45,6 @@ pub use self::placements::{
 };
 use crate::quorum::{QuorumEndpoint, QuorumResponse, ResponseBody};
 
-/// The topic name of the metadata log.
 pub const TOPIC: &str = "__cluster_metadata";
 /// Its topic id, the same in every cluster.
 pub const TOPIC_ID: Uuid = Uuid::from_u128(1);
@@ -61,10 +60,8 @@ pub struct WireContext {
 
 /// A message of the quorum that a Kafka API carries.
 pub trait WireMessage: Sized {
-    /// The API's request.
     type Carrier: Request;
 
-    /// Converts the message to a request.
     fn to_api_request(&self, link: &WireContext) -> Self::Carrier;
 
     /// Converts a request to the message.
@@ -74,7 +71,6 @@ pub trait WireMessage: Sized {
     /// name exactly the metadata log.
     fn from_api_request(carrier: Self::Carrier, link: &WireContext) -> Result<Self, ErrorCode>;
 
-    /// Converts the machine's response to the API's response.
     fn to_api_response(
         response: &QuorumResponse,
         link: &WireContext,
@@ -146,7 +142,6 @@ fn endpoint(link: &WireContext, host: &Text, port: u16) -> QuorumEndpoint {
     QuorumEndpoint { name: link.listener.clone(), host: host.to_string(), port }
 }
 
-/// The leader's endpoint on the controllers' listener.
 fn leader_endpoint<'a>(
     response: &'a QuorumResponse,
     link: &WireContext,

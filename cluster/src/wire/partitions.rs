@@ -25,7 +25,6 @@ const RECOVERING: i8 = 1;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// The ISR changes in a request.
 fn proposals(request: &AlterPartitionRequest) -> Vec<IsrChange> {
     let partitions = request
         .topics

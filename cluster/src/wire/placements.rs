@@ -87,7 +87,6 @@ impl ControllerApi for AlterPartitionReassignmentsRequest {
     }
 }
 
-/// The reassignments in progress, read from an image.
 pub fn list_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequest,
@@ -114,7 +113,6 @@ pub fn list_reassignments(
     ListPartitionReassignmentsResponse { topics, ..Default::default() }
 }
 
-/// The request by which a broker reports the directories of its replicas.
 pub fn assign_replicas_request(
     broker_id: NodeId,
     broker_epoch: BrokerEpoch,

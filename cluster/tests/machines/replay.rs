@@ -29,7 +29,6 @@ use milena_protocol::metadata_record::{
 use milena_protocol::record::batch::Batch;
 use proptest::prelude::*;
 
-/// A request to the cluster.
 #[derive(Clone, Debug)]
 enum ClusterAction {
     Create { topic: u8, partitions: i32, factor: i16 },
@@ -175,7 +174,6 @@ fn alter(node: &mut Node, resource: ConfigResource, key: &str, value: Option<i64
     node.decide(|controller| controller.incremental_alter_configs(&all, false));
 }
 
-/// Checks that every leader is live and in sync.
 fn check_leaders(image: &MetadataImage) {
     for topic in image.topics() {
         for (index, partition) in topic.partitions() {

@@ -42,14 +42,12 @@ pub struct GroupCoordinator {
     pub(super) settings: Arc<GroupSettings>,
     pub(super) groups: GroupRegistry,
     pub(super) offsets: GroupOffsets,
-    /// The metadata image, from which consumer groups read their topics.
     pub(super) topics: Arc<MetadataImage>,
     /// When offsets are checked for expiry next; none until everything is loaded.
     expires_at: Option<MonotonicTime>,
 }
 
 impl GroupCoordinator {
-    /// A coordinator without groups.
     pub fn new(settings: Arc<GroupSettings>) -> Self {
         Self {
             settings,

@@ -19,7 +19,6 @@ impl GroupError {
     }
 }
 
-/// The result of a decision.
 #[derive(Clone, Debug)]
 pub struct GroupDecision<A> {
     /// Records to append as one atomic batch and replay before the next request. Empty if nothing

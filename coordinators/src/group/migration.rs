@@ -20,7 +20,6 @@ use super::{classic, consumer, record};
 /// The epoch of a joining member.
 const JOIN_GROUP_MEMBER_EPOCH: i32 = 0;
 
-/// A consumer group that is about to be created.
 pub(super) struct PendingConsumerGroup {
     pub group: consumer::ConsumerGroup,
     /// The records that delete the classic group, if there was one, and create this group.
@@ -70,7 +69,6 @@ impl GroupCoordinator {
         Ok(PendingConsumerGroup { group, records })
     }
 
-    /// Creates a consumer group with the records of its first request.
     pub(super) fn begin_consumer(
         &mut self,
         id: &Text,

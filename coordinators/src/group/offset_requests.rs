@@ -33,7 +33,6 @@ const NAMES_MISSING_GROUPS: i16 = 9;
 /// The first version of TxnOffsetCommit with the errors of OffsetCommit (KIP-1319).
 const SAME_ERRORS: i16 = 6;
 
-/// The commit for one partition.
 struct PartitionCommit {
     partition: PartitionIndex,
     offset: Offset,
@@ -41,7 +40,6 @@ struct PartitionCommit {
     metadata: Text,
 }
 
-/// The commits of a request, transactional or not.
 struct OffsetCommitBatch {
     group: Text,
     topics: Vec<(Text, Uuid, Vec<PartitionCommit>)>,

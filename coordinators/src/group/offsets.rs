@@ -10,16 +10,13 @@ use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitV
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicPartition;
 
-/// A committed offset.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredOffset {
-    /// The committed value.
     pub value: OffsetCommitValue,
     /// The offset of its record; of two commits the later record wins.
     pub recorded_at: Offset,
 }
 
-/// The offsets of all groups of a coordinator.
 #[derive(Clone, Debug, Default)]
 pub struct GroupOffsets {
     groups: BTreeMap<Text, BTreeMap<TopicPartition, StoredOffset>>,
@@ -29,7 +26,6 @@ pub struct GroupOffsets {
 }
 
 impl GroupOffsets {
-    /// The committed offset of a group for a partition.
     pub fn get(&self, group: &str, place: &TopicPartition) -> Option<&StoredOffset> {
         self.groups.get(group)?.get(place)
     }
@@ -51,12 +47,10 @@ impl GroupOffsets {
         decided.chain(undecided.map(|((group, place), committed)| (group, place, committed)))
     }
 
-    /// The committed offsets of a group.
     pub fn of_group(&self, group: &str) -> impl Iterator<Item = (&TopicPartition, &StoredOffset)> {
         self.groups.get(group).into_iter().flatten()
     }
 
-    /// The groups with committed offsets.
     pub fn groups(&self) -> impl Iterator<Item = &Text> {
         self.groups.keys()
     }
@@ -66,7 +60,6 @@ impl GroupOffsets {
         self.groups.range::<Text, _>((from, Bound::Unbounded)).map(|(id, _)| id)
     }
 
-    /// The number of a group's committed offsets.
     pub fn count(&self, group: &str) -> usize {
         self.groups.get(group).map_or(0, BTreeMap::len)
     }
@@ -99,7 +92,6 @@ impl GroupOffsets {
         places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect_btree()
     }
 
-    /// Applies a record.
     pub fn replay(
         &mut self,
         record: &ReplayedRecord<'_>,

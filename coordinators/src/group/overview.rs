@@ -29,10 +29,8 @@ const MAX_EXPIRED: usize = 1000;
 
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
-/// The protocol type of all consumer groups.
 static CONSUMER_PROTOCOL: Text = Text::from_static(CONSUMER);
 const SHARE: &str = "share";
-/// The protocol type of all share groups.
 static SHARE_PROTOCOL: Text = Text::from_static(SHARE);
 const STREAMS: &str = "streams";
 /// The protocol type of all streams groups.

@@ -22,9 +22,7 @@ const OFFSET_VERSION: i16 = 4;
 /// A record of a classic group or a committed offset; without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClassicGroupRecord {
-    /// A committed offset.
     Offset(OffsetCommitKey, Option<OffsetCommitValue>),
-    /// A classic group.
     Group(GroupMetadataKey, Option<GroupMetadataValue>),
 }
 

@@ -8,7 +8,6 @@ use milena_protocol::codec::Text;
 
 use super::{classic, consumer, share, streams};
 
-/// A group of any protocol.
 #[derive(Debug)]
 pub(super) enum HostedGroup {
     Classic(classic::ClassicGroup),
@@ -56,7 +55,6 @@ impl HostedGroup {
         }
     }
 
-    /// Whether the log has records of it.
     pub(super) fn is_recorded(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_recorded(),
@@ -66,7 +64,6 @@ impl HostedGroup {
         }
     }
 
-    /// The name of its state.
     pub(super) fn state_name(&self) -> &'static str {
         match self {
             Self::Classic(group) => group.state().name(),
@@ -87,7 +84,6 @@ impl HostedGroup {
     }
 }
 
-/// The groups of a coordinator.
 #[derive(Debug, Default)]
 pub(super) struct GroupRegistry {
     groups: BTreeMap<Text, HostedGroup>,

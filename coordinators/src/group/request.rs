@@ -38,7 +38,6 @@ use super::states_change::ShareStatesReport;
 use super::streams::StreamsHeartbeatResult;
 use super::topic_filter::TopicFilter;
 
-/// The client that sent a request.
 #[derive(Clone, Debug, Default)]
 pub struct GroupRequestContext {
     pub client_id: Text,
@@ -51,18 +50,13 @@ pub struct GroupRequestContext {
     pub visible_topics: TopicFilter,
 }
 
-/// A request to the group coordinator.
 #[derive(Clone, Debug)]
 pub enum GroupRequest {
-    /// JoinGroup.
     Join(GroupRequestContext, JoinGroupRequest),
-    /// SyncGroup.
     Sync(GroupRequestContext, SyncGroupRequest),
-    /// Heartbeat of the classic protocol.
     Heartbeat(HeartbeatRequest),
     /// LeaveGroup. The members are in the list, whatever the version.
     Leave(LeaveGroupRequest),
-    /// ConsumerGroupHeartbeat.
     ConsumerHeartbeat(GroupRequestContext, ConsumerGroupHeartbeatRequest),
     /// ConsumerGroupDescribe for one group.
     ConsumerDescribe(Text),
@@ -72,7 +66,6 @@ pub enum GroupRequest {
     CommitInTransaction(GroupRequestContext, TxnOffsetCommitRequest),
     /// OffsetFetch for one group. The topics are named; the flag requires stable offsets (KIP-447).
     Fetch(OffsetFetchRequestGroup, bool),
-    /// OffsetDelete.
     DeleteOffsets(OffsetDeleteRequest),
     /// DescribeGroups for one group.
     Describe(GroupRequestContext, Text),
@@ -87,28 +80,21 @@ pub enum GroupRequest {
     Progress {
         /// The last row of the previous page; none for the first page.
         behind: Option<GroupProgress>,
-        /// Upper bound on the rows.
         max_rows: usize,
     },
     /// DeleteGroups for one group.
     Delete(Text),
-    /// Deletes the offsets of deleted topics.
     TopicsDeleted(Vec<Text>),
-    /// ShareGroupHeartbeat.
     ShareHeartbeat(GroupRequestContext, ShareGroupHeartbeatRequest),
-    /// StreamsGroupHeartbeat.
     StreamsHeartbeat(GroupRequestContext, Box<StreamsGroupHeartbeatRequest>),
     /// StreamsGroupDescribe for one group.
     StreamsDescribe(Text),
-    /// StreamsGroupTopologyDescriptionUpdate.
     StreamsTopology(Box<StreamsGroupTopologyDescriptionUpdateRequest>),
     /// ShareGroupDescribe for one group.
     ShareDescribe(Text),
     /// The partitions of a share group that have an offset.
     SharePartitions(Text),
-    /// AlterShareGroupOffsets.
     AlterShareOffsets(AlterShareGroupOffsetsRequest),
-    /// DeleteShareGroupOffsets.
     DeleteShareOffsets(DeleteShareGroupOffsetsRequest),
     /// The outcome of [`GroupEffect::ChangeShareStates`](super::GroupEffect::ChangeShareStates).
     ShareStatesChanged(ShareStatesReport),
@@ -118,11 +104,9 @@ pub enum GroupRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharePartitions(pub Vec<(Uuid, Vec<PartitionIndex>)>);
 
-/// A group with one of its committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupProgress {
     pub group: Text,
-    /// The number of members.
     pub members: usize,
     /// The generation or group epoch, which increases with each rebalance.
     pub generation: i32,
@@ -130,7 +114,6 @@ pub struct GroupProgress {
     pub committed: Option<CommittedPosition>,
 }
 
-/// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedPosition {
     pub topic: Text,
@@ -155,7 +138,6 @@ pub type OffsetCommitResults = Vec<(Text, Vec<(PartitionIndex, ErrorCode)>)>;
 /// Declares the response enum, with a conversion for each response type.
 macro_rules! replies {
     ($($kind:ident($reply:ty),)*) => {
-        /// A response from the group coordinator.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Reply {
             $($kind($reply),)*

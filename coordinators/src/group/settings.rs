@@ -15,7 +15,6 @@ const DEFAULT_MAX_GROUP_BYTES: usize = 25 << 20;
 /// Settings of the group coordinator; the fields are named after the keys.
 #[derive(Clone, Debug)]
 pub struct GroupSettings {
-    /// The node id of this broker.
     pub node: NodeId,
     /// `group.initial.rebalance.delay.ms`.
     pub initial_rebalance_delay: Duration,
@@ -34,11 +33,8 @@ pub struct GroupSettings {
     pub offsets_retention_check_interval: Duration,
     /// `offset.metadata.max.bytes`.
     pub offset_metadata_max_bytes: usize,
-    /// The defaults of consumer groups.
     pub consumer: consumer::ConsumerGroupSettings,
-    /// The defaults of share groups.
     pub share: share::ShareGroupSettings,
-    /// The defaults of streams groups.
     pub streams: streams::StreamsGroupSettings,
 }
 

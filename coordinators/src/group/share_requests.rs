@@ -48,7 +48,6 @@ impl GroupCoordinator {
         });
     }
 
-    /// Continues after the share coordinators have changed states.
     pub(super) fn share_states_changed(
         &mut self,
         now: ClockReading,
@@ -198,7 +197,6 @@ impl GroupCoordinator {
         GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// Runs one step of a share group and forwards its outputs.
     fn step_share(
         &mut self,
         id: &Text,

@@ -14,7 +14,6 @@ pub struct ShareStatesEffect {
     pub change: ShareStatesChange,
 }
 
-/// What happens to the states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareStatesChange {
     /// They are created, or reset.
@@ -24,7 +23,6 @@ pub enum ShareStatesChange {
         /// The first offset of each partition; none leaves it to the partition's leader.
         starts: BTreeMap<TopicIdPartition, Option<Offset>>,
     },
-    /// They are deleted.
     Delete(Vec<TopicIdPartition>),
 }
 

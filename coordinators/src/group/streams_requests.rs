@@ -89,7 +89,6 @@ impl GroupCoordinator {
         append(records.unwrap_or_default(), OnFailure::Reject, outputs);
     }
 
-    /// Stores the description of a group's topology.
     pub(super) fn describe_topology(
         &mut self,
         request: &StreamsGroupTopologyDescriptionUpdateRequest,

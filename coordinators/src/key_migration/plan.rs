@@ -28,12 +28,9 @@ const MEMBER_ASSIGNMENT: i16 = 8;
 /// The `transaction.version` whose records have every field.
 const TRANSACTION_VERSION: i16 = 2;
 
-/// The state that a coordinator topic holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateKind {
-    /// Groups and their offsets.
     Groups,
-    /// Transactional ids.
     Transactions,
 }
 

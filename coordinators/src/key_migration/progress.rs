@@ -42,7 +42,6 @@ pub struct CopyProgress {
 }
 
 impl CopyProgress {
-    /// Applies the next entry of the target's log.
     pub fn apply(&mut self, entry: LogEntry<'_>) {
         match entry {
             LogEntry::Record { record, .. } => {
@@ -85,7 +84,6 @@ pub struct SourceOutcome {
 }
 
 impl SourceOutcome {
-    /// The producer of the copy in the target.
     pub fn copy(&self) -> ProducerIdentity {
         self.copy
     }
@@ -95,7 +93,6 @@ impl SourceOutcome {
         Offset(self.copy.id.0 & !COPY_BIT)
     }
 
-    /// Applies the next entry of the source's log.
     pub fn apply(&mut self, entry: LogEntry<'_>) {
         match entry {
             LogEntry::Record { record, batch_offset, .. } => {

@@ -36,7 +36,6 @@ impl MovedKeys {
         Self { target, partition_count, committed: BTreeMap::new(), pending: BTreeMap::new() }
     }
 
-    /// Applies the next entry of the log, as a coordinator would.
     pub fn apply(&mut self, entry: LogEntry<'_>) {
         match entry {
             LogEntry::Record { record, batch_offset, timestamp } if self.moves(record.key) => {

@@ -10,7 +10,6 @@ use milena_protocol::codec::Text;
 /// The first level of `share.version` that supports dead letters.
 const MIN_SHARE_VERSION: i16 = 2;
 
-/// The destination of a group's dead letters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetterRoute {
     pub topic: Text,
@@ -25,14 +24,11 @@ pub struct DeadLetterRoute {
 pub enum DeadLetterRouteError {
     /// The topic does not exist, and may not be created.
     Missing(Text),
-    /// The topic name is invalid.
     BadName(Text),
-    /// The topic is not enabled as a dead-letter topic.
     NotEnabled(Text),
     /// The topic name lacks the prefix that the brokers require.
     WrongPrefix {
         topic: Text,
-        /// The required prefix.
         prefix: String,
     },
 }

@@ -75,13 +75,10 @@ pub struct StateBatch {
     pub first: Offset,
     /// The last offset, inclusive.
     pub last: Offset,
-    /// The state of each of them.
     pub state: DeliveryState,
-    /// How often each of them was delivered.
     pub delivery_count: i16,
 }
 
-/// The whole state of a share partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareState {
     /// The epoch of the group when the state was created or reset. Fences older groups.
@@ -110,7 +107,6 @@ impl ShareState {
     }
 }
 
-/// A summary of a share partition's state, for administrators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareStateSummary {
     /// As in [`ShareState`].

@@ -23,14 +23,12 @@ use super::metadata::TransactionMetadata;
 use super::request::TransactionResponse;
 use super::state::TransactionState;
 
-/// The topic of committed offsets.
 const OFFSETS_TOPIC: Text = Text::from_static("__consumer_offsets");
 /// The first version that brokers send instead of clients.
 const FIRST_OF_BROKERS: i16 = 4;
 /// The transaction version at which brokers add the partitions.
 const IMPLICIT: i16 = 2;
 
-/// The result of adding partitions to a transaction.
 enum PartitionAddition {
     There,
     Added(TransactionMetadata),
@@ -127,7 +125,6 @@ fn partitions(
     })
 }
 
-/// The response, with an error code for each partition.
 fn result(
     version: i16,
     request: &AddPartitionsToTxnTransaction,

@@ -19,11 +19,8 @@ pub(super) struct TransactionContext<'a> {
     pub(super) fresh_producer_id: Option<ProducerId>,
 }
 
-/// The result of a decision.
 pub(super) enum TransactionDecision {
-    /// A response, without a change.
     Reply(TransactionResponse),
-    /// The new state of the transaction, and the response.
     Become(TransactionMetadata, TransactionResponse),
     /// The state of the aborted transaction. The request is decided again after the abort.
     AbortAndWait(TransactionMetadata),

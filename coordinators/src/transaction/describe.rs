@@ -17,7 +17,6 @@ use super::metadata::TransactionMetadata;
 use super::request::TransactionResponse;
 use super::state::TransactionState;
 
-/// Describes one transactional id with the partitions that are still in its transaction.
 pub(super) fn describe(
     id: &Text,
     known: Option<(&TransactionMetadata, &BTreeSet<TopicPartition>)>,

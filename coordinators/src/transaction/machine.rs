@@ -48,21 +48,18 @@ const MAX_DUE_PER_TICK: usize = 500;
 /// The backoff before retrying a due task whose record could not be appended.
 const FAILED_APPEND_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A coordinator with Kafka's rules.
 pub type TransactionCoordinator = TransactionMachine<KafkaTransactionRules>;
 
 /// The coordinator of the transactional ids in one partition of `__transaction_state`.
 #[derive(Debug)]
 pub struct TransactionMachine<R> {
     settings: TransactionSettings,
-    /// The coordinator epoch, which is the leader epoch of the partition.
     coordinator_epoch: LeaderEpoch,
     entries: BTreeMap<Text, TransactionEntry>,
     /// The next deadline of each entry.
     timers: BTreeSet<(MonotonicTime, Text)>,
     /// When each waiting request times out.
     waits: BTreeSet<(MonotonicTime, Text, RequestTicket)>,
-    /// The log end offset.
     end: Offset,
     /// The log end offset at the start of this step. It identifies the decision of this step.
     step_end: Offset,
@@ -81,7 +78,6 @@ struct TransactionEntry {
     timer: Option<MonotonicTime>,
 }
 
-/// A request that waits for the markers of a transaction.
 #[derive(Debug)]
 struct WaitingRequest {
     ticket: RequestTicket,
@@ -89,7 +85,6 @@ struct WaitingRequest {
     requested: DeferrableRequest,
 }
 
-/// The outputs of a step.
 #[derive(Debug, Default)]
 struct StepOutputs {
     /// Outputs that do not depend on the append of this step.
@@ -164,12 +159,10 @@ impl<R: TransactionRules> TransactionMachine<R> {
         }
     }
 
-    /// The state of a transactional id.
     pub fn transaction(&self, id: &str) -> Option<&TransactionMetadata> {
         self.entries.get(id).map(|entry| &entry.transaction)
     }
 
-    /// All transactional ids.
     pub fn transactions(&self) -> impl Iterator<Item = (&Text, &TransactionMetadata)> {
         self.entries.iter().map(|(id, entry)| (id, &entry.transaction))
     }

@@ -33,7 +33,6 @@ pub(super) struct PendingMarkers {
     decision: Offset,
     /// The number of attempts so far.
     attempts: u32,
-    /// Partitions that are not known to have the marker.
     pub(super) remaining: BTreeSet<TopicPartition>,
     /// The partitions of [`Self::remaining`] with an attempt in flight, and its number.
     on_the_way: BTreeMap<TopicPartition, u32>,

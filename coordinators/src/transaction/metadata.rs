@@ -14,7 +14,6 @@ pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX);
 /// The level of `transaction.version` from which every end of a transaction increases the epoch.
 pub(super) const RAISES_EPOCH: i16 = 2;
 
-/// The state of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionMetadata {
     /// The producer id and epoch that hold it.
@@ -38,7 +37,6 @@ pub struct TransactionMetadata {
     pub client_version: i16,
 }
 
-/// The end of a transaction.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TransactionEnd {
     pub(super) is_commit: bool,
@@ -49,7 +47,6 @@ pub(super) struct TransactionEnd {
 }
 
 impl TransactionMetadata {
-    /// A new transactional id with a new producer id.
     pub(super) fn first(producer_id: ProducerId, timeout_ms: i32, now: Timestamp) -> Self {
         Self {
             producer: ProducerIdentity { id: producer_id, epoch: ProducerEpoch(0) },

@@ -23,7 +23,6 @@ const TAGGED: i16 = 1;
 /// A transactional id with its state; none if it was deleted.
 pub type TransactionRecord = (Text, Option<TransactionMetadata>);
 
-/// The record of a transactional id at a level of `transaction.version`.
 pub fn record(id: &Text, transaction: &TransactionMetadata, level: i16) -> CoordinatorRecord {
     let version = if level >= 1 { TAGGED } else { 0 };
     let mut value = TransactionLogValue {
@@ -45,7 +44,6 @@ pub fn record(id: &Text, transaction: &TransactionMetadata, level: i16) -> Coord
     CoordinatorRecord { key: key(id), value: Some(value) }
 }
 
-/// The tombstone of a transactional id.
 pub fn tombstone(id: &Text) -> CoordinatorRecord {
     CoordinatorRecord { key: key(id), value: None }
 }

@@ -19,23 +19,19 @@ use milena_protocol::partition::TopicPartition;
 
 use super::attempt::MarkerAttempt;
 
-/// A request to the coordinator.
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
-    /// A request from a producer, or from a broker on its behalf.
     Producer(DeferrableRequest),
     /// DescribeTransactions for one transactional id.
     Describe(Text),
     /// ListTransactions for this coordinator's partition.
     List(ListTransactionsRequest),
-    /// The results of markers.
     Report(MarkerReport),
 }
 
 /// A request that may have to wait for markers.
 #[derive(Clone, Debug)]
 pub struct DeferrableRequest {
-    /// The version of the API request.
     pub version: i16,
     /// How long the request may wait for the markers of the previous transaction before it is
     /// rejected with CONCURRENT_TRANSACTIONS.
@@ -43,50 +39,36 @@ pub struct DeferrableRequest {
     /// An unused producer id. Few requests need one and allocation takes time, so a request first
     /// comes without it, and again with one after [`TransactionResponse::NeedsProducerId`].
     pub fresh_producer_id: Option<ProducerId>,
-    /// The request itself.
     pub ask: ProducerRequest,
 }
 
-/// A request from a producer, or from a broker on its behalf.
 #[derive(Clone, Debug)]
 pub enum ProducerRequest {
-    /// InitProducerId.
     InitProducerId(InitProducerIdRequest),
     /// One transaction of AddPartitionsToTxn. Up to version 3 a client sends it; from version 4 on
     /// the broker that received a record does, before it appends that record.
     AddPartitions(AddPartitionsToTxnTransaction),
-    /// AddOffsetsToTxn.
     AddOffsets {
         request: AddOffsetsToTxnRequest,
         /// The partition of `__consumer_offsets` that holds the group's offsets.
         offsets_partition: PartitionIndex,
     },
-    /// EndTxn.
     EndTransaction(EndTxnRequest),
 }
 
-/// A response from the coordinator.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TransactionResponse {
-    /// The response to InitProducerId.
     InitProducerId(InitProducerIdResponse),
-    /// The response to AddPartitionsToTxn.
     AddPartitions(AddPartitionsToTxnResult),
-    /// The response to AddOffsetsToTxn.
     AddOffsets(AddOffsetsToTxnResponse),
-    /// The response to EndTxn.
     EndTransaction(EndTxnResponse),
-    /// The response to DescribeTransactions.
     Describe(DescribeTransactionsTransaction),
-    /// The response to ListTransactions.
     List(ListTransactionsResponse),
     /// Nothing has changed: repeat the request with an unused producer id.
     NeedsProducerId,
-    /// The report was received.
     Noted,
 }
 
-/// An effect that the driver executes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionEffect {
     /// Write the markers, each to the leader of its partition, and report all results, together or
@@ -96,7 +78,6 @@ pub enum TransactionEffect {
     WriteMarkers(TransactionMarkers),
 }
 
-/// Markers for one decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionMarkers {
     pub transactional_id: Text,
@@ -104,12 +85,10 @@ pub struct TransactionMarkers {
     pub attempt: MarkerAttempt,
     /// The producer id and epoch in the markers.
     pub producer: ProducerIdentity,
-    /// Whether the transaction commits or aborts.
     pub is_commit: bool,
     /// The transaction version under which it ended. From 2 on the marker's epoch is higher than
     /// that of the records.
     pub transaction_version: i16,
-    /// The partitions to write to.
     pub partitions: BTreeSet<TopicPartition>,
 }
 

@@ -7,7 +7,6 @@ use milena_protocol::ids::ProducerEpoch;
 
 use super::attempt::MarkerAttempt;
 
-/// The rules of transactions.
 pub trait TransactionRules: 'static {
     /// The epoch that fences a producer: one that no client has. The last epoch stays as it is,
     /// because no client ever receives it.
@@ -45,7 +44,6 @@ pub trait TransactionRules: 'static {
     }
 }
 
-/// The rules of Kafka, unchanged.
 #[derive(Clone, Copy, Debug)]
 pub enum KafkaTransactionRules {}
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-/// Settings of the transaction coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionSettings {
     /// `transaction.max.timeout.ms`: the longest timeout that a producer may request.

@@ -1,11 +1,9 @@
 //! The states of a transactional id and their transitions, as in Kafka.
 
-/// The state of a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionState {
     /// No transaction has been started.
     Empty,
-    /// A transaction is open.
     Ongoing,
     /// The commit is decided; some partitions may lack the marker.
     PrepareCommit,
@@ -40,12 +38,10 @@ impl TransactionState {
         TABLE.iter().find(|row| row.0 == self).map_or(-1, |row| row.1)
     }
 
-    /// The state with this number.
     pub fn from_number(number: i8) -> Option<Self> {
         TABLE.iter().find(|row| row.1 == number).map(|row| row.0)
     }
 
-    /// The name in Kafka's APIs.
     pub fn name(self) -> &'static str {
         TABLE.iter().find(|row| row.0 == self).map_or("", |row| row.2)
     }
@@ -110,7 +106,6 @@ impl TransactionState {
     }
 }
 
-/// The error for an unknown state name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownState;
 

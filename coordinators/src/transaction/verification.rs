@@ -31,7 +31,6 @@ pub enum InitialSequence {
     Zero,
 }
 
-/// The pending verifications of one partition.
 #[derive(Debug, Default)]
 pub struct VerificationGuards {
     by_producer: BTreeMap<ProducerId, (ProducerEpoch, VerificationGuard)>,

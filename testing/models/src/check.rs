@@ -8,12 +8,10 @@ use std::time::{Duration, Instant};
 
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
-/// A model of one design at one scope.
 pub trait DesignModel: Model {
     /// The protocol that it models.
     const MODEL: &'static str;
 
-    /// Returns the name of the design, for reports.
     fn design(&self) -> String;
 
     /// Describes the explored scope, for reports.
@@ -23,14 +21,11 @@ pub trait DesignModel: Model {
     fn refuted_by(&self) -> Option<&'static str>;
 }
 
-/// The result for a design.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ModelVerdict {
     /// Every property holds in every state, and every event that must be possible happens.
     Holds,
-    /// A property is violated.
     Broken {
-        /// The violated property.
         property: &'static str,
         /// The actions that lead to the violation, and the state that they lead to.
         path: Vec<String>,
@@ -43,17 +38,13 @@ pub enum ModelVerdict {
     },
 }
 
-/// The result of an exploration, with statistics.
 #[derive(Clone, Debug)]
 pub struct ExplorationReport {
-    /// The protocol that was modelled.
     pub model: &'static str,
     pub design: String,
-    /// The scope to which it was explored.
     pub scope: String,
     /// The property that the design is expected to violate.
     pub refuted_by: Option<&'static str>,
-    /// The number of distinct states.
     pub states: usize,
     /// The number of transitions between them.
     pub steps: usize,

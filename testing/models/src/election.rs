@@ -65,10 +65,8 @@ pub enum ElectionDesign {
     EarlyChange,
 }
 
-/// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct ElectionScope {
-    /// The number of initial voters.
     pub voters: u8,
     /// The number of nodes that may become voters.
     pub others: u8,
@@ -76,7 +74,6 @@ pub struct ElectionScope {
     /// The number of records, not counting the first one of each epoch.
     pub records: u8,
     pub crashes: u8,
-    /// The number of voter changes.
     pub changes: u8,
 }
 
@@ -89,12 +86,10 @@ pub struct ElectionModel {
     pub opening: Vec<ElectionAction>,
 }
 
-/// The role of a node in its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum QuorumRole {
     /// Follows a leader, or knows none.
     Follower,
-    /// Requests votes.
     Candidate,
     Leader,
     /// Led this epoch before a crash, and never leads it again.
@@ -120,28 +115,19 @@ pub struct QuorumNode {
 /// A request. It stays in the network for ever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuorumMessage {
-    /// A candidate requests votes.
     Vote {
-        /// The candidate.
         from: u8,
-        /// The candidate's epoch.
         epoch: u8,
         /// The last epoch and end offset of the follower's log.
         log_end: (u8, u8),
     },
-    /// A voter grants its vote.
     Granted {
-        /// The voter.
         from: u8,
-        /// The candidate.
         to: u8,
         epoch: u8,
     },
-    /// A follower fetches.
     Fetch {
-        /// The follower.
         from: u8,
-        /// The leader.
         to: u8,
         epoch: u8,
         /// The last epoch and end offset of the follower's log.
@@ -168,7 +154,6 @@ pub struct ElectionState {
     changes: u8,
 }
 
-/// A step of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionAction {
     /// The node becomes a candidate.
@@ -177,13 +162,10 @@ pub enum ElectionAction {
     Vote(u8, QuorumMessage),
     /// The node has enough votes and becomes the leader.
     Lead(u8),
-    /// The node syncs its log.
     Sync(u8),
-    /// The node fetches from a leader.
     Fetch(u8, u8),
     /// A leader receives a fetch. The flag says whether the response arrives.
     Serve(QuorumMessage, bool),
-    /// A leader appends a record.
     Append(u8),
     /// A leader appends a new set of voters, one bit each.
     Change(u8, u8),

@@ -37,7 +37,6 @@ impl Log {
         &self.records[..usize::from(self.end_offset)]
     }
 
-    /// Returns the record at an offset.
     pub fn get(&self, offset: u8) -> Option<Record> {
         self.records().get(usize::from(offset)).copied()
     }
@@ -53,13 +52,11 @@ impl Log {
         self.end_offset += 1;
     }
 
-    /// Removes all records from an offset on.
     pub fn truncate(&mut self, end_offset: u8) {
         self.end_offset = self.end_offset.min(end_offset);
         self.records[usize::from(self.end_offset)..].fill(Record::default());
     }
 
-    /// Returns the records below an offset.
     #[must_use]
     pub fn prefix(&self, end_offset: u8) -> Self {
         let mut prefix = *self;
@@ -67,7 +64,6 @@ impl Log {
         prefix
     }
 
-    /// Returns whether `other` is a prefix of this log.
     pub fn starts_with(&self, other: &Self) -> bool {
         self.records().starts_with(other.records())
     }

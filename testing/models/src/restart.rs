@@ -43,13 +43,11 @@ pub enum RestartDesign {
 pub struct RestartScope {
     /// Whether mount ids are unique within a boot.
     pub has_unique_mounts: bool,
-    /// Whether the file system's superblock has an id.
     pub has_file_system_id: bool,
     /// The number of new mounts and reboots.
     pub changes: u8,
 }
 
-/// The model of one design.
 #[derive(Clone, Copy, Debug)]
 pub struct RestartModel {
     pub design: RestartDesign,

@@ -62,7 +62,6 @@ fn explore<M>(
     }
 }
 
-/// Returns the election models with the correct rules.
 pub fn elections(size: ExplorationSize) -> Vec<ElectionModel> {
     let three =
         ElectionScope { voters: 3, others: 0, epochs: 2, records: 0, crashes: 0, changes: 0 };
@@ -156,7 +155,6 @@ fn two_changes_at_once() -> Vec<ElectionAction> {
     ]
 }
 
-/// Returns the replication models with the correct rules.
 pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
     let right = |scope| ReplicationModel {
         design: replication::ReplicationDesign::Permission,
@@ -317,7 +315,6 @@ fn truncated_and_back() -> Vec<replication::ReplicationAction> {
     ]
 }
 
-/// Returns the transaction models with the correct rules.
 pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
     let right = |(producers, transactions, crashes)| TransactionModel {
         design: transaction::TransactionDesign::Permission,
@@ -389,7 +386,6 @@ pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
     vec![right(CoinKind::Local), right(CoinKind::Common)]
 }
 
-/// Returns the faulty models of Ben-Or's consensus.
 pub fn wrong_consensuses() -> Vec<ConsensusModel> {
     use consensus::ConsensusDesign;
     let wrong = |design| ConsensusModel { design, coin: CoinKind::Local, scope: three_voters() };
@@ -419,7 +415,6 @@ pub fn tiers(size: ExplorationSize) -> Vec<TierModel> {
     scopes.into_iter().map(|scope| TierModel { design: TierDesign::Correct, scope }).collect()
 }
 
-/// Returns the faulty models of tiered storage.
 pub fn wrong_tiers() -> Vec<TierModel> {
     let two = two_tiered_leaders();
     let compacted = TierScope { epochs: 1, is_compacted: true, ..two };

@@ -66,7 +66,6 @@ pub(super) async fn save_inherited(
     Ok(())
 }
 
-/// The coordinators that have an object of a kind.
 pub async fn stored_coordinators(
     store: &dyn Store,
     owner: BucketOwner,

@@ -17,7 +17,6 @@ use crate::outdated::is_outdated;
 use crate::presence::object_sizes;
 use crate::store::{Condition, Store};
 
-/// Rebuilds the manifests of one bucket.
 #[derive(Debug)]
 pub struct ManifestRebuilder<'a> {
     pub store: &'a dyn Store,
@@ -27,7 +26,6 @@ pub struct ManifestRebuilder<'a> {
     pub is_dry_run: bool,
 }
 
-/// What a rebuilt manifest has, and what it lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RebuildReport {
     pub offsets: Range<Offset>,

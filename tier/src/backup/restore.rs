@@ -92,7 +92,6 @@ pub struct RestoredTopic {
     pub max_timestamp: Timestamp,
 }
 
-/// What a restore recovers, and what it cannot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreReport {
     pub topics: Vec<RestoredTopic>,

@@ -12,7 +12,6 @@ use crate::store::{Condition, Store};
 
 const TOKEN: Magic = *b"MLTW";
 
-/// A node's token as it was read.
 #[derive(Debug)]
 pub struct StoredToken {
     /// `None` if the node has none yet.

@@ -27,7 +27,6 @@ pub enum VerifyDepth {
     Checksums,
 }
 
-/// The result of [`verify_partition`].
 #[derive(Clone, Debug, Default)]
 pub struct PartitionCheck {
     /// `None` if it has none, or if that is damaged.

@@ -28,7 +28,6 @@ pub(crate) const BLOCK_BYTES: u64 = 1 << 20;
 pub(super) const INDEX: Magic = *b"MLTI";
 const PRODUCERS: Magic = *b"MLTS";
 
-/// What an object is made from.
 #[derive(Clone, Debug, Default)]
 pub struct ObjectContent {
     /// The first offset that it covers.

@@ -47,7 +47,6 @@ pub struct TierReader {
     requests: Arc<Semaphore>,
 }
 
-/// An object with its partition.
 #[derive(Clone, Copy)]
 struct Source {
     partition: TierPartition,

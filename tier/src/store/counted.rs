@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use super::contract::{Condition, Listing, Store, StoreFuture, Version};
 use crate::error::{StoreError, StoreErrorKind};
 
-/// The totals of one kind of request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
     pub requests: u64,
@@ -36,7 +35,6 @@ impl StoreCounts {
     }
 }
 
-/// A store that counts its requests.
 #[derive(Debug)]
 pub struct CountedStore {
     inner: Mutex<Arc<dyn Store>>,

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use super::contract::{Condition, Listing, Store, StoreFuture, Version};
 use crate::error::{StoreError, StoreErrorKind};
 
-/// A kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Get,
@@ -20,7 +19,6 @@ pub enum Operation {
     List,
 }
 
-/// What happens to one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// It succeeds after this time.
@@ -80,7 +78,6 @@ impl MemoryStore {
         true
     }
 
-    /// All objects by key.
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         self.objects.lock().clone()
     }

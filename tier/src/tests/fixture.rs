@@ -56,7 +56,6 @@ pub(super) async fn append(
     writer.commit(&append_of(object)).await
 }
 
-/// A store and the writer that has claimed the partition in it.
 pub(super) async fn claimed() -> (Arc<MemoryStore>, TierWriter) {
     let store = Arc::new(MemoryStore::default());
     (store.clone(), claim(store, 0).await.unwrap())

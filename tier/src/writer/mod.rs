@@ -29,7 +29,6 @@ const MAX_COMMIT_TRIES: usize = 3;
 /// Larger objects are checksummed on a blocking thread.
 const INLINE_CHECKSUM_BYTES: usize = 1 << 20;
 
-/// The one writer of a partition's manifest.
 #[derive(Debug)]
 pub struct TierWriter {
     store: Arc<dyn Store>,

@@ -19,12 +19,7 @@ use crate::zxids::{MAX_FIRST_EPOCH, Zxids};
 pub enum ReplayError {
     /// A record is malformed, or has a format of a later release.
     #[error("the record at offset {offset} cannot be read: {cause}")]
-    Unreadable {
-        /// The record's offset.
-        offset: i64,
-        /// What is wrong with it.
-        cause: DecodeError,
-    },
+    Unreadable { offset: i64, cause: DecodeError },
     /// Records are missing, and no complete snapshot follows them.
     #[error("records before offset {0} are missing, and no complete snapshot follows them")]
     MissingRecords(i64),
@@ -43,7 +38,6 @@ pub struct Recovered {
 }
 
 impl Default for Recovered {
-    /// Returns the state of an empty log.
     fn default() -> Self {
         Self { tree: Tree::new(), sessions: BTreeMap::new(), zxids: Zxids::default(), log_bytes: 0 }
     }
@@ -59,7 +53,6 @@ impl Recovered {
     }
 }
 
-/// A replay in progress.
 #[derive(Default)]
 pub struct Replay {
     state: Recovered,

@@ -137,7 +137,6 @@ impl Server {
         self.respond_to_read(caller, ALL_CHANGES, added.map(|()| Response::Number(0)));
     }
 
-    /// Serves checkWatches and removeWatches.
     pub(super) fn find_watches(
         &mut self,
         caller: &Caller,

@@ -21,7 +21,6 @@ const MAX_DELETIONS_PER_TICK: usize = 1000;
 pub struct Round {
     /// The values of the records, at least one. Each is smaller than [`Round::MAX_RECORD_BYTES`].
     pub records: Vec<Bytes>,
-    /// Whether a snapshot starts in this round.
     pub starts_snapshot: bool,
     /// Whether the snapshot ends in this round. After the commit, the driver may delete the records
     /// before the round in which it started.
@@ -59,7 +58,6 @@ impl Server {
         }
     }
 
-    /// Returns whether [`Server::take_round`] would return a round.
     pub fn has_round(&self) -> bool {
         let is_in_snapshot = matches!(self.snapshot, SnapshotProgress::After(_));
         !self.journal.is_in_flight() && (self.journal.is_wanted() || is_in_snapshot)

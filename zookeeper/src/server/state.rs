@@ -24,7 +24,6 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
-/// The settings of a server.
 #[derive(Clone)]
 pub struct ServerSettings {
     /// The shortest session timeout; shorter requests are raised to it.
@@ -65,7 +64,6 @@ pub(super) struct Connection {
     pub has_yielded: bool,
 }
 
-/// The origin of a request.
 pub(super) struct Caller {
     pub connection: u64,
     pub session: i64,

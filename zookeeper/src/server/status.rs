@@ -11,9 +11,7 @@ pub struct ServerCounters {
     pub zxid: i64,
     /// The nodes of the tree, including the four reserved ones.
     pub nodes: u64,
-    /// The nodes that belong to sessions.
     pub ephemeral_nodes: u64,
-    /// The estimated memory of the tree.
     pub tree_bytes: u64,
     /// The sessions, connected or not.
     pub sessions: u64,
@@ -23,16 +21,13 @@ pub struct ServerCounters {
     pub commit_wait_ms: u64,
     /// The transactions that were applied.
     pub writes: u64,
-    /// The sessions that timed out.
     pub expired_sessions: u64,
 }
 
-/// A session, without its password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionSummary {
     /// Its id, which is the `ephemeral_owner` of its nodes.
     pub id: i64,
-    /// The negotiated timeout.
     pub timeout_ms: i32,
     /// The client's address; `None` while it is disconnected.
     pub address: Option<SocketAddr>,

@@ -63,7 +63,6 @@ impl Node {
         }
     }
 
-    /// Returns the session of an ephemeral node.
     pub fn owner(&self) -> Option<i64> {
         match self.lifetime {
             Lifetime::Ephemeral { session } => Some(session),

@@ -33,7 +33,6 @@ struct SessionNodes {
 pub struct Tree {
     levels: Vec<BTreeMap<Arc<str>, Box<Node>>>,
     ephemerals: BTreeMap<i64, SessionNodes>,
-    /// The container and TTL nodes.
     expiring: BTreeSet<Arc<str>>,
     node_count: usize,
     ephemeral_count: usize,
@@ -42,7 +41,6 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Returns a tree with only the reserved nodes.
     pub fn new() -> Self {
         let mut tree = Self::default();
         for (path, child_count) in RESERVED_PATHS.into_iter().zip([1, 2, 0, 0]) {
@@ -219,12 +217,10 @@ impl Tree {
         self.ephemeral_count
     }
 
-    /// Returns an estimate of the tree's memory.
     pub fn memory_bytes(&self) -> usize {
         self.payload_bytes + self.node_count * NODE_MEMORY_BYTES
     }
 
-    /// Returns the size of a snapshot of the nodes.
     pub fn snapshot_bytes(&self) -> usize {
         self.payload_bytes + self.node_count * NODE_ENTRY_BYTES
     }

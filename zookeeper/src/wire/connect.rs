@@ -4,7 +4,6 @@ use bytes::BytesMut;
 
 use super::primitives::{DecodeError, Reader, Writer};
 
-/// The length of a session's password.
 pub const PASSWORD_BYTES: usize = 16;
 
 /// A client's first frame.
@@ -23,7 +22,6 @@ pub struct ConnectRequest<'a> {
 }
 
 impl<'a> ConnectRequest<'a> {
-    /// Appends the request as a frame.
     pub fn encode(&self, out: &mut BytesMut) {
         Writer::frame(out, |writer| {
             writer.int(0).long(self.last_zxid_seen).int(self.timeout_ms).long(self.session_id);
@@ -70,7 +68,6 @@ impl ConnectResponse {
         self.timeout_ms <= 0
     }
 
-    /// Appends the response as a frame.
     pub fn encode(&self, out: &mut BytesMut) {
         Writer::frame(out, |writer| {
             writer.int(0).int(self.timeout_ms).long(self.session_id).buffer(Some(&self.password));

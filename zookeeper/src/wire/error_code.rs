@@ -101,7 +101,6 @@ impl ErrorCode {
         })
     }
 
-    /// Returns the code on the wire.
     pub fn code(self) -> i32 {
         match self {
             Self::RuntimeInconsistency => -2,

@@ -38,7 +38,6 @@ pub enum Opcode {
 }
 
 impl Opcode {
-    /// Returns the operation with this code, if there is one.
     pub fn from_code(code: i32) -> Option<Self> {
         Some(match code {
             1 => Self::Create,

@@ -15,7 +15,6 @@ pub enum DecodeError {
     /// A frame's length is negative or above the limit.
     #[error("a frame of {length} bytes is outside the limit of {limit} bytes")]
     FrameLength {
-        /// The declared length.
         length: i32,
         /// The largest accepted length.
         limit: usize,
@@ -63,12 +62,10 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Starts at the first byte.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -141,7 +138,6 @@ impl<'a> Writer<'a> {
         Self { out }
     }
 
-    /// Appends a frame whose body `write_body` writes.
     pub fn frame(out: &mut BytesMut, write_body: impl FnOnce(&mut Writer<'_>)) {
         let start = out.len();
         out.put_i32(0);
@@ -156,7 +152,6 @@ impl<'a> Writer<'a> {
         self
     }
 
-    /// Writes one byte.
     pub fn bool(&mut self, value: bool) -> &mut Self {
         self.raw(&[u8::from(value)])
     }
@@ -184,12 +179,10 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Writes text.
     pub fn string(&mut self, value: &str) -> &mut Self {
         self.buffer(Some(value.as_bytes()))
     }
 
-    /// Writes a list of strings.
     pub fn strings(&mut self, values: &[&str]) -> &mut Self {
         self.length(values.len());
         for value in values {

@@ -26,7 +26,6 @@ impl RequestHeader {
     }
 }
 
-/// A request to create a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Create<'a> {
     /// `Create`, `Create2`, `CreateContainer` or `CreateTtl`. All but the first return a stat.
@@ -35,7 +34,6 @@ pub struct Create<'a> {
     pub path: &'a str,
     /// The data. Null and empty are distinct.
     pub data: Option<&'a [u8]>,
-    /// The new node's ACL.
     pub acl: Vec<Acl<'a>>,
     /// The value of a [`CreateMode`].
     pub flags: i32,
@@ -78,11 +76,8 @@ pub struct SetWatches<'a> {
     pub data: Vec<&'a str>,
     /// Data watches on nodes that did not exist.
     pub exist: Vec<&'a str>,
-    /// Child watches.
     pub children: Vec<&'a str>,
-    /// Persistent watches.
     pub persistent: Vec<&'a str>,
-    /// Persistent recursive watches.
     pub recursive: Vec<&'a str>,
 }
 
@@ -216,7 +211,6 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Appends the request as a frame.
     pub fn encode(&self, xid: i32, out: &mut BytesMut) {
         Writer::frame(out, |writer| self.write(writer.int(xid).int(self.opcode() as i32)));
     }

@@ -37,7 +37,6 @@ impl ResponseHeader {
     }
 }
 
-/// The body of a successful response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response<'a> {
     /// For every request that is not named below.
@@ -67,7 +66,6 @@ pub enum Response<'a> {
     Multi(Vec<MultiResult<'a>>),
 }
 
-/// The result of one operation of a multi.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MultiResult<'a> {
     /// It succeeded. Every create with a stat reports `Opcode::Create2`.

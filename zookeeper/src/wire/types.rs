@@ -15,7 +15,6 @@ pub const SET_WATCHES_XID: i32 = -8;
 /// The expected version that matches every version.
 pub const ANY_VERSION: i32 = -1;
 
-/// A node's metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
     /// The zxid of its creation. For a lock node, this is the fencing token.
@@ -34,9 +33,7 @@ pub struct Stat {
     pub aversion: i32,
     /// The session that owns it, or 0 if it is not ephemeral.
     pub ephemeral_owner: i64,
-    /// The size of its data in bytes.
     pub data_length: i32,
-    /// The number of its direct children.
     pub num_children: i32,
     /// The zxid of the last creation or deletion of a child.
     pub pzxid: i64,
@@ -82,13 +79,9 @@ impl<'a> Acl<'a> {
     pub const READ: i32 = 1;
     /// Permits setting a node's data.
     pub const WRITE: i32 = 2;
-    /// Permits creating children.
     pub const CREATE: i32 = 4;
-    /// Permits deleting children.
     pub const DELETE: i32 = 8;
-    /// Permits setting the ACL.
     pub const ADMIN: i32 = 16;
-    /// All five permissions.
     pub const ALL: i32 = 31;
     /// Permits everything to everyone.
     pub const OPEN: Acl<'static> = Acl { permissions: Self::ALL, scheme: "world", id: "anyone" };
@@ -126,7 +119,6 @@ pub enum CreateMode {
 }
 
 impl CreateMode {
-    /// Returns the mode with these flags, if there is one.
     pub fn from_flags(flags: i32) -> Option<Self> {
         Some(match flags {
             0 => Self::Persistent,
@@ -153,11 +145,9 @@ pub enum WatchKind {
     Children = 1,
     /// One-shot watches set by getData or exists.
     Data = 2,
-    /// Watches of every kind.
     Any = 3,
     /// Persistent watches that are not recursive.
     Persistent = 4,
-    /// Persistent recursive watches.
     Recursive = 5,
 }
 
@@ -177,9 +167,7 @@ impl WatchKind {
 /// What happened to a watched node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventType {
-    /// It was created.
     Created = 1,
-    /// It was deleted.
     Deleted = 2,
     /// Its data was set, possibly to the same value.
     DataChanged = 3,
@@ -190,9 +178,7 @@ pub enum EventType {
 /// The body of a response with [`EVENT_XID`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchEvent<'a> {
-    /// What happened.
     pub event_type: EventType,
-    /// The node to which it happened.
     pub path: &'a str,
 }
 

@@ -11,7 +11,6 @@ use super::constraint::{ValueConstraint, is_reset_strategy, is_throttled_replica
 use super::kind::ConfigType;
 use super::values::{ConfigValue, HostLimit, elements, trimmed};
 
-/// The maximum length of a value in bytes.
 const MAX_VALUE_BYTES: usize = 32_767;
 
 /// When a key can be changed.
@@ -27,10 +26,8 @@ pub enum ConfigUpdateMode {
     Internal,
 }
 
-/// Whether a key has any effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigEffect {
-    /// The key takes effect.
     Acts,
     /// It is accepted and has no effect, for this reason.
     None(&'static str),
@@ -48,7 +45,6 @@ pub enum ConfigValueError {
     Unprotected(&'static str),
 }
 
-/// The declaration of one key.
 #[derive(Clone, Copy)]
 pub struct ConfigDeclaration {
     pub name: &'static str,
@@ -65,7 +61,6 @@ pub struct ConfigDeclaration {
     pub coarser: &'static [&'static Self],
     /// The broker key from which a topic or a group inherits the value.
     pub broker_synonym: Option<&'static Self>,
-    /// Whether it has any effect.
     pub effect: ConfigEffect,
     /// For [`ConfigEffect::Refused`]: the values besides the default that mean what Milena does.
     pub built_in: &'static [&'static str],
@@ -73,7 +68,6 @@ pub struct ConfigDeclaration {
     pub is_per_listener: bool,
     /// Whether DescribeConfigs lists it only if it is set.
     pub is_unlisted: bool,
-    /// The description for users.
     pub doc: &'static str,
 }
 
@@ -120,7 +114,6 @@ impl ConfigDeclaration {
         Self { default: Some(default), ..self }
     }
 
-    /// Requires an integer of at least `least`.
     pub(super) const fn at_least(self, least: i64) -> Self {
         self.between(least, i64::MAX)
     }
@@ -155,12 +148,10 @@ impl ConfigDeclaration {
         Self { valid: ValueConstraint::OneOrMoreOf(words), ..self }
     }
 
-    /// Allows one of these words in any case.
     pub(super) const fn one_of_any_case(self, words: &'static [&'static str]) -> Self {
         Self { valid: ValueConstraint::OneOfAnyCase(words), ..self }
     }
 
-    /// Rejects an empty value.
     pub(super) const fn not_empty(self) -> Self {
         Self { valid: ValueConstraint::NotEmpty, ..self }
     }
@@ -249,7 +240,6 @@ impl ConfigDeclaration {
 }
 
 impl ConfigDeclaration {
-    /// Whether its value is a secret.
     pub fn is_sensitive(&self) -> bool {
         self.kind == ConfigType::Password
     }
@@ -276,7 +266,6 @@ impl ConfigDeclaration {
         }
     }
 
-    /// Describes the valid values for users.
     pub fn valid_values(&self) -> String {
         self.valid.reported(self.kind)
     }

@@ -31,10 +31,8 @@ const RECOVERED: i8 = 0;
 /// Kafka's error message for a partition that already has the desired leader.
 const NOT_NEEDED: &str = "Leader election not needed for topic partition.";
 
-/// A partition with the result of its election.
 pub type ElectionResult = (Text, PartitionIndex, Result<(), ControllerError>);
 
-/// The new state of a partition.
 pub(super) struct PartitionTarget {
     pub(super) isr: Vec<NodeId>,
     pub(super) elr: Vec<NodeId>,
@@ -335,7 +333,6 @@ impl Controller {
     }
 }
 
-/// An election for one partition.
 struct PartitionElection<'a> {
     controller: &'a Controller,
     partition: &'a PartitionImage,

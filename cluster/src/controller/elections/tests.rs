@@ -16,7 +16,6 @@ use crate::metadata::image::MetadataImage;
 const TOPIC: Uuid = Uuid::from_u128(4711);
 const ONLY: PartitionIndex = PartitionIndex(0);
 
-/// An event of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ReplicaFault {
     Fails(NodeId),
@@ -36,7 +35,6 @@ struct ElectionState {
     complete: BTreeSet<NodeId>,
 }
 
-/// One partition and its controller.
 #[derive(Clone)]
 struct ElectionModel {
     controller: Controller,

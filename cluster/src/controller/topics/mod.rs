@@ -21,14 +21,12 @@ pub use crate::metadata::topic_names::{check_name, is_valid_name};
 use crate::request_limits::MAX_CHANGES;
 use crate::tier::DeletedTopic;
 
-/// Upper bound on the partitions that one request creates.
 const MAX_PARTITIONS_PER_REQUEST: usize = MAX_CHANGES;
 /// Kafka's message for a topic or partition that does not exist.
 const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 /// The leader has recovered, or needed no recovery.
 const RECOVERED: i8 = 0;
 
-/// A topic to be created.
 #[derive(Clone, Debug)]
 pub struct NewTopic {
     pub name: Text,
@@ -40,11 +38,9 @@ pub struct NewTopic {
     pub replication_factor: i16,
     /// The replicas of each partition, as an alternative to the two numbers.
     pub assignments: Vec<(PartitionIndex, Vec<NodeId>)>,
-    /// The topic's configuration overrides.
     pub configs: Vec<(Text, Option<Text>)>,
 }
 
-/// A topic that was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
     pub id: Uuid,
@@ -59,11 +55,9 @@ pub enum TopicRef {
     Id(Uuid),
 }
 
-/// A topic to which partitions are added.
 #[derive(Clone, Debug)]
 pub struct MorePartitions {
     pub name: Text,
-    /// The new total number of partitions.
     pub count: i32,
     /// The replicas of the new partitions; none to place them automatically.
     pub assignments: Option<Vec<Vec<NodeId>>>,
@@ -86,7 +80,6 @@ fn named_twice() -> ControllerError {
     )
 }
 
-/// Counts how often each name occurs.
 fn counts<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize> {
     let mut counts = BTreeMap::new();
     for name in names {
@@ -233,7 +226,6 @@ impl Controller {
         ControllerDecision { records, response }
     }
 
-    /// Adds partitions to topics.
     pub fn create_partitions(
         &self,
         topics: &[MorePartitions],

@@ -13,7 +13,6 @@
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
-/// An epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
     /// The epoch; −1 if the log has no epoch that low.
@@ -22,14 +21,12 @@ pub struct EpochEnd {
     pub end_offset: Offset,
 }
 
-/// The leader that a follower fetches from, with its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderAndEpoch {
     pub leader: NodeId,
     pub epoch: LeaderEpoch,
 }
 
-/// The offsets of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogPosition {
     pub start_offset: Offset,
@@ -42,14 +39,12 @@ pub struct LogPosition {
     pub followed_epoch: LeaderEpoch,
 }
 
-/// Inputs of a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FollowerInput {
     /// The controller assigned a leader or a new leader epoch.
     Follow(LeaderAndEpoch),
     /// The metadata of this leader epoch has the replica in the ISR, and its log is complete.
     InSync(LeaderEpoch),
-    /// The leader responded to a fetch.
     Fetched {
         /// The leader epoch of the fetch.
         epoch: LeaderEpoch,
@@ -68,7 +63,6 @@ pub enum FollowerInput {
     },
 }
 
-/// A leader's response to a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaFetchResult {
     /// Records from the fetch offset on.
@@ -79,9 +73,7 @@ pub enum ReplicaFetchResult {
         end_offset: Offset,
         /// The epoch of the last record; undefined if there are no records.
         last_epoch: LeaderEpoch,
-        /// The leader's high watermark.
         high_watermark: Offset,
-        /// The leader's log start offset.
         log_start_offset: Offset,
     },
     /// Batches whose offsets or epochs do not ascend.
@@ -89,7 +81,6 @@ pub enum ReplicaFetchResult {
     /// The logs diverge. Of the epochs that the leader has, this is the highest one not above the
     /// follower's last epoch, with its end in the leader's log.
     Diverging(EpochEnd),
-    /// The fetch failed.
     Error {
         code: ErrorCode,
         /// The leader's log start offset, with OFFSET_OUT_OF_RANGE.
@@ -100,7 +91,6 @@ pub enum ReplicaFetchResult {
 /// An action for the driver. Actions are executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FollowerOutput {
-    /// Fetch from the leader.
     Fetch {
         from: LeaderAndEpoch,
         /// The log end offset, from which to fetch.
@@ -119,9 +109,7 @@ pub enum FollowerOutput {
     Truncate(Offset),
     /// Empty the log, start it at this offset, and report it.
     StartAt(Offset),
-    /// The high watermark increased.
     AdvanceHighWatermark(Offset),
-    /// The log start offset increased.
     AdvanceLogStart(Offset),
     /// Fetch again after a backoff, because the leader cannot serve the fetch now.
     BackOff,
@@ -140,7 +128,6 @@ pub enum LeaderDamage {
     LacksCommitted(Offset),
 }
 
-/// A follower of a partition.
 #[derive(Clone, Debug)]
 pub struct PartitionFollower {
     leadership: LeaderAndEpoch,
@@ -163,7 +150,6 @@ impl PartitionFollower {
         follower
     }
 
-    /// The leader that it fetches from, with its epoch.
     pub fn leadership(&self) -> LeaderAndEpoch {
         self.leadership
     }

@@ -28,7 +28,6 @@ use crate::time::MonotonicTime;
 /// The state of a broker when it starts to lead a partition.
 #[derive(Clone, Debug)]
 pub struct LeadershipStart {
-    /// The broker itself.
     pub node: NodeId,
     /// The partition's committed state, which names this broker as leader.
     pub standing: PartitionEpochState,
@@ -37,7 +36,6 @@ pub struct LeadershipStart {
     pub log_end_offset: Offset,
     /// The high watermark known before; not above the log end.
     pub high_watermark: Offset,
-    /// The effective settings.
     pub settings: LeaderSettings,
 }
 
@@ -50,7 +48,6 @@ pub struct LeaderSettings {
     pub max_lag: Duration,
 }
 
-/// Inputs of a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderInput {
     /// The leader appended records; its new log end offset.
@@ -62,29 +59,24 @@ pub enum LeaderInput {
     Fetched(FollowerFetch),
     /// The metadata of the partition or its brokers changed.
     Learned(PartitionEpochState),
-    /// The settings changed.
     Configured(LeaderSettings),
     /// The controller responded to a proposal. If no response will come, the result is an error
     /// such as REQUEST_TIMED_OUT or NETWORK_EXCEPTION.
     Answered {
         proposal: ProposalId,
-        /// The committed ISR, or the error.
         response: Result<CommittedIsr, ErrorCode>,
     },
     /// The [deadline](PartitionLeader::deadline) has passed. Harmless at any other time.
     Tick,
 }
 
-/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderOutput {
     /// Send AlterPartition to the controller once, and report the response or its loss.
     Propose(IsrProposal),
-    /// The high watermark increased.
     AdvanceHighWatermark(Offset),
 }
 
-/// The leader of a partition.
 #[derive(Clone, Debug)]
 pub struct PartitionLeader<R = KafkaReplicaRules> {
     node: NodeId,
@@ -461,7 +453,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
 }
 
 impl<R: ReplicaRules> PartitionLeader<R> {
-    /// The leader's node id.
     pub fn node(&self) -> NodeId {
         self.node
     }
@@ -512,7 +503,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         counted.map(|(_, progress)| progress.log_start_offset).fold(log_start_offset, Offset::min)
     }
 
-    /// The followers, in sync or not.
     pub fn followers(&self) -> impl Iterator<Item = (NodeId, &FollowerProgress)> {
         self.followers.iter().map(|(id, progress)| (*id, progress))
     }

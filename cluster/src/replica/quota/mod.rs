@@ -41,14 +41,12 @@ impl QuotaWindows {
     }
 }
 
-/// What the quota allows now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotaAllowance {
     /// Any number of bytes.
     Unlimited,
     /// This many bytes, or one batch that is larger.
     Bytes(u64),
-    /// Nothing before this instant.
     NothingUntil(MonotonicTime),
 }
 
@@ -86,7 +84,6 @@ impl ReplicaQuota {
         std::mem::replace(&mut self.limit, limit) != limit
     }
 
-    /// Whether there is a limit.
     pub fn is_limited(&self) -> bool {
         self.limit.is_some()
     }

@@ -13,10 +13,8 @@ use crate::time::ClockReading;
 /// An API that the active controller serves, in all versions. The driver has checked authorization
 /// and the cluster id.
 pub trait ControllerApi: Request {
-    /// The result of the controller's decision.
     type Reply;
 
-    /// Decides a request.
     fn decide_result(
         &self,
         now: ClockReading,
@@ -24,10 +22,8 @@ pub trait ControllerApi: Request {
         sessions: &mut BrokerSessions,
     ) -> ControllerDecision<Result<Self::Reply, ControllerError>>;
 
-    /// Converts a result to a response.
     fn to_response(&self, response: Self::Reply) -> Self::Response;
 
-    /// Builds the response that rejects the whole request.
     fn error_response(rejected: ControllerError) -> Self::Response;
 
     /// The records that follow from a request, and the response to send once they are committed.

@@ -94,7 +94,6 @@ impl ControllerFixture {
         self.sessions.update_from_image(MonotonicTime(0), self.controller.image());
     }
 
-    /// Sends a request in a version and returns the decoded response.
     fn ask<R: ControllerApi + Message>(&mut self, request: &R, version: i16) -> R::Response {
         let request = over_the_wire(request, version);
         let now = ClockReading { instant: MonotonicTime(0), wall: Timestamp(0) };

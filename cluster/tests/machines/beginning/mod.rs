@@ -5,7 +5,6 @@ use milena_cluster::controller::features::{ELIGIBLE_LEADERS, bootstrap};
 use milena_cluster::metadata::image::METADATA_VERSION;
 use milena_protocol::metadata_record::MetadataRecord;
 
-/// The level of `metadata.version` in such a cluster.
 const METADATA_LEVEL: i16 = 30;
 
 /// Returns the bootstrap records of such a cluster, which are feature levels only.

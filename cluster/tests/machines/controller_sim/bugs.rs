@@ -9,7 +9,6 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 
-/// The kind of a decision, for bugs that alter its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecisionKind {
     Fence,
@@ -47,7 +46,6 @@ pub trait ControllerBugs {
     }
 }
 
-/// The correct behaviour.
 #[derive(Debug)]
 pub enum NoBugs {}
 

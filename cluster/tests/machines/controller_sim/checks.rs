@@ -48,7 +48,6 @@ fn last_leader_returns(
     })
 }
 
-/// The history that the invariants are checked against.
 #[derive(Debug, Default)]
 pub struct ControllerInvariants {
     leaders: BTreeMap<(PartitionKey, LeaderEpoch), NodeId>,
@@ -63,7 +62,6 @@ pub struct ControllerInvariants {
 }
 
 impl ControllerInvariants {
-    /// Checks everything that a decision changed.
     pub fn changed(&mut self, change: &MetadataTransition<'_>) -> CheckResult {
         for broker in change.after.brokers() {
             let last = self.epochs.insert(broker.id, broker.epoch);

@@ -7,10 +7,8 @@ use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
 use milena_seeds::Rng;
 
-/// A topic id and partition index.
 pub type PartitionKey = (Uuid, PartitionIndex);
 
-/// A log on a disk.
 #[derive(Clone, Debug)]
 pub struct ReplicaLog {
     pub directory: Uuid,
@@ -28,7 +26,6 @@ pub struct BrokerHost {
     pub process: Option<BrokerProcess>,
     /// The broker epoch stored on disk, if all acknowledged records are on disk too.
     pub witness: Option<BrokerEpoch>,
-    /// The number of processes started.
     pub starts: u64,
     /// The first process that knows of a loss not yet reported to the controller.
     pub lost_before: Option<u64>,
@@ -41,7 +38,6 @@ pub struct BrokerProcess {
     pub start: u64,
     /// The broker epoch from its registration.
     pub epoch: Option<BrokerEpoch>,
-    /// The metadata that it has read.
     pub view: MetadataImage,
     pub wants_stop: bool,
     /// ISR proposals whose outcome it does not know yet.

@@ -14,10 +14,8 @@ use milena_seeds::simulation;
 use milena_seeds::simulation::{Outcome, quietly};
 use world::ControllerSimulation;
 
-/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 300;
 
-/// Runs a seed.
 fn run<B: ControllerBugs>(seed: u64, is_traced: bool) -> Outcome {
     let mut world = ControllerSimulation::<B>::new(seed, is_traced);
     let violation = quietly(|| world.run()).err();

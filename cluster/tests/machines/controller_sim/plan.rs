@@ -5,7 +5,6 @@ use milena_seeds::Rng;
 /// The cluster configuration and fault rates of a run.
 #[derive(Clone, Debug)]
 pub struct ControllerFaultPlan {
-    /// The number of brokers.
     pub brokers: i32,
     /// Whether replicas outside of the ISR may be eligible (KIP-966).
     pub has_eligible: bool,
@@ -21,7 +20,6 @@ pub struct ControllerFaultPlan {
     pub moves: u64,
     pub disks: u64,
     pub twins: u64,
-    /// The maximum number of topics.
     pub topics: usize,
     /// Lost and duplicated messages, per thousand.
     pub loss: u64,
@@ -33,7 +31,6 @@ pub struct ControllerFaultPlan {
 }
 
 impl ControllerFaultPlan {
-    /// Draws a random plan.
     pub fn draw(rng: &mut Rng) -> Self {
         let mut of = |list: &[u64]| *rng.pick(list).unwrap_or(&0);
         let has_eligible = of(&[0, 1, 1]) == 1;

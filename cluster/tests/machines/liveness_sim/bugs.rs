@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use milena_cluster::liveness::DetectorRules;
 
-/// A bug of the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriverBug {
     None,

@@ -12,7 +12,6 @@ use milena_seeds::simulation;
 use milena_seeds::simulation::{Outcome, quietly};
 use world::LivenessSimulation;
 
-/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 200;
 
 fn run<R: DetectorRules>(bug: DriverBug) -> impl Fn(u64, bool) -> Outcome {

@@ -20,7 +20,6 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::record::batch::Batch;
 
-/// The node under test.
 pub struct Node {
     pub controller: Controller,
     pub image: Arc<MetadataImage>,
@@ -34,7 +33,6 @@ pub struct Node {
     now: Timestamp,
 }
 
-/// The id of the node that runs the controller.
 pub const OWN: NodeId = NodeId(1);
 
 impl Node {

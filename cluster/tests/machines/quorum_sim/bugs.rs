@@ -6,10 +6,8 @@
 use milena_cluster::quorum::{CorrelationId, LogEnd, QuorumRules, ReplicaKey};
 use milena_protocol::ids::Offset;
 
-/// A bug of the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DriverBug {
-    /// No bug.
     #[default]
     None,
     /// It reports data as flushed that it only wrote.
@@ -45,7 +43,6 @@ impl QuorumRules for EmptyDiskVotes {
     }
 }
 
-/// Half of the voters count as a majority.
 pub enum HalfMajority {}
 
 impl QuorumRules for HalfMajority {

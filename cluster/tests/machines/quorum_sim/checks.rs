@@ -7,10 +7,8 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use crate::quorum_sim::disk::LogImage;
 
-/// The description of a violation.
 pub type Violation = String;
 
-/// The checkers of a run.
 #[derive(Default)]
 pub struct Checks {
     leaders: BTreeMap<LeaderEpoch, NodeId>,

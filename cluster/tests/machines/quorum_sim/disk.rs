@@ -8,14 +8,12 @@ use milena_cluster::quorum::{
 use milena_protocol::ids::Offset;
 use milena_seeds::Rng;
 
-/// A snapshot on disk.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub id: SnapshotId,
     pub membership: QuorumMembership,
 }
 
-/// A log on disk.
 #[derive(Clone, Debug, Default)]
 pub struct LogImage {
     pub snapshot: Option<Snapshot>,
@@ -37,13 +35,11 @@ impl LogImage {
         self.batches.last().map_or(self.start(), |last| last.end_offset.max(self.start()))
     }
 
-    /// Returns the batch that ends at an offset.
     pub fn ending_at(&self, end_offset: Offset) -> Option<&ReplicatedBatch> {
         let found = self.batches.binary_search_by_key(&end_offset, |batch| batch.end_offset);
         found.ok().map(|index| &self.batches[index])
     }
 
-    /// Reads consecutive batches from an offset.
     pub fn read(&self, from: Offset, end: Offset, max_bytes: usize) -> Vec<ReplicatedBatch> {
         let first = self.batches.partition_point(|batch| batch.base_offset < from);
         let mut bytes = 0;
@@ -78,7 +74,6 @@ impl LogImage {
     }
 }
 
-/// The disk of a node.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     /// The quorum state after a power cut.
@@ -92,7 +87,6 @@ pub struct Disk {
     changes: u64,
 }
 
-/// A sync in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct Sync {
     changes: u64,
@@ -155,7 +149,6 @@ impl Disk {
         self.cached = self.durable.clone();
     }
 
-    /// Returns the log as found on startup.
     pub fn restored(&self) -> RestoredLog {
         let mut epochs: Vec<EpochStart> = Vec::new();
         for batch in &self.cached.batches {

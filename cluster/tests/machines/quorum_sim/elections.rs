@@ -25,7 +25,6 @@ enum TimeoutCause {
     Tie,
 }
 
-/// The cost of an election.
 struct ElectionOutcome {
     /// The number of epochs until a leader had committed a record; after a tie, the additional
     /// rounds.

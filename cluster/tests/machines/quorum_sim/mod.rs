@@ -19,7 +19,6 @@ use milena_seeds::simulation::script;
 use milena_seeds::simulation::{Outcome, quietly};
 use world::World;
 
-/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 200;
 
 /// What the seeds must reach.
@@ -34,7 +33,6 @@ const SITUATIONS: [&str; 8] = [
     "voter removed",
 ];
 
-/// Runs seeds with a bug of the driver.
 fn run<R: QuorumRules>(bug: DriverBug) -> impl Fn(u64, bool) -> Outcome {
     move |seed, is_traced| {
         let mut world = World::<R>::new(seed, bug, is_traced);

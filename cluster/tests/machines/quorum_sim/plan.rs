@@ -2,12 +2,9 @@
 
 use milena_seeds::Rng;
 
-/// The faults and conditions of a run.
 #[derive(Clone, Debug)]
 pub struct QuorumFaultPlan {
-    /// The number of voters at the start.
     pub voters: usize,
-    /// The number of observers at the start.
     pub observers: usize,
     /// The level of `kraft.version`; at 1 the voters change.
     pub kraft_version: i16,
@@ -46,7 +43,6 @@ pub struct QuorumFaultPlan {
 }
 
 impl QuorumFaultPlan {
-    /// Draws a random plan.
     pub fn draw(rng: &mut Rng) -> Self {
         let frail_leaders = *rng.pick(&[0, 0, 500, 900]).unwrap_or(&0);
         let is_frail = frail_leaders > 0;

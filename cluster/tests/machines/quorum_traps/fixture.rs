@@ -13,7 +13,6 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 
-/// A member with its clock.
 pub struct MemberFixture {
     pub machine: KraftMember,
     pub now: u64,

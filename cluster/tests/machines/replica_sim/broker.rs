@@ -27,7 +27,6 @@ pub struct BrokerDisk {
     /// sent. The next process registers with the same id: a process that never learned its epoch
     /// has done nothing in it, and a new registration would remove the broker from the ISR.
     pub pending: Option<(Uuid, u64)>,
-    /// Whether the log is marked as incomplete.
     pub is_marked: bool,
     /// Whether a batch before the end of the log is damaged and not repaired yet.
     pub has_gap: bool,
@@ -45,13 +44,11 @@ pub struct SimulatedBroker<R> {
     pub is_unaware: bool,
 }
 
-/// A run of the process.
 pub struct ProcessRun<R> {
     pub incarnation: Uuid,
     /// Its broker epoch, once it knows it.
     pub epoch: Option<BrokerEpoch>,
     pub image: Option<Arc<MetadataImage>>,
-    /// The leader epoch that it knows.
     pub leader_epoch: LeaderEpoch,
     pub high_watermark: Offset,
     pub role: PartitionRole<R>,
@@ -63,7 +60,6 @@ pub struct ProcessRun<R> {
     pub leader_high_watermark: Option<Offset>,
 }
 
-/// Its role for the partition.
 pub enum PartitionRole<R> {
     /// No role yet, or the partition has no leader.
     Idle,
@@ -79,7 +75,6 @@ pub enum PartitionRole<R> {
     },
 }
 
-/// A fetch that is due or in flight.
 #[derive(Clone, Copy, Debug)]
 pub struct WantedFetch {
     pub serial: u64,
@@ -88,7 +83,6 @@ pub struct WantedFetch {
     pub last_epoch: LeaderEpoch,
 }
 
-/// Returns the incarnation id of a run of a broker's process.
 pub fn incarnation(id: NodeId, run: u64) -> Uuid {
     Uuid::from_u128((id.0 as u128) << 32 | u128::from(run) << 8 | 1)
 }
@@ -159,7 +153,6 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
         self.is_unaware = true;
     }
 
-    /// Starts the process.
     pub fn start(&mut self) {
         self.run += 1;
         self.paused_until = 0;

@@ -6,10 +6,8 @@
 use milena_cluster::replica::ReplicaRules;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
 
-/// A bug of a driver or the controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Bug {
-    /// No bug.
     #[default]
     None,
     /// A follower truncates its log to its high watermark when the leader changes.

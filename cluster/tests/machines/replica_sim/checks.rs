@@ -6,15 +6,12 @@ use milena_protocol::ids::{LeaderEpoch, NodeId};
 
 use crate::replica_sim::log::{SimulatedLog, SimulatedRecord};
 
-/// The description of a violation.
 pub type Violation = String;
 
-/// Returns a violation unless a condition holds.
 pub fn ensure(holds: bool, violation: impl FnOnce() -> Violation) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err(violation()) }
 }
 
-/// The checkers of a run.
 #[derive(Debug)]
 pub struct ReplicaInvariants {
     leaders: BTreeMap<LeaderEpoch, (NodeId, u64)>,

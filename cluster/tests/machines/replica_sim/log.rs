@@ -40,7 +40,6 @@ impl SimulatedLog {
         (self.synced, self.synced_epoch) = (self.records.len(), self.followed_epoch);
     }
 
-    /// What a replica with this high watermark reports about the log.
     pub fn summary(&self, high_watermark: Offset) -> LogSummary {
         let starts = (0..).zip(&self.records);
         let mut epochs: Vec<EpochStart> = starts

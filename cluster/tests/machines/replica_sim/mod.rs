@@ -23,7 +23,6 @@ use milena_seeds::simulation::script;
 use milena_seeds::simulation::{Outcome, quietly};
 use world::ReplicaSimulation;
 
-/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 200;
 
 /// Runs seeds with a bug in the driver or the controller.

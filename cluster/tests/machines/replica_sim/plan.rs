@@ -2,10 +2,8 @@
 
 use milena_seeds::Rng;
 
-/// The faults and conditions of a run.
 #[derive(Clone, Debug)]
 pub struct ReplicaFaultPlan {
-    /// The number of brokers, each with a replica.
     pub brokers: i32,
     /// `min.insync.replicas`.
     pub min_insync: usize,
@@ -60,7 +58,6 @@ pub struct ReplicaFaultPlan {
 }
 
 impl ReplicaFaultPlan {
-    /// Draws a random plan.
     pub fn draw(rng: &mut Rng) -> Self {
         let is_frail = rng.chance(150);
         let mut of = |list: &[u64]| *rng.pick(list).unwrap_or(&0);

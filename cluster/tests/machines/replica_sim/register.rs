@@ -40,7 +40,6 @@ pub struct SimulatedController {
 }
 
 impl SimulatedController {
-    /// Registers all brokers and creates the topic.
     pub fn new(plan: &ReplicaFaultPlan, bug: Bug) -> Self {
         let machine = Controller::new(NodeId(100), StaticValues::new(), MetadataImage::default());
         let sessions = BrokerSessions::begin(NOW, machine.session_timeout(), machine.image());
@@ -62,12 +61,10 @@ impl SimulatedController {
         register
     }
 
-    /// Returns the current metadata.
     pub fn image(&self) -> Arc<MetadataImage> {
         Arc::new(self.machine.image().clone())
     }
 
-    /// Returns the current state of the partition.
     pub fn partition(&self) -> &PartitionImage {
         self.machine.image().partition(TOPIC, INDEX).expect("the partition is there")
     }
@@ -77,7 +74,6 @@ impl SimulatedController {
         self.machine.image().is_live(id)
     }
 
-    /// Returns a broker's current epoch.
     pub fn epoch_of(&self, id: NodeId) -> Option<BrokerEpoch> {
         self.machine.image().broker(id).map(|broker| broker.epoch)
     }
@@ -154,7 +150,6 @@ impl SimulatedController {
         }
     }
 
-    /// Registers a run of a broker.
     pub fn register(
         &mut self,
         id: NodeId,

@@ -45,7 +45,6 @@ impl MemberLoad<'_> {
         }
     }
 
-    /// Removes and returns its last partition of a topic.
     fn pop(&mut self, topic: Uuid) -> Option<PartitionIndex> {
         let owned = self.partitions.get_mut(&topic)?;
         let partition = owned.pop_last()?;
@@ -61,7 +60,6 @@ impl MemberLoad<'_> {
 #[derive(Debug)]
 struct AssignmentDraft<'a> {
     members: Vec<MemberLoad<'a>>,
-    /// Partitions without an owner.
     free: Vec<(Uuid, PartitionIndex)>,
 }
 

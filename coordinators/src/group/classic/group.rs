@@ -25,13 +25,10 @@ use crate::group::states_change::GroupEffect;
 /// The protocol type whose subscriptions the coordinator can parse.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// The outputs of a group.
 pub type ClassicGroupOutputs = Vec<CoordinatorOutput<Reply, GroupEffect>>;
 
-/// The state of a classic group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClassicGroupState {
-    /// It has no members.
     #[default]
     Empty,
     /// Members are joining the next generation.
@@ -43,7 +40,6 @@ pub enum ClassicGroupState {
 }
 
 impl ClassicGroupState {
-    /// The name in Kafka's APIs.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -63,7 +59,6 @@ pub(super) struct InitialRebalance {
     pub has_new_members: bool,
 }
 
-/// A classic group.
 #[derive(Clone, Debug, Default)]
 pub struct ClassicGroup {
     pub(super) id: Text,
@@ -81,7 +76,6 @@ pub struct ClassicGroup {
     pub(super) instances: BTreeMap<Text, Text>,
     /// Member ids that were assigned but have not joined yet, with their expiry.
     pub(super) pending: BTreeMap<Text, MonotonicTime>,
-    /// When the join phase ends.
     pub(super) join_ends_at: Option<MonotonicTime>,
     pub(super) initial: Option<InitialRebalance>,
     /// The deadline after which members that have not sent SyncGroup are removed.
@@ -89,14 +83,11 @@ pub struct ClassicGroup {
     /// The topics that its members subscribe to; none if the coordinator cannot parse the
     /// subscriptions.
     pub(super) subscribed: Option<BTreeSet<Text>>,
-    /// Whether the log has a record of the group.
     pub(super) is_recorded: bool,
-    /// The group's next timer deadline.
     pub(super) next_due_at: Option<MonotonicTime>,
 }
 
 impl ClassicGroup {
-    /// A group without members.
     pub fn new(id: Text, now: Timestamp) -> Self {
         Self { id, since: now, ..Self::default() }
     }
@@ -171,7 +162,6 @@ impl ClassicGroup {
         self.protocol_type.as_ref()
     }
 
-    /// Whether the log has a record of the group.
     pub fn is_recorded(&self) -> bool {
         self.is_recorded
     }
@@ -181,7 +171,6 @@ impl ClassicGroup {
         self.state == ClassicGroupState::Empty && self.members.is_empty() && self.pending.is_empty()
     }
 
-    /// Whether it has members, in any state.
     pub fn has_members(&self) -> bool {
         !self.members.is_empty()
     }
@@ -205,7 +194,6 @@ impl ClassicGroup {
         Some(self.subscribed.as_ref()?.contains(topic))
     }
 
-    /// Returns the group's next timer deadline.
     pub fn next_due_at(&self) -> Option<MonotonicTime> {
         self.next_due_at
     }
@@ -296,7 +284,6 @@ impl ClassicGroup {
         self.pending.is_empty() && self.members.values().all(|member| member.joining.is_some())
     }
 
-    /// The longest rebalance timeout of all members.
     pub(super) fn rebalance_timeout(&self) -> Duration {
         self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }
@@ -314,7 +301,6 @@ impl ClassicGroup {
             && protocols.iter().any(|protocol| self.is_common(&protocol.name))
     }
 
-    /// Whether all members support a protocol.
     fn is_common(&self, protocol: &str) -> bool {
         self.protocol_support.supporters(protocol) == self.members.len()
     }
@@ -406,7 +392,6 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Fails all pending requests.
     pub(super) fn fail_all_pending(&mut self, why: ErrorCode, outputs: &mut ClassicGroupOutputs) {
         for (id, member) in &mut self.members {
             fail_pending(member, id, why, outputs);
@@ -462,7 +447,6 @@ fn detached(text: &Text) -> Text {
     text.detach()
 }
 
-/// Fails a member's pending requests.
 pub(super) fn fail_pending(
     member: &ClassicGroupMember,
     id: &Text,
@@ -477,17 +461,14 @@ pub(super) fn fail_pending(
     }
 }
 
-/// A JoinGroup response with an error.
 pub(crate) fn join_error_response(why: ErrorCode, member_id: Text) -> Reply {
     Reply::Join(JoinGroupResponse { error_code: why, member_id, ..Default::default() })
 }
 
-/// A SyncGroup response with an error.
 pub(super) fn sync_error_response(why: ErrorCode) -> Reply {
     Reply::Sync(SyncGroupResponse { error_code: why, ..Default::default() })
 }
 
-/// Queues the response to a request.
 pub(super) fn respond(ticket: RequestTicket, response: Reply, outputs: &mut ClassicGroupOutputs) {
     outputs.push(CoordinatorOutput::Reply(ticket, response));
 }

@@ -30,7 +30,6 @@ const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum length of an id in responses and records.
 const MAX_ID_BYTES: usize = i16::MAX as usize;
 
-/// A JoinGroup request with its context.
 pub(super) struct JoinGroupContext<'a> {
     pub now: ClockReading,
     pub ticket: RequestTicket,

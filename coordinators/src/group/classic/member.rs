@@ -12,10 +12,8 @@ use milena_protocol::codec::Text;
 /// prefixes.
 const MEMBER_BYTES: usize = 100;
 
-/// A member of a classic group.
 #[derive(Clone, Debug)]
 pub struct ClassicGroupMember {
-    /// The instance id of a static member.
     pub instance_id: Option<Text>,
     pub client_id: Text,
     pub client_host: Text,
@@ -25,7 +23,6 @@ pub struct ClassicGroupMember {
     pub rebalance_timeout: Duration,
     /// The protocols that it supports, in order of preference, without duplicates.
     pub protocols: Vec<JoinGroupRequestProtocol>,
-    /// Its assignment in this generation.
     pub assignment: Bytes,
     /// Its JoinGroup request, while it waits for the next generation.
     pub joining: Option<RequestTicket>,
@@ -33,7 +30,6 @@ pub struct ClassicGroupMember {
     pub syncing: Option<RequestTicket>,
     /// Whether it has not received its member id yet, so that it cannot send heartbeats.
     pub is_new: bool,
-    /// When its session expires.
     pub expires_at: MonotonicTime,
 }
 
@@ -45,7 +41,6 @@ impl ClassicGroupMember {
         metadata_bytes(&self.client_id, &self.client_host, instance_id, &self.protocols)
     }
 
-    /// Its metadata for a protocol.
     pub fn metadata(&self, protocol: &str) -> Bytes {
         let known = self.protocols.iter().find(|known| known.name == *protocol);
         known.map(|known| known.metadata.clone()).unwrap_or_default()

@@ -39,7 +39,6 @@ impl ProtocolSupport {
         self.bytes
     }
 
-    /// The number of members that support a protocol.
     pub(super) fn supporters(&self, protocol: &str) -> usize {
         self.supporters.get(protocol).copied().unwrap_or(0)
     }

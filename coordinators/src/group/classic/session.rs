@@ -10,16 +10,13 @@ use super::group::{ClassicGroup, ClassicGroupOutputs, ClassicGroupState};
 use super::member::ClassicGroupMember;
 use crate::group::settings::GroupSettings;
 
-/// The sender of an offset commit.
 #[derive(Clone, Copy, Debug)]
 pub struct ClassicOffsetCommitter<'a> {
     /// The member id; empty if it is not a member.
     pub member_id: &'a Text,
-    /// The instance id of a static member.
     pub instance_id: Option<&'a Text>,
     /// The generation; −1 if it is not a member.
     pub generation: i32,
-    /// Whether the commit is part of a transaction.
     pub in_transaction: bool,
 }
 
@@ -49,7 +46,6 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes members on request.
     pub fn leave(
         &mut self,
         now: ClockReading,
@@ -106,7 +102,6 @@ impl ClassicGroup {
         self.complete_if_joined(now, outputs);
     }
 
-    /// Handles timeouts.
     pub fn tick(
         &mut self,
         now: ClockReading,

@@ -31,7 +31,6 @@ use crate::group::decision::{GroupDecision, GroupError, MAX_KEY_TEXT};
 use crate::group::membership::{MemberState, unknown_member, updated_timeout};
 use crate::group::request::GroupRequestContext;
 
-/// The protocol type of consumers.
 const CONSUMER: &str = "consumer";
 /// The first version of JoinGroup that assigns a member id before the member joins (KIP-394).
 const HANDS_OUT_IDS: i16 = 4;

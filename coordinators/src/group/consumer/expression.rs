@@ -14,7 +14,6 @@ use milena_cluster::pattern::{Alphabet, NamePattern, PatternError, StepBudget};
 /// The highest repetition count.
 const MAX_REPEAT: u32 = 1000;
 const UNCLOSED_BRACE: &str = "missing closing }";
-/// The named character classes.
 const CLASSES: [&str; 14] = [
     "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct",
     "space", "upper", "word", "xdigit",
@@ -228,7 +227,6 @@ impl RegexTranslator<'_> {
     }
 }
 
-/// Translates a literal character.
 fn literal(character: char) -> String {
     regex_syntax::escape(character.encode_utf8(&mut [0; 4]))
 }

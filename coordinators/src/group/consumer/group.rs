@@ -14,10 +14,8 @@ use crate::group::assignor::PartitionsByTopic;
 use crate::group::membership::{AssignmentPacer, MemberTimers, MetadataHash, StaticMembers};
 use crate::group::topic_filter::TopicFilter;
 
-/// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsumerGroupState {
-    /// It has no members.
     Empty,
     /// The group has changed since the target assignment was computed.
     Assigning,
@@ -28,7 +26,6 @@ pub enum ConsumerGroupState {
 }
 
 impl ConsumerGroupState {
-    /// The name in Kafka's APIs.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -64,7 +61,6 @@ pub(super) struct VolatileGroupState {
     pub rejected: BTreeMap<Text, PatternError>,
 }
 
-/// A consumer group.
 #[derive(Clone, Debug)]
 pub struct ConsumerGroup<R: ConsumerGroupRules = Kip848Rules> {
     pub(super) id: Text,
@@ -76,7 +72,6 @@ pub struct ConsumerGroup<R: ConsumerGroupRules = Kip848Rules> {
     pub(super) assignment_epoch: i32,
     pub(super) members: BTreeMap<Text, ConsumerGroupMember>,
     pub(super) static_members: StaticMembers,
-    /// The subscriptions of all members.
     pub(super) subscription_counts: SubscriptionCounts,
     pub(super) targets: BTreeMap<Text, PartitionsByTopic>,
     pub(super) expressions: BTreeMap<Text, ResolvedExpression>,
@@ -132,7 +127,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             || !self.expressions.is_empty()
     }
 
-    /// Whether it has no members.
     pub fn is_deserted(&self) -> bool {
         self.members.is_empty()
     }
@@ -156,7 +150,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.members.get(id)
     }
 
-    /// The target assignment of a member.
     pub fn target(&self, member_id: &str) -> Option<&PartitionsByTopic> {
         self.targets.get(member_id)
     }

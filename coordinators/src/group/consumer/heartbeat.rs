@@ -34,7 +34,6 @@ use crate::group::request::GroupRequestContext;
 const MEMBERS_NAME_THEMSELVES: i16 = 1;
 
 impl GroupError {
-    /// The heartbeat response for this error.
     pub fn to_response(&self) -> ConsumerGroupHeartbeatResponse {
         ConsumerGroupHeartbeatResponse {
             error_code: self.code,
@@ -280,7 +279,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 
-    /// Checks that the group has this member, or capacity for it.
     pub(super) fn check_capacity(
         &self,
         id: &Text,
@@ -348,7 +346,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         records.list
     }
 
-    /// The member with this id and, if there is one, this instance id.
     pub(super) fn known_member(
         &self,
         id: &Text,
@@ -479,7 +476,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 #[derive(Debug)]
 pub(super) struct RequestingMember {
     pub before: ConsumerGroupMember,
-    /// The static member that it replaces.
     pub replaced: Option<Text>,
 }
 
@@ -488,11 +484,9 @@ pub(super) struct RequestingMember {
 pub(super) struct MemberReport<'a> {
     /// The epoch that it knows; none if its protocol has none in the request.
     pub epoch: Option<i32>,
-    /// The partitions that it owns.
     pub reported: ReportedPartitions<'a>,
 }
 
-/// The result of a member's request.
 #[derive(Debug)]
 pub(super) struct MemberAdmission {
     pub records: Vec<CoordinatorRecord>,

@@ -18,26 +18,21 @@ pub type OwnedPartitions = BTreeMap<Uuid, BTreeMap<PartitionIndex, i32>>;
 pub struct ClassicMember {
     /// The member is removed after being inactive for this long.
     pub session_timeout: Duration,
-    /// The protocols that it supports, with its metadata for each.
     pub protocols: Vec<ClassicProtocol>,
 }
 
-/// A classic protocol with a member's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicProtocol {
     pub name: Text,
-    /// The encoded subscription.
     pub metadata: Bytes,
 }
 
 /// The size of a member in its records, excluding strings: epochs, timeouts and length prefixes.
 const MEMBER_BYTES: usize = 200;
 
-/// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerGroupMember {
     pub id: Text,
-    /// The instance id of a static member.
     pub instance_id: Option<Text>,
     pub rack_id: Option<Text>,
     pub client_id: Text,
@@ -48,7 +43,6 @@ pub struct ConsumerGroupMember {
     pub expression: Option<Text>,
     /// The time in milliseconds that it may take to revoke partitions; −1 unknown.
     pub rebalance_timeout_ms: i32,
-    /// The assignor that it prefers.
     pub assignor: Option<Text>,
     /// Set if it uses the classic protocol.
     pub classic: Option<ClassicMember>,
@@ -56,7 +50,6 @@ pub struct ConsumerGroupMember {
     pub previous_epoch: i32,
     /// Its progress towards the target assignment.
     pub state: MemberState,
-    /// The partitions that it owns or was assigned.
     pub assigned: OwnedPartitions,
     /// The partitions that it still has to revoke.
     pub pending: OwnedPartitions,
@@ -119,7 +112,6 @@ impl ConsumerGroupMember {
             && self.has_same_subscription(other)
     }
 
-    /// Whether its subscription equals another member's.
     pub(super) fn has_same_subscription(&self, other: &Self) -> bool {
         self.topics == other.topics && self.expression == other.expression
     }

@@ -38,7 +38,6 @@ use crate::group::membership::{MemberState, MetadataHash, to_millis};
 /// A group in the form that both protocols share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NeutralGroup {
-    /// The generation or group epoch.
     pub generation: i32,
     /// The classic protocol in use, which is the name of the assignor.
     pub protocol: Option<Text>,
@@ -49,7 +48,6 @@ pub struct NeutralGroup {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NeutralMember {
     pub id: Text,
-    /// The instance id of a static member.
     pub instance_id: Option<Text>,
     pub client_id: Text,
     pub client_host: Text,

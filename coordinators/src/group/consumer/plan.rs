@@ -23,7 +23,6 @@ use crate::group::assignor::{
 };
 use crate::group::membership::{MetadataHash, RecordBuilder, next_group_epoch};
 
-/// The context of a decision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GroupContext<'a> {
     pub now: ClockReading,
@@ -34,17 +33,13 @@ pub(super) struct GroupContext<'a> {
 /// A change of the members that is decided and not replayed yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MembershipChange<'a> {
-    /// A member that joins or changes its metadata.
     pub updated: Option<&'a ConsumerGroupMember>,
-    /// The static member that it replaces.
     pub replaced: Option<&'a Text>,
-    /// Members that leave.
     pub gone: BTreeSet<&'a Text>,
     /// Whether the group epoch must increase.
     pub must_grow: bool,
 }
 
-/// The consequences of a change.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RebalancePlan {
     pub epoch: i32,
@@ -67,7 +62,6 @@ pub(super) struct RebalancePlan {
 type MembersById<'a> = BTreeMap<&'a Text, &'a ConsumerGroupMember>;
 
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {
-    /// A plan without changes.
     pub(super) fn unchanged(&self) -> RebalancePlan {
         RebalancePlan {
             epoch: self.epoch,

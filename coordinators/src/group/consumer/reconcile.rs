@@ -21,14 +21,10 @@ use crate::group::membership::MemberState;
 /// The partitions that a member reports as owned; none if it reports nothing.
 pub(super) type ReportedPartitions<'a> = Option<&'a [ConsumerGroupHeartbeatTopicPartitions]>;
 
-/// The target that a member moves to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReconciliationTarget<'a> {
-    /// The assignment epoch.
     pub epoch: i32,
-    /// The member's target assignment.
     pub target: &'a PartitionsByTopic,
-    /// The existing topics that it subscribes to.
     pub subscribed: &'a BTreeSet<Uuid>,
     /// Whether its partitions must be checked against a new subscription although the epoch stays.
     pub has_new_subscription: bool,

@@ -39,24 +39,20 @@ pub enum ConsumerGroupRecord {
     Group(ConsumerGroupMetadataKey, Option<ConsumerGroupMetadataValue>),
     /// The subscribed topics, which earlier releases wrote; only whether the record exists matters.
     Topics(ConsumerGroupPartitionMetadataKey, bool),
-    /// The metadata of a member.
     Member(ConsumerGroupMemberMetadataKey, Option<ConsumerGroupMemberMetadataValue>),
     /// The group epoch for which the target assignment was computed.
     Assignment(
         ConsumerGroupTargetAssignmentMetadataKey,
         Option<ConsumerGroupTargetAssignmentMetadataValue>,
     ),
-    /// The target assignment of a member.
     Target(
         ConsumerGroupTargetAssignmentMemberKey,
         Option<ConsumerGroupTargetAssignmentMemberValue>,
     ),
-    /// The current assignment of a member.
     Current(
         ConsumerGroupCurrentMemberAssignmentKey,
         Option<ConsumerGroupCurrentMemberAssignmentValue>,
     ),
-    /// The topics that match a regular expression.
     Expression(ConsumerGroupRegularExpressionKey, Option<ConsumerGroupRegularExpressionValue>),
 }
 
@@ -195,7 +191,6 @@ pub(super) fn describe_member(
     });
 }
 
-/// Updates a member's current assignment from a record.
 pub(super) fn place_member(
     member: &mut ConsumerGroupMember,
     value: &ConsumerGroupCurrentMemberAssignmentValue,

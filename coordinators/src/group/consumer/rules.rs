@@ -5,7 +5,6 @@
 
 use milena_protocol::codec::Text;
 
-/// The rules of KIP-848.
 pub trait ConsumerGroupRules {
     /// Whether a member may get a partition now: no other member owns it or still has to revoke it.
     fn is_free(owner: Option<&Text>, member: &Text) -> bool {
@@ -37,7 +36,6 @@ pub trait ConsumerGroupRules {
     }
 }
 
-/// The rules of KIP-848, unchanged.
 #[derive(Clone, Copy, Debug)]
 pub enum Kip848Rules {}
 

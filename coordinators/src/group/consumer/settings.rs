@@ -4,10 +4,8 @@ use crate::group::assignor::AssignorKind;
 use crate::group::membership::MembershipSettings;
 pub use milena_cluster::configs::GroupMigrationPolicy;
 
-/// Settings of a consumer group.
 #[derive(Clone, Debug)]
 pub struct ConsumerGroupSettings {
-    /// Limits and timing.
     pub membership: MembershipSettings,
     /// `group.consumer.assignors`; the first one is the default.
     pub assignors: Vec<AssignorKind>,

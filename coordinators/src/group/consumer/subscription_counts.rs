@@ -50,7 +50,6 @@ impl SubscriptionCounts {
         }
     }
 
-    /// Whether a member subscribes to this topic by name.
     pub(super) fn has_name(&self, name: &str) -> bool {
         self.names.contains_key(name)
     }

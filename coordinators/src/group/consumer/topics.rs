@@ -43,7 +43,6 @@ pub(super) fn names<'a>(
     member.topics.iter().chain(expression.into_iter().flat_map(|it| &it.topics))
 }
 
-/// The existing topics that a member subscribes to.
 pub(super) fn subscribed(
     member: &ConsumerGroupMember,
     expressions: &BTreeMap<Text, ResolvedExpression>,

@@ -3,16 +3,13 @@
 /// The first version of OffsetCommit that carries a member epoch.
 const KNOWS_MEMBER_EPOCHS: i16 = 9;
 
-/// The sender of an offset commit.
 #[derive(Clone, Copy, Debug)]
 pub struct OffsetCommitter<'a> {
     /// The member id; empty if it is not a member.
     pub member_id: &'a str,
-    /// The instance id of a static member.
     pub instance_id: Option<&'a str>,
     /// The member epoch or generation; −1 if it is not a member.
     pub epoch: i32,
-    /// Whether the commit is part of a transaction.
     pub in_transaction: bool,
     /// The version of OffsetCommit.
     pub version: i16,

@@ -1,6 +1,5 @@
 //! Group and member epochs with a special meaning.
 
-/// The epoch that a leaving member sends.
 pub const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 /// The epoch of a static member that has left temporarily.
 pub const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;

@@ -69,12 +69,10 @@ impl AssignmentPacer {
         self.next_at = now.plus(spacing.min(interval)).max(MonotonicTime(earned_at));
     }
 
-    /// Records a change of the group.
     pub fn changed(&mut self, now: MonotonicTime) {
         self.changed_at = Some(now);
     }
 
-    /// The heartbeat interval for a member.
     pub fn heartbeat_interval_ms(
         &self,
         now: MonotonicTime,

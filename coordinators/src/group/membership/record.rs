@@ -71,7 +71,6 @@ impl RecordBuilder {
         }
     }
 
-    /// Deletes all members and the target assignment.
     pub fn delete_members<'a>(
         &mut self,
         members: impl Iterator<Item = &'a Text> + Clone,

@@ -10,7 +10,6 @@ use milena_protocol::collect::CollectBTree;
 /// The backoff before retrying a member removal whose records could not be written.
 const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The timers of all members of a group.
 #[derive(Clone, Debug, Default)]
 pub struct MemberTimers {
     members: BTreeMap<Text, Deadlines>,
@@ -64,7 +63,6 @@ impl MemberTimers {
         self.members.retain(|id, _| is_member(id));
     }
 
-    /// Restores the timers that were removed since `before`.
     pub fn restore_removed(&mut self, before: Self) {
         for (id, deadlines) in before.members {
             self.members.entry(id).or_insert(deadlines);

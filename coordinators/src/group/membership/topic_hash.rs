@@ -7,7 +7,6 @@ use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 
-/// A hash over topics, with the metadata that it was computed from.
 #[derive(Clone, Debug)]
 pub struct MetadataHash {
     version: Offset,

@@ -14,20 +14,15 @@ use milena_protocol::partition::TopicIdPartition;
 
 use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
 
-/// A member as the assignor sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareSubscription<'a> {
-    /// The existing topics that it subscribes to.
     pub topics: &'a BTreeSet<Uuid>,
-    /// Its partitions in the previous assignment.
     pub owned: Option<&'a PartitionsByTopic>,
 }
 
-/// A share group that needs an assignment.
 #[derive(Clone, Debug, Default)]
 pub struct ShareGroupSpec<'a> {
     pub members: BTreeMap<&'a Text, ShareSubscription<'a>>,
-    /// The partitions that can be assigned.
     pub partitions: PartitionsByTopic,
 }
 

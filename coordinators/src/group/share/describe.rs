@@ -12,7 +12,6 @@ use super::group::ShareGroup;
 use super::member::ShareGroupMember;
 use super::record::{GROUP, STATES, record_builder};
 
-/// The only assignor of share groups.
 const SIMPLE: Text = Text::from_static("simple");
 
 impl ShareGroup {
@@ -37,7 +36,6 @@ impl ShareGroup {
         if states.forget_gone(topics) { self.states_record(&states) } else { Vec::new() }
     }
 
-    /// The tombstones that delete the group.
     pub fn tombstones(&self) -> Vec<CoordinatorRecord> {
         let mut records = record_builder(&self.id);
         records.delete_members(self.members.keys(), self.targets.keys());

@@ -11,17 +11,13 @@ use super::states::PartitionStates;
 use crate::group::assignor::PartitionsByTopic;
 use crate::group::membership::{AssignmentPacer, MemberTimers, MetadataHash};
 
-/// The state of a share group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareGroupState {
-    /// It has no members.
     Empty,
-    /// It has members.
     Stable,
 }
 
 impl ShareGroupState {
-    /// The name in Kafka's APIs.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -38,9 +34,7 @@ pub(super) struct VolatileShareState {
     /// The metadata offset at which the topics were last compared.
     pub compared_with: Option<Offset>,
     pub hashed: Option<MetadataHash>,
-    /// The share state change in progress.
     pub pending: Option<PendingStates>,
-    /// The members that are waiting for their partitions to be initialized.
     pub waiting: Vec<WaitingMember>,
     /// The backoff after a failed initialization.
     pub pause: Option<RetryPause>,
@@ -48,7 +42,6 @@ pub(super) struct VolatileShareState {
     pub complete_at: Option<Offset>,
 }
 
-/// A share group.
 #[derive(Clone, Debug)]
 pub struct ShareGroup {
     pub(super) id: Text,
@@ -125,7 +118,6 @@ impl ShareGroup {
         self.members.get(id)
     }
 
-    /// The target assignment of a member.
     pub fn target(&self, member_id: &str) -> Option<&PartitionsByTopic> {
         self.targets.get(member_id)
     }
@@ -139,7 +131,6 @@ impl ShareGroup {
         self.states.as_ref()
     }
 
-    /// Whether a member subscribes to a topic.
     pub fn subscribes(&self, topic: &str) -> bool {
         self.members.values().any(|member| member.topics.contains(topic))
     }

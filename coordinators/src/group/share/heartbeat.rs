@@ -26,13 +26,11 @@ use crate::group::request::GroupRequestContext;
 /// The longest member id: a UUID with hyphens.
 const MAX_MEMBER_ID: usize = 36;
 
-/// Returns whether `id` is a valid member id in share group requests.
 pub fn is_member_id(id: &str) -> bool {
     !id.is_empty() && id.encode_utf16().count() <= MAX_MEMBER_ID
 }
 
 impl GroupError {
-    /// The heartbeat response of a share group for this error.
     pub fn to_share_response(&self) -> ShareGroupHeartbeatResponse {
         ShareGroupHeartbeatResponse {
             error_code: self.code,

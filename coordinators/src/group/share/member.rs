@@ -10,7 +10,6 @@ use crate::group::membership::LENGTH_BYTES;
 /// The size of a member in its records, excluding strings: epochs and length prefixes.
 const MEMBER_BYTES: usize = 100;
 
-/// A member of a share group: its metadata and its partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareGroupMember {
     /// The member id, which the client chooses.
@@ -18,7 +17,6 @@ pub struct ShareGroupMember {
     pub rack_id: Option<Text>,
     pub client_id: Text,
     pub client_host: Text,
-    /// The topics that it subscribes to.
     pub topics: BTreeSet<Text>,
     pub epoch: i32,
     /// The previous member epoch, which the member still uses if it missed the last response.

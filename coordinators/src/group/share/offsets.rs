@@ -324,7 +324,6 @@ impl ShareGroup {
         ticket.map(response).unwrap_or_default()
     }
 
-    /// The partitions with an offset, by topic.
     pub fn partitions_with_offsets(&self) -> impl Iterator<Item = (&Uuid, &TopicStates)> {
         self.states.iter().flat_map(|states| &states.initialized)
     }

@@ -49,7 +49,6 @@ pub(super) struct WaitingMember {
     pub ticket: RequestTicket,
     pub caller: GroupRequestContext,
     pub request: ShareGroupHeartbeatRequest,
-    /// The deadline for the response.
     pub until: MonotonicTime,
 }
 

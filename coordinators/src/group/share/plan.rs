@@ -17,7 +17,6 @@ use super::settings::ShareGroupSettings;
 use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
 use crate::group::membership::{MetadataHash, RecordBuilder, next_group_epoch};
 
-/// The context of a decision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GroupContext<'a> {
     pub now: ClockReading,
@@ -28,15 +27,12 @@ pub(super) struct GroupContext<'a> {
 /// A change of the members that is decided and not replayed yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MembershipChange<'a> {
-    /// A member that joins or changes its metadata.
     pub updated: Option<&'a ShareGroupMember>,
-    /// Members that leave.
     pub gone: BTreeSet<&'a Text>,
     /// Whether the group epoch must increase.
     pub must_grow: bool,
 }
 
-/// The consequences of a change.
 #[derive(Clone, Debug)]
 pub(super) struct RebalancePlan {
     pub epoch: i32,
@@ -52,7 +48,6 @@ pub(super) struct RebalancePlan {
 type MembersById<'a> = BTreeMap<&'a Text, &'a ShareGroupMember>;
 
 impl ShareGroup {
-    /// A plan without changes.
     pub(super) fn unchanged(&self) -> RebalancePlan {
         RebalancePlan {
             epoch: self.epoch,
@@ -200,7 +195,6 @@ impl ShareGroup {
     }
 }
 
-/// The ids of the existing topics that a member subscribes to.
 pub(super) fn subscribed_ids<'a>(
     member: &'a ShareGroupMember,
     topics: &'a MetadataImage,

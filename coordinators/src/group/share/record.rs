@@ -31,7 +31,6 @@ const STABLE: i8 = 0;
 /// A record of a share group; without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareGroupRecord {
-    /// The metadata of a member.
     Member(ShareGroupMemberMetadataKey, Option<ShareGroupMemberMetadataValue>),
     /// The group epoch, and the hash over the subscribed topics.
     Group(ShareGroupMetadataKey, Option<ShareGroupMetadataValue>),
@@ -40,11 +39,8 @@ pub enum ShareGroupRecord {
         ShareGroupTargetAssignmentMetadataKey,
         Option<ShareGroupTargetAssignmentMetadataValue>,
     ),
-    /// The target assignment of a member.
     Target(ShareGroupTargetAssignmentMemberKey, Option<ShareGroupTargetAssignmentMemberValue>),
-    /// The current assignment of a member.
     Current(ShareGroupCurrentMemberAssignmentKey, Option<ShareGroupCurrentMemberAssignmentValue>),
-    /// The partitions that have a state.
     States(ShareGroupStatePartitionMetadataKey, Option<ShareGroupStatePartitionMetadataValue>),
 }
 

@@ -70,7 +70,6 @@ impl ShareGroup {
         }
     }
 
-    /// Applies records that this group has just decided on.
     pub(super) fn apply(&mut self, records: &[CoordinatorRecord]) {
         let contents =
             records.iter().map(|it| ShareGroupRecord::read(&it.key, it.value.as_deref()));

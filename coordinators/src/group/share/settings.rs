@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use crate::group::membership::MembershipSettings;
 
-/// Settings of a share group.
 #[derive(Clone, Debug)]
 pub struct ShareGroupSettings {
-    /// Limits and timing.
     pub membership: MembershipSettings,
     /// `group.share.initialize.retry.interval.ms`: the maximum backoff after partition states could
     /// not be created.

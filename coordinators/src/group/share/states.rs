@@ -15,7 +15,6 @@ use milena_protocol::coordinator_record::share_group::{
 };
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-/// Partitions of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicStates {
     pub name: Text,
@@ -25,7 +24,6 @@ pub struct TopicStates {
 /// Partitions by topic id; topics without partitions are omitted.
 pub type StatesByTopic = BTreeMap<Uuid, TopicStates>;
 
-/// The partitions of a share group that have a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionStates {
     /// Partitions whose state is being created.
@@ -37,7 +35,6 @@ pub struct PartitionStates {
 }
 
 impl PartitionStates {
-    /// Whether there is nothing to record.
     pub fn is_empty(&self) -> bool {
         self.initializing.is_empty() && self.initialized.is_empty() && self.deleting.is_empty()
     }
@@ -67,13 +64,11 @@ impl PartitionStates {
         missing
     }
 
-    /// Marks partitions as initializing.
     pub(super) fn begin(&mut self, created: &StatesByTopic) {
         add(&mut self.initializing, created);
         self.deleting.retain(|topic, _| !created.contains_key(topic));
     }
 
-    /// Marks partitions as initialized.
     pub(super) fn complete(&mut self, created: &StatesByTopic) {
         for (topic, states) in created {
             if let Some(begun) = self.initializing.get_mut(topic) {

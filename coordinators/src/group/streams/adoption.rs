@@ -15,7 +15,6 @@ use crate::group::decision::GroupError;
 use crate::group::membership::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
-    /// Whether a member runs the group's topology, and not an older one.
     pub(super) fn runs_topology(&self, member: &StreamsGroupMember) -> bool {
         let topology = self.topology.as_ref();
         topology.is_none_or(|it| R::knows_topology(member.topology_epoch, it.epoch))

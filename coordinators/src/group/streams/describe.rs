@@ -20,7 +20,6 @@ use super::record::{ASSIGNMENT, GROUP, TOPOLOGY, record_builder};
 use super::rules::StreamsGroupRules;
 use super::task::{TaskId, TaskRole, by_subtopology};
 
-/// The only assignor of streams groups.
 const STICKY: Text = Text::from_static("sticky");
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {

@@ -83,7 +83,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         Ok(())
     }
 
-    /// The description, if there is one.
     pub(super) fn topology_description(&self) -> Option<&StreamsGroupDescribeTopologyDescription> {
         match &self.volatile_state.description {
             DescribedTopology::Known(description) => Some(description),

@@ -30,7 +30,6 @@ const MANY_TASKS: i64 = 2_000;
 /// together then need not hand tasks to each other.
 const GATHERING_PAUSE: Duration = Duration::from_millis(200);
 
-/// The context of a decision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GroupContext<'a> {
     pub now: ClockReading,

@@ -26,7 +26,6 @@ pub(super) fn subtopology(id: &str, source_topics: &[&str]) -> StreamsGroupTopol
     }
 }
 
-/// An image with topics and their numbers of partitions.
 pub(super) fn topics(topics: &[(&str, i32)]) -> MetadataImage {
     let mut image = MetadataImage::default();
     topics.iter().for_each(|(name, count)| create(&mut image, name, *count));

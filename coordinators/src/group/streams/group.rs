@@ -16,10 +16,8 @@ use super::rules::{Kip1071Rules, StreamsGroupRules};
 use super::task::{TargetTasks, TaskRole};
 use crate::group::membership::{AssignmentPacer, MemberTimers, MetadataHash, StaticMembers};
 
-/// The state of a streams group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamsGroupState {
-    /// It has no members.
     Empty,
     /// Its topics are missing or have incompatible partition counts.
     NotReady,
@@ -32,7 +30,6 @@ pub enum StreamsGroupState {
 }
 
 impl StreamsGroupState {
-    /// The name in Kafka's APIs.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -44,7 +41,6 @@ impl StreamsGroupState {
     }
 }
 
-/// The description of a group's topology, if a member has sent it.
 #[derive(Clone, Debug, Default)]
 pub(super) enum DescribedTopology {
     /// It has not been requested.
@@ -52,9 +48,7 @@ pub(super) enum DescribedTopology {
     Unknown,
     /// It was requested from a member, and is not requested from another until this time.
     Requested(MonotonicTime),
-    /// It is too large.
     Refused,
-    /// A member has sent it.
     Known(Arc<StreamsGroupDescribeTopologyDescription>),
 }
 
@@ -75,11 +69,9 @@ pub(super) struct VolatileStreamsState {
     /// The cached [`Self::endpoints`](StreamsGroup::endpoint_epoch) fingerprint, or `None` if it
     /// must be recomputed.
     pub endpoint_epoch: Option<i32>,
-    /// The topology description sent by a member.
     pub description: DescribedTopology,
 }
 
-/// A streams group.
 #[derive(Clone, Debug)]
 pub struct StreamsGroup<R: StreamsGroupRules = Kip1071Rules> {
     pub(super) id: Text,
@@ -139,7 +131,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             || self.topology.is_some()
     }
 
-    /// Whether it has no members.
     pub fn is_deserted(&self) -> bool {
         self.members.is_empty()
     }
@@ -152,7 +143,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         self.members.get(id)
     }
 
-    /// The target tasks of a member.
     pub fn target(&self, member_id: &str) -> Option<&TargetTasks> {
         self.targets.get(member_id)
     }
@@ -173,7 +163,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         }
     }
 
-    /// Whether the members read a topic.
     pub fn subscribes(&self, topic: &str) -> bool {
         let subtopologies = self.topology.iter().flat_map(|topology| &topology.subtopologies);
         let mut sources = subtopologies.flat_map(super::topology::sources);

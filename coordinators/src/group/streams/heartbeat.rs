@@ -28,7 +28,6 @@ use crate::group::membership::{
 };
 use crate::group::request::GroupRequestContext;
 
-/// The result of a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsHeartbeatResult {
     pub response: StreamsGroupHeartbeatResponse,
@@ -38,7 +37,6 @@ pub struct StreamsHeartbeatResult {
 }
 
 impl GroupError {
-    /// The heartbeat response of a streams group for this error.
     pub fn to_streams_response(&self) -> StreamsGroupHeartbeatResponse {
         StreamsGroupHeartbeatResponse {
             error_code: self.code,
@@ -128,7 +126,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         })
     }
 
-    /// Checks that the group has this member, or capacity for it.
     pub(super) fn check_capacity(
         &self,
         id: &Text,
@@ -164,7 +161,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         self.members.get(self.static_members.member_id(instance_id)?)
     }
 
-    /// The member with this id and, if there is one, this instance id.
     pub(super) fn known_member(
         &self,
         id: &Text,

@@ -18,19 +18,16 @@ pub struct UserEndpoint {
     pub port: u16,
 }
 
-/// A member of a streams group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsGroupMember {
     /// The member id, which the client chooses.
     pub id: Text,
-    /// The instance id of a static member.
     pub instance_id: Option<Text>,
     pub rack_id: Option<Text>,
     pub client_id: Text,
     pub client_host: Text,
     /// The time that it may take to revoke tasks, in milliseconds; −1 if unknown.
     pub rebalance_timeout_ms: i32,
-    /// The epoch of the topology that it runs.
     pub topology_epoch: i32,
     /// Identifies the process, which may have several members.
     pub process_id: Text,
@@ -42,7 +39,6 @@ pub struct StreamsGroupMember {
     pub previous_epoch: i32,
     /// Its progress towards its target tasks.
     pub state: MemberState,
-    /// The tasks that it was assigned.
     pub assigned: HeldTasks,
     /// The tasks that it still has to revoke.
     pub pending: HeldTasks,

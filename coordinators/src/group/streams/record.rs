@@ -34,16 +34,13 @@ const STABLE: i8 = 1;
 pub enum StreamsGroupRecord {
     /// The group epoch, and what the last assignment depends on.
     Group(StreamsGroupMetadataKey, Option<StreamsGroupMetadataValue>),
-    /// The metadata of a member.
     Member(StreamsGroupMemberMetadataKey, Option<Box<StreamsGroupMemberMetadataValue>>),
     /// The group epoch for which the target assignment was computed.
     Assignment(
         StreamsGroupTargetAssignmentMetadataKey,
         Option<StreamsGroupTargetAssignmentMetadataValue>,
     ),
-    /// The target tasks of a member.
     Target(StreamsGroupTargetAssignmentMemberKey, Option<StreamsGroupTargetAssignmentMemberValue>),
-    /// The current tasks of a member.
     Current(
         StreamsGroupCurrentMemberAssignmentKey,
         Option<Box<StreamsGroupCurrentMemberAssignmentValue>>,
@@ -163,7 +160,6 @@ fn held_ids(tasks: &HeldTasks, role: TaskRole) -> Vec<StreamsGroupCurrentMemberA
     each.collect()
 }
 
-/// The target tasks in a record.
 pub(super) fn read_target(value: &StreamsGroupTargetAssignmentMemberValue) -> TargetTasks {
     let mut tasks = TargetTasks::new();
     let of = [(TaskRole::Active, &value.active_tasks), (TaskRole::Standby, &value.standby_tasks)];
@@ -206,7 +202,6 @@ pub(super) fn place_member(
         read(&value.active_tasks_pending_revocation, &value.standby_tasks_pending_revocation);
 }
 
-/// Updates a member's metadata from a record.
 pub(super) fn describe_member(
     member: &mut StreamsGroupMember,
     value: &StreamsGroupMemberMetadataValue,

@@ -73,7 +73,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         }
     }
 
-    /// Applies a record that this group has just decided on.
     pub(super) fn apply(&mut self, record: &CoordinatorRecord) {
         if let Some(content) = StreamsGroupRecord::read(&record.key, record.value.as_deref()) {
             self.replay(&content);

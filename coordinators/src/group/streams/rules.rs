@@ -3,7 +3,6 @@
 //! [`Kip1071Rules`] uses them unchanged. The simulator overrides one at a time to plant a bug that
 //! it must find; the released code contains no such switch.
 
-/// The rules of KIP-1071.
 pub trait StreamsGroupRules {
     /// Returns whether a member may get a task now. An active task is free once no other member
     /// owns it or still has to revoke it. No process may have a task twice, because both instances
@@ -42,7 +41,6 @@ pub trait StreamsGroupRules {
     }
 }
 
-/// The rules of KIP-1071, unchanged.
 #[derive(Clone, Copy, Debug)]
 pub enum Kip1071Rules {}
 

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use crate::group::membership::MembershipSettings;
 
-/// Settings of a streams group.
 #[derive(Clone, Debug)]
 pub struct StreamsGroupSettings {
-    /// Limits and timing.
     pub membership: MembershipSettings,
     /// `streams.initial.rebalance.delay.ms`: the longest time that an empty group waits for more
     /// members before its first assignment.

@@ -14,11 +14,9 @@ pub enum StatusCode {
     StaleTopology = 0,
     /// Topics that the application reads do not exist.
     MissingSourceTopics = 1,
-    /// Topics have incompatible partition counts.
     IncorrectlyPartitionedTopics = 2,
     /// Topics of the application are being created.
     MissingInternalTopics = 3,
-    /// A member has requested the shutdown of the application.
     ShutdownApplication = 4,
     /// The group waits for more members.
     AssignmentDelayed = 5,

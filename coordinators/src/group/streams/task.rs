@@ -11,7 +11,6 @@ pub struct TaskId {
     pub partition: PartitionIndex,
 }
 
-/// What a member does with a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TaskRole {
     /// It processes records.
@@ -20,7 +19,6 @@ pub enum TaskRole {
     Standby,
 }
 
-/// The tasks that members should have.
 pub type TargetTasks = BTreeSet<(TaskRole, TaskId)>;
 
 /// The tasks that a member has, each with the member epoch in which it was assigned.

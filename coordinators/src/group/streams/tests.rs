@@ -144,7 +144,6 @@ impl World {
         response
     }
 
-    /// Sends a client's heartbeat and applies the response.
     fn beat(&mut self, client: &mut Client) -> StreamsGroupHeartbeatResponse {
         let response = self.ask(&client.request()).unwrap();
         client.epoch = response.member_epoch;

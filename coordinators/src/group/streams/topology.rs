@@ -21,7 +21,6 @@ use crate::group::decision::GroupError;
 /// The brokers' internal topics, which no application may use.
 const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-/// The maximum number of subtopologies in a topology.
 const MAX_SUBTOPOLOGIES: usize = 1_000;
 /// The maximum number of topic references across all subtopologies.
 const MAX_TOPIC_REFERENCES: usize = 10_000;
@@ -85,7 +84,6 @@ pub(super) fn check_size(topology: &StreamsGroupTopologyValue) -> Result<(), Gro
     Ok(())
 }
 
-/// All topics of a topology.
 pub(super) fn topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<&Text> {
     let each = topology.subtopologies.iter().flat_map(|it| {
         let internal = it.repartition_source_topics.iter().chain(&it.state_changelog_topics);
@@ -103,7 +101,6 @@ pub(super) fn sources(
     subtopology.source_topics.iter().chain(repartitioned)
 }
 
-/// The size of a topology in its record.
 pub(super) fn bytes(topology: &StreamsGroupTopologyValue) -> usize {
     let topic = |topic: &StreamsGroupTopologyTopicInfo| {
         let configs = topic.topic_configs.iter().map(|it| it.key.len() + it.value.len() + 10);

@@ -133,7 +133,6 @@ impl Log {
         (stored.map(|it| it.value.offset.0), !offsets.undecided_places(ID).is_empty())
     }
 
-    /// The key type and member of every key that has a value.
     fn members(&self) -> Vec<(u8, u8)> {
         let live = self.view().committed.into_iter().filter(|(_, it)| it.value.is_some());
         live.map(|(key, _)| (key[1], key[key.len() - 1])).collect()

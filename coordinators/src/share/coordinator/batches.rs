@@ -72,7 +72,6 @@ fn newer(left: StateBatch, right: StateBatch) -> StateBatch {
     if age(&left) >= age(&right) { left } else { right }
 }
 
-/// Returns the part of a batch after an offset.
 fn after(batch: StateBatch, last: Offset) -> Option<StateBatch> {
     (batch.last > last).then(|| StateBatch { first: last.plus(1), ..batch })
 }

@@ -24,14 +24,12 @@ use super::record::{self, ShareSnapshot, ShareStateEvent};
 use super::request::{ShareStateOperation, ShareStateRequest, ShareStateStart};
 use crate::share::state::{SharePartitionKey, ShareState, ShareStateChange};
 
-/// The topic with the states.
 pub const TOPIC: &str = "__share_group_state";
 /// The size of a record without state batches, as a number of batches.
 const RECORD_SIZE: usize = 3;
 /// The number of obsolete records tolerated in the log before states are rewritten to free them.
 const SPARE_RECORDS: i64 = 1_000;
 
-/// The settings of a share coordinator.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareCoordinatorSettings {
     /// The maximum number of updates between two snapshots of a state.
@@ -43,7 +41,6 @@ pub struct ShareCoordinatorSettings {
 /// An action for the driver other than an append or a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareCoordinatorEffect {
-    /// Delete the records of the partition before this offset.
     DeleteRecordsBefore(Offset),
 }
 
@@ -60,7 +57,6 @@ pub struct ShareCoordinator {
     next_upkeep_at: Option<MonotonicTime>,
 }
 
-/// A state as it is in the log.
 #[derive(Debug)]
 struct StoredState {
     snapshot: ShareSnapshot,
@@ -92,7 +88,6 @@ impl ShareCoordinator {
         }
     }
 
-    /// The states, by share partition.
     pub fn states(&self) -> impl Iterator<Item = (&SharePartitionKey, &ShareState)> {
         self.states.iter().map(|(key, stored)| (key, &stored.snapshot.state))
     }

@@ -18,12 +18,10 @@ const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 const VALUE_VERSION: i16 = 0;
 
-/// A snapshot of a share partition's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareSnapshot {
     /// The number of snapshots before it.
     pub epoch: i32,
-    /// When the state was created.
     pub created_at: Timestamp,
     pub state: ShareState,
 }
@@ -31,15 +29,12 @@ pub struct ShareSnapshot {
 /// The decoded content of a share partition's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareStateEvent {
-    /// It has this state.
     Snapshot(ShareSnapshot),
     /// Its state has changed since the snapshot with this epoch. The state epoch is not stored.
     Update(i32, ShareStateChange),
-    /// Its state was deleted.
     Deleted,
 }
 
-/// The record of a snapshot.
 pub fn snapshot(
     key: &SharePartitionKey,
     snapshot: &ShareSnapshot,
@@ -60,7 +55,6 @@ pub fn snapshot(
     CoordinatorRecord { key: snapshot_key(key), value: Some(value) }
 }
 
-/// The record of a change since the snapshot with this epoch.
 pub fn update(
     key: &SharePartitionKey,
     snapshot_epoch: i32,
@@ -79,7 +73,6 @@ pub fn update(
     CoordinatorRecord { key, value: Some(record::value(VALUE_VERSION, &value).expect(WRITABLE)) }
 }
 
-/// The record that deletes a state.
 pub fn tombstone(key: &SharePartitionKey) -> CoordinatorRecord {
     CoordinatorRecord { key: snapshot_key(key), value: None }
 }

@@ -17,14 +17,11 @@ use crate::share::state::{
     SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, StateBatch,
 };
 
-/// One of the APIs of the share coordinator. It is implemented for its requests.
 pub trait ShareStateApi: Request + Send + Sync + 'static {
-    /// The request for one share partition.
     type Input: Clone + Send + Sync + 'static;
     /// The successful result for one share partition.
     type Reply: Send + 'static;
 
-    /// Converts a partition's request to a coordinator operation.
     fn to_operation(ask: Self::Input) -> ShareStateOperation;
 
     /// Extracts the result from the state that the coordinator returned.
@@ -39,12 +36,10 @@ pub trait ShareStateApi: Request + Send + Sync + 'static {
     /// Splits the request by share partition. Invalid entries become INVALID_REQUEST.
     fn into_operations(self) -> Vec<(SharePartitionKey, Result<Self::Input, ErrorCode>)>;
 
-    /// The response with the result for each share partition.
     fn response(
         results: Vec<(SharePartitionKey, Result<Self::Reply, ErrorCode>)>,
     ) -> Self::Response;
 
-    /// The results in a response for this group.
     fn results(
         group: &Text,
         response: Self::Response,

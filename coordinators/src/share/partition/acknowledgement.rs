@@ -7,12 +7,10 @@ use milena_protocol::ids::Offset;
 
 use super::ranges::count;
 
-/// The type of an acknowledgement, numbered as on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcknowledgeType {
     /// There is no record at this offset.
     Gap = 0,
-    /// It was processed.
     Accept = 1,
     /// It should be delivered again.
     Release = 2,
@@ -23,7 +21,6 @@ pub enum AcknowledgeType {
 }
 
 impl AcknowledgeType {
-    /// The type with this number.
     pub fn from_number(number: i8) -> Option<Self> {
         match number {
             0 => Some(Self::Gap),

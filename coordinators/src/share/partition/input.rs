@@ -11,12 +11,10 @@ use super::letters::DeadLetters;
 use super::settings::ShareSettings;
 use crate::share::state::ShareStateChange;
 
-/// Inputs of a share partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareInput {
     /// A member wants records, and these were read for it.
     Acquire(Acquisition),
-    /// A member acknowledges records.
     Acknowledge {
         /// The driver's number for the request.
         id: AcknowledgeId,
@@ -32,7 +30,6 @@ pub enum ShareInput {
     LettersWritten(Offset),
     /// A member has left: its connection, its session or its membership has ended.
     MemberLeft(Text),
-    /// The log start offset has increased.
     LogStart(Offset),
     /// The settings changed. They apply from now on.
     Configured(ShareSettings),
@@ -40,12 +37,10 @@ pub enum ShareInput {
     Tick,
 }
 
-/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareOutput {
     /// Send these ranges to the member that wanted records. There may be none.
     Acquired(Vec<AcquiredRange>),
-    /// Respond to a request.
     Acknowledged(AcknowledgeId, Result<(), ErrorCode>),
     /// Write this change, then report the result. There is one write at a time.
     Write(ShareStateChange),
@@ -63,7 +58,6 @@ pub enum ShareOutput {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AcknowledgeId(pub u64);
 
-/// A request to acquire records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AcquireRequest {
     pub member: Text,
@@ -74,7 +68,6 @@ pub struct AcquireRequest {
     pub max_records: i64,
 }
 
-/// The range to read for a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRange {
     pub offsets: Range<Offset>,
@@ -85,7 +78,6 @@ pub struct ReadRange {
 /// An acquire request with the batches that were read for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acquisition {
-    /// The member's request.
     pub request: AcquireRequest,
     /// The range that was read, from
     /// [`SharePartition::next_range`](super::SharePartition::next_range).
@@ -107,20 +99,17 @@ pub enum AcquireMode {
     RecordLimit,
 }
 
-/// A record batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogBatch {
     pub first: Offset,
     /// The offset after its last one.
     pub end: Offset,
-    /// Its size in bytes.
     pub bytes: usize,
     /// Whether it has records for consumers: it is not a control batch, and its transaction was not
     /// aborted.
     pub is_for_consumers: bool,
 }
 
-/// Records that a member has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcquiredRange {
     pub first: Offset,

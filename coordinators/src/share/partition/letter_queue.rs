@@ -13,14 +13,12 @@ use super::ranges::count;
 const MAX_DEAD_LETTERS: i64 = 500;
 /// The initial backoff after a failed write. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// The maximum backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 /// The dead letters that have to be written. Some of their records may have been deleted since.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeadLetterQueue {
     due: OffsetSpans,
-    /// The dead letters that are being written.
     begun: Option<OffsetSpans>,
     /// No write starts before this time.
     retry_at: Option<MonotonicTime>,
@@ -29,7 +27,6 @@ pub(super) struct DeadLetterQueue {
 }
 
 impl DeadLetterQueue {
-    /// Queues the dead letters of these records.
     pub(super) fn add(&mut self, span: Range<Offset>) {
         self.due.add(span);
     }
@@ -80,7 +77,6 @@ impl DeadLetterQueue {
         self.pause = FIRST_PAUSE;
     }
 
-    /// Returns when failed dead letters are retried.
     pub(super) fn retry_at(&self) -> Option<MonotonicTime> {
         self.retry_at
     }

@@ -6,14 +6,11 @@ use milena_protocol::ids::Offset;
 
 use crate::share::state::SharePartitionKey;
 
-/// Records that need a dead letter each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetters {
     /// Their offsets. Some of these may have no record.
     pub span: Range<Offset>,
-    /// How often each of them was delivered.
     pub delivery_count: i16,
-    /// Why they are dead-lettered.
     pub cause: DeadLetterCause,
 }
 
@@ -36,10 +33,8 @@ impl DeadLetters {
     }
 }
 
-/// Why a record is dead-lettered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeadLetterCause {
-    /// A member has rejected it.
     Rejected,
     /// It reached the delivery limit.
     DeliveredTooOften,

@@ -26,7 +26,6 @@ use super::rules::{KafkaShareRules, ShareRules};
 use super::settings::ShareSettings;
 use crate::share::state::{DeliveryState, ShareState};
 
-/// The initial state of a share partition.
 #[derive(Clone, Debug)]
 pub struct SharePartitionStart {
     /// The state that the share coordinator has stored, read with the leader's epoch.
@@ -35,7 +34,6 @@ pub struct SharePartitionStart {
     pub start: Offset,
     /// The log, from its start offset to its end offset.
     pub log: Range<Offset>,
-    /// The group's settings.
     pub settings: ShareSettings,
 }
 
@@ -142,7 +140,6 @@ impl<R: ShareRules> SharePartition<R> {
         self.ranges.totals().archiving
     }
 
-    /// Returns whether all changes are stored.
     pub fn is_stored(&self) -> bool {
         self.stored.is_complete()
     }

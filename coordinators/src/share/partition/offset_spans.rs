@@ -27,7 +27,6 @@ impl OffsetSpans {
         self.0.is_empty()
     }
 
-    /// The ranges, in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = Range<Offset>> + '_ {
         self.0.iter().map(|(first, end)| *first..*end)
     }

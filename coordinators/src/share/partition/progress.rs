@@ -8,7 +8,6 @@ use milena_protocol::ids::Offset;
 use super::input::AcknowledgeId;
 use super::offset_spans::OffsetSpans;
 
-/// The stored and pending changes of a share partition.
 #[derive(Clone, Debug)]
 pub(super) struct StoredProgress {
     /// The start offset that is stored.
@@ -24,7 +23,6 @@ pub(super) struct StoredProgress {
     pub(super) waiting: VecDeque<(u64, AcknowledgeId)>,
 }
 
-/// A write in progress.
 #[derive(Clone, Debug)]
 pub(super) struct StateWrite {
     /// The start offset that it stores.

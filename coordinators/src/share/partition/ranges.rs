@@ -15,7 +15,6 @@ use milena_protocol::ids::Offset;
 use super::letters::DeadLetterCause;
 use crate::share::state::DeliveryState;
 
-/// The state of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Delivery {
     /// How often they were delivered.
@@ -25,10 +24,8 @@ pub(super) struct Delivery {
     pub(super) returned_by: Option<RecordLock>,
 }
 
-/// The delivery phase of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DeliveryPhase {
-    /// They can be delivered.
     Available,
     /// A member holds them.
     Acquired(RecordLock),
@@ -47,7 +44,6 @@ pub(super) enum DeliveryPhase {
     Finished(DeliveryState),
 }
 
-/// The next step for a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DeadLetterStep {
     /// The write with this number stores that the record is not delivered again.
@@ -106,7 +102,6 @@ impl Delivery {
     }
 }
 
-/// All ranges of a share partition.
 #[derive(Clone, Debug)]
 pub(super) struct DeliveryRanges {
     start: Offset,
@@ -148,18 +143,15 @@ impl RecordTotals {
     }
 }
 
-/// The number of offsets in a range.
 pub(super) fn count(span: &Range<Offset>) -> i64 {
     span.end.0 - span.start.0
 }
 
-/// The offsets that two ranges share.
 pub(super) fn overlap(one: &Range<Offset>, other: &Range<Offset>) -> Range<Offset> {
     one.start.max(other.start)..one.end.min(other.end)
 }
 
 impl DeliveryRanges {
-    /// No ranges yet.
     pub(super) fn starting_at(start: Offset) -> Self {
         Self {
             start,
@@ -186,7 +178,6 @@ impl DeliveryRanges {
         self.totals
     }
 
-    /// The first available record.
     pub(super) fn first_available(&self) -> Option<Offset> {
         self.available.first().copied()
     }
@@ -205,7 +196,6 @@ impl DeliveryRanges {
         self.ranges.get(first).map(|(end, _)| (*until, *first..*end))
     }
 
-    /// The range that contains an offset.
     pub(super) fn around(&self, offset: Offset) -> Option<(Range<Offset>, &Delivery)> {
         let (first, (end, delivery)) = self.ranges.range(..=offset).next_back()?;
         (offset < *end).then_some((*first..*end, delivery))
@@ -224,7 +214,6 @@ impl DeliveryRanges {
         })
     }
 
-    /// Adds a range at the end.
     pub(super) fn append(&mut self, end: Offset, delivery: Delivery) {
         if end <= self.end {
             return;
@@ -339,7 +328,6 @@ impl DeliveryRanges {
         Some((end, delivery))
     }
 
-    /// Checks the invariants.
     pub(super) fn check_invariants(&self) {
         let mut at = self.start;
         let mut totals = RecordTotals::default();

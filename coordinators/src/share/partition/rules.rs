@@ -6,7 +6,6 @@
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 
-/// The rules of a share partition.
 pub trait ShareRules {
     /// Returns whether `member` may acknowledge a record that `holder` has acquired.
     fn is_holder(holder: &Text, member: &Text) -> bool {
@@ -24,7 +23,6 @@ pub trait ShareRules {
         unfinished < limit
     }
 
-    /// Returns whether a lock has expired.
     fn is_over(until: MonotonicTime, now: MonotonicTime) -> bool {
         until <= now
     }
@@ -67,7 +65,6 @@ pub trait ShareRules {
     }
 }
 
-/// The rules of Kafka, unchanged.
 #[derive(Clone, Copy, Debug)]
 pub enum KafkaShareRules {}
 

@@ -6,7 +6,6 @@ use milena_cluster::configs::{ConfigResolver, broker_keys, group_keys};
 
 use crate::share::letter_route::dead_letter_topic;
 
-/// Settings of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareSettings {
     /// `share.partition.max.record.locks`: new records are delivered while fewer than these are

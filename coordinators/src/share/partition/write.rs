@@ -20,7 +20,6 @@ use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, count};
 use super::rules::ShareRules;
 use crate::share::state::{DeliveryState, ShareStateChange, StateBatch};
 
-/// The backoff after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl<R: ShareRules> SharePartition<R> {
@@ -244,7 +243,6 @@ fn is_final(code: ErrorCode) -> bool {
     )
 }
 
-/// The error that a client gets for an error of the share coordinator.
 fn response_code_for(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS

@@ -456,7 +456,6 @@ fn a_description_shows_all_assignments() {
     assert_eq!(world.state(), "Assigning");
 }
 
-/// The group uses the assignor that most members prefer.
 #[test]
 fn most_members_choose_the_assignor() {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);

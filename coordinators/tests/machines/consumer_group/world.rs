@@ -21,12 +21,10 @@ use crate::consumer_topics::{Topics, incarnation};
 
 pub type AssignedPartition = (Uuid, i32);
 
-/// Returns the id of a topic's first incarnation.
 pub fn topic_id(name: &str) -> Uuid {
     incarnation(name, 0)
 }
 
-/// A group, its records, and a clock.
 pub struct ConsumerGroupFixture<R: ConsumerGroupRules = Kip848Rules> {
     pub group: ConsumerGroup<R>,
     pub log: Vec<CoordinatorRecord>,
@@ -150,7 +148,6 @@ pub fn heartbeat(id: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// Builds a heartbeat that joins with a subscription.
 pub fn join(id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         rebalance_timeout_ms: 10_000,
@@ -172,7 +169,6 @@ pub fn owning(id: &str, epoch: i32, owned: &[(&str, &[i32])]) -> ConsumerGroupHe
     }
 }
 
-/// Returns the assignment in a response, if there is one.
 pub fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<Vec<AssignedPartition>> {
     let each = response.assignment.as_ref()?.topic_partitions.iter();
     Some(
@@ -186,7 +182,6 @@ pub fn of(name: &str, partitions: &[i32]) -> Option<Vec<AssignedPartition>> {
     Some(partitions.iter().map(|index| (topic_id(name), *index)).collect())
 }
 
-/// Returns the error code of a rejected request.
 pub fn code<A: std::fmt::Debug>(response: Result<A, GroupError>) -> ErrorCode {
     response.unwrap_err().code
 }

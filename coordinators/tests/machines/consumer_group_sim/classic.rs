@@ -26,7 +26,6 @@ use crate::consumer_group_sim::world::ConsumerGroupSimulation;
 const HEARTBEAT_INTERVAL_MS: u64 = 3000;
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 
-/// The next request of a classic consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClassicStep {
     Join,
@@ -35,7 +34,6 @@ pub enum ClassicStep {
 }
 
 impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
-    /// Sends the next request of a classic consumer.
     pub fn step_classic(&mut self, at: usize, next: ClassicStep) -> Result<(), String> {
         let now = self.now;
         let Some(consumer) = self.consumers.get_mut(at) else { return Ok(()) };

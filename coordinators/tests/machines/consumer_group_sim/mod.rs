@@ -14,10 +14,8 @@ use milena_seeds::simulation;
 use milena_seeds::simulation::{Outcome, quietly};
 use world::ConsumerGroupSimulation;
 
-/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 100;
 
-/// Runs a seed.
 fn run<R: ConsumerGroupRules>(seed: u64, is_traced: bool) -> Outcome {
     let mut world = ConsumerGroupSimulation::<R>::new(seed, is_traced);
     let violation = quietly(|| world.run()).err();

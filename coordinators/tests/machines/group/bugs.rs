@@ -10,10 +10,8 @@ use milena_protocol::error_code::ErrorCode;
 /// The types of the keys of committed offsets.
 const OFFSET_KEYS: [[u8; 2]; 2] = [[0, 0], [0, 1]];
 
-/// A bug of the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CoordinatorBug {
-    /// No bug.
     #[default]
     None,
     /// The record of a new generation is lost.
@@ -34,7 +32,6 @@ pub enum CoordinatorBug {
 }
 
 impl CoordinatorBug {
-    /// Returns whether this record is lost.
     pub fn loses(self, record: &CoordinatorRecord) -> bool {
         let begins = |value: &GroupMetadataValue| {
             value.leader.is_none() && !value.members.is_empty() && value.generation > 0

@@ -57,7 +57,6 @@ fn part_with(partitions: &[i32], user_data: Option<Bytes>) -> Bytes {
     record::value(1, &assigned).unwrap()
 }
 
-/// Returns the partitions in a SyncGroup assignment.
 pub fn partitions(part: &Bytes) -> Vec<i32> {
     let (version, rest) = record::split(part).unwrap();
     let part = ConsumerProtocolAssignment::read(&mut Reader::new(rest), version).unwrap();

@@ -28,7 +28,6 @@ const CLIENTS: usize = 4;
 const PARTITIONS: i32 = 6;
 const STEPS: usize = 150;
 
-/// The state of a client.
 #[derive(Debug, Default)]
 enum MigrationPhase {
     #[default]
@@ -327,7 +326,6 @@ fn after(client: &mut MigratingClient, index: usize, code: ErrorCode, id: &str) 
     }
 }
 
-/// Runs seeds with a bug.
 fn run(bug: CoordinatorBug) -> impl Fn(u64, bool) -> Outcome {
     move |seed, is_traced| {
         let mut rng = Rng::new(seed);

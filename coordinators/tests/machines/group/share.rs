@@ -43,7 +43,6 @@ pub fn share_join(id: &str, topics: &[&str]) -> ShareGroupHeartbeatRequest {
     ShareGroupHeartbeatRequest { subscribed_topic_names: Some(names), ..share_heartbeat(id, 0) }
 }
 
-/// Returns the assignment in a response, if there is one.
 pub fn reported(response: &ShareGroupHeartbeatResponse) -> Option<Vec<(Uuid, i32)>> {
     let topics = response.assignment.as_ref()?.topic_partitions.iter();
     Some(topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, index.0))).collect())
@@ -57,7 +56,6 @@ fn group(topics: &[(&str, i32)]) -> CoordinatorFixture {
     CoordinatorFixture::with_topics(GroupSettings::default(), topics)
 }
 
-/// Returns the start offsets of the created states.
 fn starts(effect: &ShareStatesEffect) -> BTreeMap<TopicIdPartition, Option<Offset>> {
     match &effect.change {
         ShareStatesChange::Create { starts, .. } => starts.clone(),
@@ -159,7 +157,6 @@ impl CoordinatorFixture {
         }
     }
 
-    /// Returns the number of partitions that have an offset.
     fn known_partitions(&mut self) -> usize {
         match self.ask(GroupRequest::SharePartitions(GROUP.into())) {
             Reply::SharePartitions(known) => known.0.iter().map(|(_, it)| it.len()).sum(),

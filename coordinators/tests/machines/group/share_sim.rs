@@ -50,7 +50,6 @@ struct ShareGroupSimulation {
     topics: Topics,
     consumers: Vec<ShareConsumer>,
     born: usize,
-    /// The partitions with a state.
     states: BTreeSet<(Uuid, i32)>,
     /// State changes in progress, with their completion times.
     under_way: Vec<(u64, ShareStatesEffect)>,

@@ -21,7 +21,6 @@ const SEEDS: u64 = 300;
 const MEMBERS: usize = 4;
 const STEPS: usize = 120;
 
-/// The state of a client.
 #[derive(Debug, Default)]
 enum MemberPhase {
     #[default]
@@ -235,7 +234,6 @@ impl ClassicGroupSimulation {
     }
 }
 
-/// Applies a client's reaction to an error.
 fn after(client: &mut ClassicClient, code: ErrorCode, id: &str) {
     client.phase = MemberPhase::Out;
     match code {
@@ -246,7 +244,6 @@ fn after(client: &mut ClassicClient, code: ErrorCode, id: &str) {
     }
 }
 
-/// Runs seeds with a bug.
 fn run(bug: CoordinatorBug) -> impl Fn(u64, bool) -> Outcome {
     move |seed, is_traced| {
         let mut rng = Rng::new(seed);

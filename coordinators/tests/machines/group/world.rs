@@ -33,12 +33,10 @@ use super::bugs::CoordinatorBug;
 use crate::consumer_topics::Topics;
 
 pub const GROUP: &str = "group";
-/// The start time of a test.
 const BEGIN_MS: u64 = 1_000_000;
 pub const SESSION_MS: i32 = 10_000;
 pub const REBALANCE_MS: i32 = 30_000;
 
-/// An entry in the log of the coordinator's partition.
 #[derive(Clone)]
 enum LoggedEntry {
     Record(CoordinatorRecord, Option<ProducerIdentity>),
@@ -56,7 +54,6 @@ pub struct CoordinatorFixture {
     responses: BTreeMap<RequestTicket, Reply>,
     /// Share state changes that have not been applied yet.
     pub effects: Vec<ShareStatesEffect>,
-    /// Whether appends fail.
     appends_fail: bool,
     bug: CoordinatorBug,
 }
@@ -95,7 +92,6 @@ impl CoordinatorFixture {
         world
     }
 
-    /// Plants a bug from here on.
     pub fn plant(&mut self, bug: CoordinatorBug) {
         self.bug = bug;
     }
@@ -157,7 +153,6 @@ impl CoordinatorFixture {
         ticket
     }
 
-    /// Takes the response to a request, if there is one.
     pub fn respond(&mut self, ticket: RequestTicket) -> Option<Reply> {
         self.responses.remove(&ticket)
     }
@@ -235,7 +230,6 @@ impl CoordinatorFixture {
         self.step(|coordinator, now, outputs| coordinator.on_loaded(now, outputs));
     }
 
-    /// Ends a transaction.
     pub fn decide(&mut self, producer: ProducerIdentity, is_commit: bool) {
         self.log.push(LoggedEntry::Marker(producer, is_commit));
         self.coordinator.replay_marker(producer, is_commit);
@@ -345,7 +339,6 @@ impl CoordinatorFixture {
         }
     }
 
-    /// Sends the heartbeat of a consumer member.
     pub fn beat(
         &mut self,
         request: ConsumerGroupHeartbeatRequest,
@@ -426,7 +419,6 @@ fn replay(
     });
 }
 
-/// A client that joins a classic group.
 #[derive(Clone, Debug)]
 pub struct JoiningMember {
     pub id: String,

@@ -13,9 +13,7 @@ use crate::share_partition_sim::store::StateStore;
 pub struct DeadLetterTracker {
     /// The dead letters that the machine has requested to be written.
     pub begun: Option<Vec<DeadLetters>>,
-    /// The records that have a dead letter.
     written: BTreeSet<i64>,
-    /// The records that need one.
     needed: BTreeSet<i64>,
 }
 

@@ -15,7 +15,6 @@ pub struct SimulatedLog {
     pub start: i64,
     pub end: i64,
     batches: Vec<LogBatch>,
-    /// Whether each offset has a record for consumers.
     is_record: Vec<bool>,
 }
 
@@ -36,7 +35,6 @@ impl SimulatedLog {
         self.is_record.resize(self.end as usize, is_for_consumers);
     }
 
-    /// Returns whether the offset has a record that is visible to consumers.
     pub fn is_record(&self, offset: i64) -> bool {
         offset >= self.start && self.is_record.get(offset as usize).copied().unwrap_or(false)
     }
@@ -49,7 +47,6 @@ impl SimulatedLog {
         first.into_iter().chain(found.take_while(|batch| batch.first < range.end)).collect()
     }
 
-    /// Returns the batch that contains an offset.
     pub fn batch_of(&self, offset: i64) -> Option<&LogBatch> {
         self.batches.iter().find(|batch| (batch.first.0..batch.end.0).contains(&offset))
     }

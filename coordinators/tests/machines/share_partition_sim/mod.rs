@@ -17,10 +17,8 @@ use milena_seeds::simulation;
 use milena_seeds::simulation::{Outcome, quietly};
 use world::SharePartitionSimulation;
 
-/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 200;
 
-/// Runs a seed.
 fn run<R: ShareRules>(seed: u64, is_traced: bool) -> Outcome {
     let mut world = SharePartitionSimulation::<R>::new(seed, is_traced);
     let violation = quietly(|| world.run()).err();

@@ -33,17 +33,14 @@ impl StateStore {
         offset < self.start || entry.is_some_and(|(_, state)| *state != DeliveryState::Available)
     }
 
-    /// Returns the stored state of a record.
     pub fn state(&self, offset: i64) -> Option<DeliveryState> {
         self.entries.get(&offset).map(|(_, state)| *state)
     }
 
-    /// Returns the stored delivery count of a record.
     pub fn count(&self, offset: i64) -> i16 {
         self.entries.get(&offset).map_or(0, |(count, _)| *count)
     }
 
-    /// Reads the state for a new leader.
     pub fn read(&mut self) -> ShareState {
         self.leader_epoch += 1;
         let mut batches: Vec<StateBatch> = Vec::new();

@@ -30,7 +30,6 @@ const MEMBERS: usize = 4;
 /// The maximum number of records in a batch of the log.
 const LARGEST_BATCH: i64 = 12;
 
-/// A request that awaits its response.
 struct Request {
     member: usize,
     acknowledgements: Vec<Acknowledgement>,
@@ -261,7 +260,6 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         Ok(())
     }
 
-    /// Checks the records that a member acquired.
     fn take(
         &mut self,
         member: usize,
@@ -443,7 +441,6 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         }
     }
 
-    /// Returns the expected response to a request.
     fn expected(&self, member: usize, request: &[Acknowledgement]) -> Result<(), ErrorCode> {
         for Acknowledgement { span, kind } in request {
             if span.end > self.machine.end() {

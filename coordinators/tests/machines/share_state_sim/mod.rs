@@ -18,7 +18,6 @@ use milena_seeds::simulation::{Outcome, quietly};
 use model::{Model, random_batches};
 use world::{DriverBug, ShareStateSimulation, change, key};
 
-/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 200;
 
 fn run(seed: u64, is_traced: bool) -> Outcome {

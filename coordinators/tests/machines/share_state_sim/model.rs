@@ -9,7 +9,6 @@ use milena_seeds::Rng;
 /// All offsets are below it.
 const END: u64 = 40;
 
-/// The delivery count and state of each offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model(BTreeMap<i64, (i16, DeliveryState)>);
 

@@ -33,7 +33,6 @@ const STATES_TOPIC: Uuid = Uuid::from_u128(1 << 64);
 /// The partition of the state topic that the coordinator leads.
 const OWN: PartitionIndex = PartitionIndex(0);
 
-/// A bug of the driver, to test the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriverBug {
     None,
@@ -59,7 +58,6 @@ pub struct ShareStateSimulation {
     machine: ShareCoordinator,
     log: VecDeque<CoordinatorRecord>,
     log_start: Offset,
-    /// Whether appends are rejected.
     is_read_only: bool,
     now: ClockReading,
     image: Arc<MetadataImage>,

@@ -135,7 +135,6 @@ fn a_report_counts_only_for_its_own_transaction() {
     assert_eq!(node.state(), TransactionState::CompleteAbort);
 }
 
-/// Covers a report to the previous coordinator.
 #[test]
 fn a_report_from_before_a_restart_counts_only_for_its_own_transaction() {
     let mut node = TransactionFixture::new();

@@ -25,7 +25,6 @@ use milena_protocol::ids::{
 };
 use milena_protocol::partition::TopicPartition;
 
-/// The transactional id of most tests.
 pub const ID: &str = "txn-1";
 /// The first producer id that the node assigns.
 pub const FIRST: i64 = 4000;
@@ -42,12 +41,10 @@ pub struct TransactionFixture {
     /// Milliseconds since the start of the test.
     pub now: u64,
     pub epoch: i32,
-    /// Whether appends are rejected.
     pub is_read_only: bool,
     pub responses: BTreeMap<RequestTicket, TransactionResponse>,
     /// Markers that were requested and are not reported yet.
     pub markers: Vec<TransactionMarkers>,
-    /// The number of appended batches.
     pub appends: usize,
     tickets: u64,
     producer_ids: i64,
@@ -209,7 +206,6 @@ impl TransactionFixture {
         self.known().state
     }
 
-    /// Initializes the producer.
     pub fn begin(&mut self) -> ProducerIdentity {
         self.immediate_response(5, init(None)).expect("a producer")
     }
@@ -236,7 +232,6 @@ impl TransactionFixture {
     }
 }
 
-/// A producer, or the error code of a response without one.
 pub type ProducerResult = Result<ProducerIdentity, ErrorCode>;
 
 fn reported(code: ErrorCode, id: ProducerId, epoch: ProducerEpoch) -> ProducerResult {

@@ -147,7 +147,6 @@ fn under_version_1_the_coordinator_fences_as_well() {
     assert_eq!(node.markers[0].transaction_version, 2);
 }
 
-/// Builds a metadata image with this level of `transaction.version`.
 fn at_level(level: i16) -> Arc<MetadataImage> {
     let mut image = MetadataImage::default();
     let record = FeatureLevelRecord { name: "transaction.version".into(), feature_level: level };

@@ -6,10 +6,8 @@
 use milena_coordinators::transaction::{MarkerAttempt, TransactionRules};
 use milena_protocol::ids::ProducerEpoch;
 
-/// A bug of the partitions' leaders.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PartitionBug {
-    /// No bug.
     #[default]
     None,
     /// They report a marker as written before any follower has it.

@@ -12,10 +12,8 @@ use milena_protocol::ids::{Offset, ProducerId};
 
 use crate::transaction_sim::partition::{TransactionUid, TransactionalPartition};
 
-/// The description of a violation.
 pub type Violation = String;
 
-/// Returns a violation unless a condition holds.
 pub fn ensure(holds: bool, text: impl FnOnce() -> String) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err(text()) }
 }
@@ -28,12 +26,10 @@ pub struct LogCheck {
     owners: BTreeMap<ProducerId, Text>,
     /// The last decision of each producer, and all earlier ones.
     decisions: BTreeMap<ProducerIdentity, (bool, BTreeSet<bool>)>,
-    /// The number of transactions that have ended.
     pub ended: u64,
 }
 
 impl LogCheck {
-    /// Checks a newly committed record.
     pub fn committed(
         &mut self,
         record: &CoordinatorRecord,
@@ -127,7 +123,6 @@ pub struct FateCheck {
 }
 
 impl FateCheck {
-    /// Notes that a partition has records of a transaction.
     pub fn written(
         &mut self,
         uid: TransactionUid,

@@ -16,10 +16,8 @@ use milena_seeds::simulation;
 use milena_seeds::simulation::{Outcome, quietly};
 use world::TransactionSimulation;
 
-/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 300;
 
-/// Runs seeds with a bug of the partitions' leaders.
 fn run<R: TransactionRules>(bug: PartitionBug) -> impl Fn(u64, bool) -> Outcome {
     move |seed, is_traced| {
         let mut world = TransactionSimulation::<R>::new(seed, bug, is_traced);

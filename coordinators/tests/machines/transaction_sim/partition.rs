@@ -12,7 +12,6 @@ use crate::transaction_sim::bugs::PartitionBug;
 /// Identifies one transaction of one producer in the simulation.
 pub type TransactionUid = u64;
 
-/// The state of a producer in a partition.
 #[derive(Clone, Debug)]
 pub struct ObservedProducer {
     pub epoch: ProducerEpoch,
@@ -24,9 +23,7 @@ pub struct ObservedProducer {
 #[derive(Clone, Debug, Default)]
 pub struct TransactionalPartition {
     pub producers: BTreeMap<ProducerId, ObservedProducer>,
-    /// Whether it has no leader.
     pub is_down: bool,
-    /// The bug of its leaders.
     pub bug: PartitionBug,
     /// The producer and transactions of the last marker while only the leader has it.
     unreplicated: Option<(ProducerId, BTreeSet<TransactionUid>)>,
@@ -35,7 +32,6 @@ pub struct TransactionalPartition {
 }
 
 impl TransactionalPartition {
-    /// Creates a partition whose leaders have a bug.
     pub fn new(bug: PartitionBug) -> Self {
         Self { bug, ..Self::default() }
     }
@@ -58,7 +54,6 @@ impl TransactionalPartition {
         })
     }
 
-    /// Appends a transactional batch of a producer.
     pub fn write(
         &mut self,
         producer: ProducerIdentity,
@@ -85,7 +80,6 @@ impl TransactionalPartition {
         }
     }
 
-    /// Appends a marker and returns the transactions that it ended.
     pub fn mark(
         &mut self,
         markers: &TransactionMarkers,

@@ -2,13 +2,11 @@
 
 use milena_seeds::Rng;
 
-/// The faults and conditions of a run.
 #[derive(Clone, Debug)]
 pub struct TransactionFaultPlan {
     /// The number of transactional ids, and of the producers that compete for each.
     pub ids: usize,
     pub rivals: usize,
-    /// The number of partitions that transactions write to.
     pub partitions: usize,
     /// Lost messages, per thousand.
     pub loss: u64,
@@ -43,7 +41,6 @@ pub struct TransactionFaultPlan {
 }
 
 impl TransactionFaultPlan {
-    /// Draws a random plan.
     pub fn draw(rng: &mut Rng) -> Self {
         let mut of = |list: &[u64]| *rng.pick(list).unwrap_or(&0);
         Self {

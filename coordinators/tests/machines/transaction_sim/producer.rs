@@ -6,7 +6,6 @@ use milena_seeds::Rng;
 
 use crate::transaction_sim::partition::TransactionUid;
 
-/// The next action of a producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProducerAction {
     /// Initializes, with the epoch of an earlier producer or as a new one.
@@ -14,7 +13,6 @@ pub enum ProducerAction {
     /// Adds a partition and then writes to it.
     Add(i32),
     Write(i32),
-    /// Commits or aborts its transaction.
     End(bool),
     /// Does nothing more.
     Rest,
@@ -33,7 +31,6 @@ pub struct SimulatedProducer {
     /// Its transaction, and the partitions that it will still add.
     pub uid: TransactionUid,
     partitions: Vec<i32>,
-    /// Whether it was killed.
     pub is_dead: bool,
     /// Whether it starts no further transaction.
     pub is_last: bool,

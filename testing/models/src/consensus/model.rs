@@ -38,7 +38,6 @@ pub enum ConsensusDesign {
     HalfProposes,
 }
 
-/// The kind of coin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CoinKind {
     /// Each voter flips its own.
@@ -47,14 +46,11 @@ pub enum CoinKind {
     Common,
 }
 
-/// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsensusScope {
-    /// The number of voters.
     pub voters: u8,
     /// How many of them may stop; fewer than half.
     pub faults: u8,
-    /// The number of rounds.
     pub rounds: usize,
 }
 
@@ -66,7 +62,6 @@ pub struct ConsensusModel {
     pub scope: ConsensusScope,
 }
 
-/// What a voter waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum VoterPhase {
     Reports,
@@ -84,7 +79,6 @@ struct Voter {
     decided: Option<(bool, usize)>,
 }
 
-/// The messages of a round, by voter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct RoundMessages {
     reports: [Option<bool>; CAPACITY],
@@ -115,7 +109,6 @@ impl MessageTally {
     }
 }
 
-/// A step of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsensusAction {
     /// The voter receives these reports and proposes.
@@ -125,7 +118,6 @@ pub enum ConsensusAction {
     Conclude(u8, MessageTally, bool),
 }
 
-/// All voters and messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsensusState {
     voters: Vec<Voter>,
@@ -212,7 +204,6 @@ impl ConsensusModel {
         }
     }
 
-    /// Applies a step.
     pub fn apply(&self, state: &mut ConsensusState, action: ConsensusAction) {
         match action {
             ConsensusAction::Propose(id, received) => {

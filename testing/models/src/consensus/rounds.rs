@@ -24,7 +24,6 @@ pub enum MessageScheduler {
 pub struct RoundStatistics {
     /// The mean number of rounds until all voters have decided.
     pub rounds: f64,
-    /// The number of rounds in the longest run.
     pub longest: usize,
 }
 
@@ -85,7 +84,6 @@ fn step(
     model.apply(state, action);
 }
 
-/// Selects `awaited` messages at random.
 fn random_messages(sent: MessageTally, awaited: u8, dice: &mut Rng) -> MessageTally {
     let mut left = sent;
     let mut received = MessageTally { zeros: 0, ones: 0, nothing: 0 };
@@ -104,7 +102,6 @@ fn random_messages(sent: MessageTally, awaited: u8, dice: &mut Rng) -> MessageTa
     received
 }
 
-/// Selects the `awaited` messages that are least decisive.
 fn least_decisive_messages(sent: MessageTally, awaited: u8) -> MessageTally {
     let nothing = sent.nothing.min(awaited);
     let rest = awaited - nothing;

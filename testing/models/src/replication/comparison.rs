@@ -4,7 +4,6 @@ use super::design::ReplicationDesign;
 use super::replica::Replica;
 use crate::log::Log;
 
-/// Returns the best log of all replicas.
 pub(super) fn best_log(design: ReplicationDesign, replicas: &[Replica]) -> Option<Log> {
     let committed = |it: &Replica| it.log.prefix(it.high_watermark);
     let order = |log: Log| (log.last_epoch(), log.end_offset());

@@ -3,7 +3,6 @@
 /// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationDesign {
-    /// The rules of Milena.
     Permission,
     /// A follower truncates its log to its high watermark instead of where the epochs diverge.
     TruncateToHighWatermark,
@@ -46,13 +45,9 @@ pub enum ReplicationDesign {
 /// A request. It stays in the network for ever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReplicationMessage {
-    /// A follower fetches.
     Fetch {
-        /// The follower.
         from: u8,
-        /// The leader.
         to: u8,
-        /// The follower's broker epoch.
         broker_epoch: u8,
         /// The leader epoch known to the follower.
         epoch: u8,
@@ -63,7 +58,6 @@ pub enum ReplicationMessage {
     },
     /// A leader proposes a new ISR.
     Alter {
-        /// The leader.
         from: u8,
         leader_epoch: u8,
         /// The partition epoch known to the leader.
@@ -75,16 +69,13 @@ pub enum ReplicationMessage {
     },
 }
 
-/// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicationScope {
     /// The number of replicas: two or three.
     pub replicas: u8,
     /// `min.insync.replicas`.
     pub min_insync: u8,
-    /// The number of records produced.
     pub records: u8,
-    /// The number of leader epochs.
     pub epochs: u8,
     /// The number of partition epochs.
     pub changes: u8,

@@ -63,14 +63,10 @@ pub struct ReplicationState {
     damages: u8,
 }
 
-/// A state transition of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationAction {
-    /// A leader appends a record.
     Append(u8),
-    /// A replica syncs its log.
     Sync(u8),
-    /// A follower fetches.
     Fetch(u8),
     /// A leader receives a fetch. The flag says whether the response arrives.
     Serve(ReplicationMessage, bool),
@@ -84,7 +80,6 @@ pub enum ReplicationAction {
     Learn(u8),
     /// The session of a broker expires.
     Fence(u8),
-    /// A process is killed.
     Kill(u8),
     /// Power fails at a replica, which keeps this many records.
     PowerCut(u8, u8),
@@ -98,7 +93,6 @@ pub enum ReplicationAction {
     Withdraw(u8),
     /// An incomplete leader compares all logs, and leads or proposes the best replica.
     Compare(u8),
-    /// A broker starts and registers.
     Start(u8),
     /// A broker is no longer fenced.
     Unfence(u8),

@@ -28,7 +28,6 @@ pub(super) struct Replica {
     pub(super) leads: Option<LeaderState>,
 }
 
-/// The additional state of a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LeaderState {
     partition_epoch: u8,

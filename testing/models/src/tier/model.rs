@@ -23,7 +23,6 @@ const SOME_SWEEP: &str = "a sweep deletes an object";
 /// The most commits that are under way at once.
 const MAX_PENDING_COMMITS: usize = 2;
 
-/// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct TierScope {
     pub records: usize,

@@ -15,7 +15,6 @@ pub(super) enum TransactionStatus {
 /// A record of `__transaction_state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct TransactionMetadata {
-    /// The current epoch of the producer.
     pub(super) epoch: u8,
     pub(super) status: TransactionStatus,
     /// The partitions of the transaction, one bit each.
@@ -167,7 +166,6 @@ impl TransactionCoordinator {
             Some((TransactionMetadata { epoch, status, is_fenced: true, ..self.known }, None));
     }
 
-    /// Commits the pending record.
     pub(super) fn commit(&mut self, mut send: impl FnMut(TransactionMessage)) {
         let Some((known, response)) = self.pending.take() else { return };
         self.known = known;

@@ -30,14 +30,12 @@ const SOME_COMMIT: &str = "two partitions commit a transaction";
 const SOME_ABORT: &str = "a record is aborted";
 const SOME_TAKE_OVER: &str = "the second producer commits";
 
-/// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionScope {
     /// The number of successive producers with the transactional id: one or two.
     pub producers: u8,
     /// The number of transactions per producer.
     pub transactions: u8,
-    /// The number of coordinator crashes.
     pub crashes: u8,
 }
 
@@ -48,7 +46,6 @@ pub struct TransactionModel {
     pub scope: TransactionScope,
 }
 
-/// A producer, which has one transaction at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 struct ModelProducer {
     /// Its epoch; 0 before it has one.
@@ -75,14 +72,11 @@ pub struct TransactionState {
     crashes: u8,
 }
 
-/// A state transition of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionAction {
-    /// A producer writes to a partition.
     Write(u8, u8),
     /// A producer requests a commit or an abort.
     End(u8, bool),
-    /// A message arrives.
     Receive(TransactionMessage),
     /// A partition appends a record that the coordinator has verified.
     Clear(TransactionMessage, TransactionMessage),

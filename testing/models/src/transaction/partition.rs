@@ -3,14 +3,18 @@
 
 use super::design::{TransactionDesign, TransactionMessage};
 
-/// A record of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum LogEntry {
     /// A record of a producer. `transaction` is the number of its transaction, which only checks
     /// use.
-    Data { producer: u8, transaction: u8, epoch: u8 },
-    /// The marker that ends a transaction.
-    Marker { is_commit: bool },
+    Data {
+        producer: u8,
+        transaction: u8,
+        epoch: u8,
+    },
+    Marker {
+        is_commit: bool,
+    },
 }
 
 /// The partition's log and producer state.

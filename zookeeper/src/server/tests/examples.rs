@@ -40,7 +40,6 @@ struct Fixture {
     received: BTreeMap<u64, BytesMut>,
     closed: Vec<u64>,
     events: Vec<(u64, EventType, String)>,
-    /// The latest response.
     frame: BytesMut,
 }
 

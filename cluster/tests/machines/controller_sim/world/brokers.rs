@@ -58,14 +58,12 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         }
     }
 
-    /// Picks a broker that believes it leads the partition.
     fn believed_leader(&mut self, key: PartitionKey) -> Option<NodeId> {
         let leaders: Vec<NodeId> =
             self.hosts.values().filter(|it| it.led(key).is_some()).map(|it| it.id).collect();
         self.rng.pick(&leaders).copied()
     }
 
-    /// Returns whether a replica follows that leader in the leader's epoch.
     pub(super) fn follows(&self, id: NodeId, leader: NodeId, key: PartitionKey) -> bool {
         let (Some(host), Some(led)) = (self.hosts.get(&id), self.hosts.get(&leader)) else {
             return false;

@@ -29,13 +29,10 @@ use crate::controller_sim::plan::ControllerFaultPlan;
 /// The maximum extra delay of a duplicate message, in steps.
 const LATE: u64 = 100;
 
-/// The start time of a run.
 const BEGIN: MonotonicTime = MonotonicTime(10_000);
 
-/// An action that the simulation may choose.
 type SimulationAction<B> = fn(&mut ControllerSimulation<B>) -> CheckResult;
 
-/// A message to the controller.
 #[derive(Clone, Debug)]
 pub enum ControllerMessage {
     Register { start: u64, application: UncheckedRegistration },
@@ -45,7 +42,6 @@ pub enum ControllerMessage {
     ProducerIds { epoch: BrokerEpoch },
 }
 
-/// The simulation of one seed.
 pub struct ControllerSimulation<B> {
     rng: Rng,
     plan: ControllerFaultPlan,

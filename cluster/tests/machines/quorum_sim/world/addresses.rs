@@ -26,7 +26,6 @@ impl<R: QuorumRules> World<R> {
         self.node(moved).me.endpoints = vec![QuorumEndpoint { name: "C".into(), host, port: 1 }];
     }
 
-    /// Returns the node that a request for `to` reaches.
     pub(super) fn route(&self, to: NodeId) -> NodeId {
         self.routes.get(&to).copied().filter(|_| !self.is_calm).unwrap_or(to)
     }
@@ -45,7 +44,6 @@ impl<R: QuorumRules> World<R> {
         }
     }
 
-    /// Restarts a node on an empty disk.
     pub fn replace_disk(&mut self, id: NodeId) {
         self.crash(id);
         let directory_id = Uuid::from_u128(u128::from(self.rng.draw()));

@@ -6,7 +6,6 @@ use milena_cluster::quorum::{
     QuorumEnvelope, QuorumFetchResult, QuorumInput, QuorumMessage, ResponseBody,
 };
 
-/// An input as one line of a transcript.
 pub(super) struct DisplayInput<'a>(pub &'a QuorumInput);
 
 impl fmt::Display for DisplayInput<'_> {

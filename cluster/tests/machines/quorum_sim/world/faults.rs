@@ -233,7 +233,6 @@ impl<R: QuorumRules> World<R> {
         leader.map_or(Ok(()), |leader| self.propose_to(leader))
     }
 
-    /// Proposes a few records to a node.
     pub fn propose_to(&mut self, leader: NodeId) -> Result<(), Violation> {
         let count = self.rng.within(1, 3);
         let values = (0..count).map(|_| {

@@ -90,7 +90,6 @@ enum Event {
     Propose,
 }
 
-/// The simulation of one run.
 pub struct World<R> {
     plan: QuorumFaultPlan,
     rng: Rng,
@@ -120,7 +119,6 @@ pub struct World<R> {
 }
 
 impl<R: QuorumRules> World<R> {
-    /// Creates the simulation for a seed.
     pub fn new(seed: u64, bug: DriverBug, is_traced: bool) -> Self {
         let mut rng = Rng::new(seed);
         let plan = QuorumFaultPlan::draw(&mut rng);
@@ -132,7 +130,6 @@ impl<R: QuorumRules> World<R> {
         Self::planned(seed, QuorumFaultPlan::scripted(voters))
     }
 
-    /// Creates a simulation with this plan.
     pub fn planned(seed: u64, plan: QuorumFaultPlan) -> Self {
         let mut world = Self::of(seed, Rng::new(seed), plan, DriverBug::None, false);
         world.is_noted = false;
@@ -201,7 +198,6 @@ impl<R: QuorumRules> World<R> {
         self.at(self.plan.length, Event::Heal);
     }
 
-    /// Runs to the end.
     pub fn run(&mut self) -> Result<(), Violation> {
         let end = self.plan.length + HEALING;
         while self.now < end {
@@ -336,12 +332,10 @@ impl<R: QuorumRules> World<R> {
         Ok(())
     }
 
-    /// Returns the epoch of a running node.
     pub fn epoch(&self, id: NodeId) -> Option<LeaderEpoch> {
         self.nodes[&id].machine.as_ref().map(|machine| machine.epoch())
     }
 
-    /// Returns the offset up to which a node has applied the log.
     pub fn applied(&self, id: NodeId) -> Offset {
         self.nodes[&id].applied
     }
@@ -355,7 +349,6 @@ impl<R: QuorumRules> World<R> {
         self.now
     }
 
-    /// Returns the nodes that believe they are the leader.
     pub fn leaders(&self) -> Vec<NodeId> {
         self.nodes.iter().filter(|(_, node)| is_leading(node)).map(|(id, _)| *id).collect()
     }
@@ -401,7 +394,6 @@ impl<R: QuorumRules> World<R> {
     }
 }
 
-/// A rolling hash of text.
 struct Hash(u64);
 
 impl Write for Hash {

@@ -191,7 +191,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.at(pause, ReplicaEvent::Beat(id, run));
     }
 
-    /// Ends all faults.
     pub(super) fn heal(&mut self) {
         self.is_calm = true;
         self.cut.clear();

@@ -38,20 +38,16 @@ const HEARTBEAT: u64 = 30;
 const CALM: u64 = 5_500;
 /// The time at the end without producers, in milliseconds.
 const REST: u64 = 1_500;
-/// The address of the controller.
 const CONTROLLER: NodeId = NodeId(100);
 
-/// An event at a point in time.
 #[derive(Clone, Debug)]
 enum ReplicaEvent {
-    /// A message arrives.
     Deliver {
         from: NodeId,
         to: NodeId,
         run: u64,
         message: ReplicaMessage,
     },
-    /// A broker ticks.
     Tick(NodeId, u64),
     /// A broker registers or sends a heartbeat.
     Beat(NodeId, u64),
@@ -67,11 +63,9 @@ enum ReplicaEvent {
         run: u64,
         proposal: ProposalId,
     },
-    /// A log is synced.
     Sync(NodeId, u64),
     /// The controller checks for silent brokers.
     LookForSilence,
-    /// A producer writes records.
     Produce,
     Start(NodeId),
     Fault,
@@ -84,7 +78,6 @@ enum ReplicaEvent {
     Depose(NodeId),
 }
 
-/// A message on the network.
 #[derive(Clone, Debug)]
 enum ReplicaMessage {
     Register {
@@ -125,7 +118,6 @@ enum ReplicaMessage {
     },
 }
 
-/// The simulation of a seed.
 pub struct ReplicaSimulation<R: ReplicaRules> {
     rng: Rng,
     plan: ReplicaFaultPlan,

@@ -23,7 +23,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         Self::of(Rng::new(seed), ReplicaFaultPlan::scripted(has_eligible), bug, false)
     }
 
-    /// Runs until a condition holds.
     pub fn until(&mut self, holds: impl Fn(&Self) -> bool) -> Result<(), Violation> {
         let end = self.now + TIMEOUT;
         while !holds(self) {
@@ -76,7 +75,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.decided(is_changed);
     }
 
-    /// Stops or resumes the producers.
     pub fn set_producing(&mut self, is_producing: bool) {
         self.is_producing = is_producing;
     }
@@ -96,12 +94,10 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.brokers[&id].is_incomplete()
     }
 
-    /// The metadata as the controller knows it.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.register.image()
     }
 
-    /// Returns the partition as the controller knows it.
     pub fn partition(&self) -> &PartitionImage {
         self.register.partition()
     }
@@ -110,7 +106,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         &self.checks.shown
     }
 
-    /// Returns a broker's log.
     pub fn log(&self, id: NodeId) -> &SimulatedLog {
         &self.brokers[&id].disk.log
     }

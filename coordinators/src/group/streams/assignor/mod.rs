@@ -12,7 +12,6 @@ use milena_protocol::collect::CollectBTree;
 
 use super::task::{TargetTasks, TaskId, TaskRole};
 
-/// The input of the assignor.
 #[derive(Clone, Debug)]
 pub(super) struct TaskSpec<'a> {
     /// The members with their processes and previous target tasks.
@@ -47,7 +46,6 @@ impl<'a> Loads<'a> {
     }
 }
 
-/// Computes the tasks of each member.
 pub(super) fn assign(spec: &TaskSpec<'_>) -> BTreeMap<Text, TargetTasks> {
     let mut assignment: BTreeMap<&Text, TargetTasks> =
         spec.members.keys().map(|id| (*id, TargetTasks::new())).collect_btree();

@@ -23,14 +23,12 @@ use crate::group::decision::GroupError;
 /// which the coordinator builds and assigns one by one.
 const MAX_INPUT_PARTITIONS: i64 = 200_000;
 
-/// An internal topic that has to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InternalTopicSpec {
     pub name: Text,
     pub partitions: i32,
     /// The replication factor, or −1 for the brokers' default.
     pub replication_factor: i16,
-    /// Configuration entries.
     pub configs: Vec<(Text, Text)>,
 }
 
@@ -39,9 +37,7 @@ pub struct InternalTopicSpec {
 pub(super) enum TopologyProblem {
     /// Topics that the application reads do not exist.
     MissingSourceTopics(String),
-    /// Topics have incompatible partition counts.
     IncorrectlyPartitioned(String),
-    /// These topics have to be created.
     MissingInternalTopics(Vec<InternalTopicSpec>),
 }
 

@@ -91,21 +91,17 @@ const APPLICATIONS: [&[Subtopology]; 4] = [
     ],
 ];
 
-/// A released version of the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReleasedApplication {
-    /// The epoch of its topology.
     pub epoch: i32,
     index: usize,
 }
 
 impl ReleasedApplication {
-    /// Selects one of the applications.
     pub fn new(epoch: i32, choice: u64) -> Self {
         Self { epoch, index: choice as usize % APPLICATIONS.len() }
     }
 
-    /// Returns the application with this subtopology.
     pub fn with(subtopology: &str) -> Option<Self> {
         let has_it = |parts: &&[Subtopology]| parts.iter().any(|it| it.id == subtopology);
         let index = APPLICATIONS.iter().position(has_it)?;
@@ -116,12 +112,10 @@ impl ReleasedApplication {
         APPLICATIONS[self.index]
     }
 
-    /// Returns whether the application contains the subtopology.
     pub fn has(&self, subtopology: &str) -> bool {
         self.subtopologies().iter().any(|it| it.id == subtopology)
     }
 
-    /// Returns whether a subtopology reads a topic.
     pub fn reads(subtopology: &str, topic: &str) -> bool {
         let mut all = APPLICATIONS.iter().copied().flatten();
         all.any(|it| it.id == subtopology && it.sources.contains(&topic))

@@ -77,7 +77,6 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         }
     }
 
-    /// Returns whether the group appears to have converged.
     pub fn is_quiet(&self) -> bool {
         let group = &self.log.group;
         let is_quiet = |it: &StreamsThread| it.epoch == group.epoch() && it.statuses.is_empty();

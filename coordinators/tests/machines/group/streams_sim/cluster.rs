@@ -488,7 +488,6 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         Ok(())
     }
 
-    /// Sometimes compacts the log.
     fn compact(&mut self) -> Result<(), String> {
         if self.rng.chance(300) {
             return Ok(());

@@ -48,7 +48,6 @@ pub trait StreamsHost {
     fn tick(&mut self, now: ClockReading, topics: &Arc<MetadataImage>) -> Vec<CoordinatorRecord>;
     fn deadline(&self) -> Option<MonotonicTime>;
     fn describe(&mut self, topics: &Arc<MetadataImage>) -> StreamsGroupDescribeGroup;
-    /// Returns whether a member may commit in this epoch.
     fn accepts(
         &mut self,
         member_id: &Text,
@@ -171,7 +170,6 @@ impl StreamsHost for GroupCoordinator {
     }
 }
 
-/// A streams group with a planted bug.
 pub struct PlantedGroup<R: StreamsGroupRules> {
     group: StreamsGroup<R>,
     settings: Arc<GroupSettings>,

@@ -20,7 +20,6 @@ use self::host::{PlantedGroup, StreamsHost};
 
 const SEEDS: u64 = 100;
 
-/// Runs a seed.
 fn run<H: StreamsHost>(seed: u64, is_traced: bool) -> Outcome {
     let mut world = StreamsSimulation::<H>::new(seed, is_traced);
     let violation = quietly(|| world.run()).err();

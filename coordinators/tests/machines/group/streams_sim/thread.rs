@@ -23,7 +23,6 @@ pub const REBALANCE_MS: i32 = 6_000;
 /// The backoff after a rejected request.
 const BACKOFF_MS: u64 = 1_000;
 
-/// A thread's reaction to a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ThreadReaction {
     GoesOn,
@@ -42,7 +41,6 @@ pub struct StreamsThread {
     pub process: Text,
     pub application: ReleasedApplication,
     pub epoch: i32,
-    /// The tasks that it runs.
     pub running: TargetTasks,
     /// Its assigned tasks, and when it will have finished closing and opening tasks to match them.
     pub reported: TargetTasks,
@@ -59,7 +57,6 @@ pub struct StreamsThread {
     pub endpoints: Vec<StreamsGroupHeartbeatEndpointToPartitions>,
     endpoint_epoch: i32,
     pub next_at: u64,
-    /// An in-flight response.
     pub incoming: Option<(u64, StreamsGroupHeartbeatResponse)>,
     /// Its last request, and the last one of an earlier epoch.
     pub sent: Option<StreamsGroupHeartbeatRequest>,

@@ -92,7 +92,6 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         self.send(TransactionEvent::Ask { client, attempt, requested }, is_v2);
     }
 
-    /// Returns the producer that a response is for, if it is still waiting for it.
     pub(super) fn waiting(
         &mut self,
         client: usize,

@@ -42,7 +42,6 @@ const MAX_STEPS: u64 = 2_500;
 /// More ticks than this at one moment are a busy loop.
 const MAX_TICKS: u64 = 1_000;
 
-/// An event at a point in time.
 #[derive(Clone, Debug)]
 enum TransactionEvent {
     /// A request reaches the coordinator.
@@ -76,7 +75,6 @@ enum TransactionEvent {
         client: usize,
         attempt: u64,
     },
-    /// A producer continues.
     Go {
         client: usize,
     },
@@ -85,7 +83,6 @@ enum TransactionEvent {
         markers: TransactionMarkers,
         has_response: bool,
     },
-    /// The results of markers reach the coordinator.
     Report(MarkerReport),
     /// The log is committed up to an offset, in one leader epoch.
     Commit {
@@ -97,7 +94,6 @@ enum TransactionEvent {
     Fault,
 }
 
-/// A request that awaits the coordinator's response.
 #[derive(Clone, Debug)]
 struct PendingProducerRequest {
     client: usize,
@@ -114,14 +110,12 @@ enum DelayedOutput {
     Effect(TransactionMarkers),
 }
 
-/// The state of a running coordinator.
 struct RunningCoordinator<R> {
     machine: TransactionMachine<R>,
     pending: BTreeMap<RequestTicket, PendingProducerRequest>,
     releases: VecDeque<(usize, DelayedOutput)>,
 }
 
-/// The simulation of a seed.
 pub struct TransactionSimulation<R: TransactionRules> {
     rng: Rng,
     plan: TransactionFaultPlan,
@@ -391,7 +385,6 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         Ok(())
     }
 
-    /// Runs a step of the machine and executes its outputs.
     fn with_machine(
         &mut self,
         step: impl FnOnce(
@@ -538,7 +531,6 @@ fn replay<R: TransactionRules>(
     });
 }
 
-/// Returns the producer in a response, if it has one.
 fn reported(response: &TransactionResponse) -> Result<Option<ProducerIdentity>, ErrorCode> {
     let (code, producer) = match response {
         TransactionResponse::InitProducerId(reported) => (
