@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use milena_protocol::otlp::{Attributes, MetricPoint, OtlpError, PointKind, read_points};
 
+use crate::sort::IndirectSort;
+
 /// The maximum number of data points kept per client.
 const MAX_DATA_POINTS: usize = 500;
 /// The maximum total size of a client's strings.
@@ -72,7 +74,7 @@ impl ClientReport {
         };
         let mut report = Self { identity, ..Self::default() };
         read_points(metrics, |point| report.add(&point))?;
-        report.figures.sort_by(|one, other| one.key().cmp(&other.key()));
+        report.figures.sort_indirect_by(|one, other| one.key().cmp(&other.key()));
         report.figures.dedup_by(|one, other| one.key() == other.key());
         Ok(report)
     }

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use super::declaration::ConfigDeclaration;
 use super::{broker_keys, client_metrics_keys, group_keys, topic_keys};
+use crate::sort::IndirectSort;
 
 type DeclarationTable = LazyLock<Vec<&'static ConfigDeclaration>>;
 
@@ -14,7 +15,7 @@ static CLIENT_METRICS: DeclarationTable = LazyLock::new(|| sorted(client_metrics
 
 fn sorted(keys: &[&'static ConfigDeclaration]) -> Vec<&'static ConfigDeclaration> {
     let mut keys = keys.to_vec();
-    keys.sort_by_key(|declaration| declaration.name);
+    keys.sort_indirect_by_key(|declaration| declaration.name);
     keys
 }
 

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
 use crate::metadata::image::{BrokerImage, MetadataImage};
@@ -67,7 +68,7 @@ impl BrokerSessions {
             let session = BrokerSession::of(broker, (!broker.fenced).then_some(now));
             (broker.id, BrokerSession { is_inherited: true, ..session })
         };
-        let mut sessions = Self { timeout, brokers: image.brokers().map(known).collect() };
+        let mut sessions = Self { timeout, brokers: image.brokers().map(known).collect_btree() };
         sessions.update_from_image(now, image);
         sessions
     }

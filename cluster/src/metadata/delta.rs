@@ -20,6 +20,7 @@ use milena_protocol::metadata_record::{
 use super::image::{
     BrokerImage, ConfigResource, EndpointImage, MetadataImage, PartitionImage, TopicImage,
 };
+use crate::sort::IndirectSort;
 use crate::sorted_map::SortedMap;
 
 /// A record that contradicts earlier ones, which indicates a corrupt log or a bug.
@@ -91,12 +92,13 @@ impl MetadataChanges {
             }
         }
         let removed = old.topics().filter(|topic| new.topic_by_id(topic.id()).is_none());
-        changes.removed_topics = removed.map(|topic| (topic.id(), topic.name().clone())).collect();
+        changes.removed_topics =
+            removed.map(|topic| (topic.id(), topic.name().clone())).collect_btree();
         let resources = old.config_resources().chain(new.config_resources());
         changes.configs =
-            resources.filter(|it| old.config(it) != new.config(it)).cloned().collect();
+            resources.filter(|it| old.config(it) != new.config(it)).cloned().collect_btree();
         let brokers = old.brokers.keys().chain(new.brokers.keys()).copied();
-        changes.brokers = brokers.filter(|id| old.broker(*id) != new.broker(*id)).collect();
+        changes.brokers = brokers.filter(|id| old.broker(*id) != new.broker(*id)).collect_btree();
         changes.features = old.features != new.features;
         changes.quotas = old.quotas != new.quotas;
         changes.security = changes.quotas
@@ -105,7 +107,7 @@ impl MetadataChanges {
             || old.tokens != new.tokens;
         let is_removed = |user: &&Text| new.credentials_of(user).next().is_none();
         let users = old.credentials.iter().map(|((user, _), _)| user);
-        changes.removed_users = users.filter(is_removed).cloned().collect();
+        changes.removed_users = users.filter(is_removed).cloned().collect_btree();
         changes
     }
 }
@@ -432,7 +434,7 @@ impl MetadataImage {
             .iter()
             .map(|part| (part.entity_type.detach(), part.entity_name.as_ref().map(Text::detach)))
             .collect();
-        entity.sort();
+        entity.sort_indirect_by(Ord::cmp);
         match self.quotas.get_mut(&entity).map(Arc::make_mut) {
             Some(quotas) if record.remove => {
                 quotas.remove(&record.key);
@@ -445,7 +447,7 @@ impl MetadataImage {
             }
             None if record.remove => {}
             None => {
-                let quotas = BTreeMap::from([(record.key.detach(), record.value)]);
+                let quotas = [(record.key.detach(), record.value)].into_iter().collect_btree();
                 self.quotas.insert(entity, Arc::new(quotas));
             }
         }
@@ -471,7 +473,7 @@ impl MetadataImage {
                     let levels = (feature.min_supported_version, feature.max_supported_version);
                     (feature.name.detach(), levels)
                 })
-                .collect(),
+                .collect_btree(),
             rack: record.rack.as_ref().map(Text::detach),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,

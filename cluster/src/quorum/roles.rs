@@ -14,6 +14,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
 use super::follower::{LeaderSearch, ObserverMode, QuorumFollower, QuorumObserver};
@@ -181,7 +182,7 @@ impl VoteTally {
             deadline,
             granted: own.into_iter().collect(),
             refused: Vec::new(),
-            requested: others.map(|id| (id, ask)).collect(),
+            requested: others.map(|id| (id, ask)).collect_btree(),
         }
     }
 

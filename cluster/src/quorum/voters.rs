@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
 
 /// A replica of the metadata log: a node and its log directory.
@@ -63,7 +64,7 @@ pub struct VoterSet(BTreeMap<NodeId, Voter>);
 
 impl FromIterator<Voter> for VoterSet {
     fn from_iter<I: IntoIterator<Item = Voter>>(voters: I) -> Self {
-        Self(voters.into_iter().map(|voter| (voter.key.id, voter)).collect())
+        Self(voters.into_iter().map(|voter| (voter.key.id, voter)).collect_btree())
     }
 }
 

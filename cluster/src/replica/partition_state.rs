@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uuid};
 
 use crate::metadata::image::MetadataImage;
@@ -50,7 +51,7 @@ impl PartitionEpochState {
             replicas: partition.replicas.clone(),
             isr: partition.isr.clone(),
             is_recovering: partition.leader_recovery_state != 0,
-            peers: peers.collect(),
+            peers: peers.collect_btree(),
         })
     }
 }

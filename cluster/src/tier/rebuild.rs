@@ -10,6 +10,7 @@ use std::ops::Range;
 use milena_protocol::ids::{Offset, ProducerId, Timestamp};
 
 use super::manifest::{AbortedRange, EpochStart, Manifest, ObjectId, TierObject};
+use crate::sort::IndirectSort;
 
 /// An intact object with at least one batch.
 #[derive(Clone, Debug, Default)]
@@ -85,7 +86,7 @@ pub fn rebuild_manifest(
 
 /// Returns objects that do not overlap, in the order of their offsets.
 fn newest_objects(mut found: Vec<FoundObject>) -> impl Iterator<Item = FoundObject> {
-    found.sort_by_key(|object| object.entry.id);
+    found.sort_indirect_by_key(|object| object.entry.id);
     let mut chosen: BTreeMap<Offset, FoundObject> = BTreeMap::new();
     for mut object in found.into_iter().rev() {
         let TierObject { base_offset, end_offset, .. } = object.entry;

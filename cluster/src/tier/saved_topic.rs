@@ -1,6 +1,7 @@
 //! What is needed to create a topic again around its records in the bucket.
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Uuid};
 use serde_json::{Value, json};
 
@@ -38,7 +39,7 @@ impl SavedTopic {
             .into_iter()
             .filter(|key| !overrides.contains_key(key.name))
             .filter_map(|key| Some((key.name.into(), Text::from(&*resolver.inherited(key)?))))
-            .collect();
+            .collect_btree();
         let partitions = || topic.partitions().map(|(_, partition)| partition);
         Self {
             id: topic.id(),
@@ -87,7 +88,8 @@ impl SavedTopic {
             let entries = json.get(field)?.as_object()?.iter();
             entries
                 .map(|(key, value)| Some((key.as_str().into(), value.as_str()?.into())))
-                .collect()
+                .collect::<Option<Vec<_>>>()
+                .map(|settings| settings.into_iter().collect_btree())
         };
         Some(Self {
             id: Uuid::parse(json.get("id")?.as_str()?)?,

@@ -14,6 +14,7 @@ use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTransaction,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::partition::TopicPartition;
@@ -78,7 +79,7 @@ pub(super) fn decide(
         return verify(case, request, producer);
     }
     let client_version = if case.version >= FIRST_OF_BROKERS { IMPLICIT } else { 0 };
-    let partitions = partitions(request).collect();
+    let partitions = partitions(request).collect_btree();
     let response = |code| result(case.version, request, |_| code);
     match add(case, &request.transactional_id, producer, partitions, client_version) {
         PartitionAddition::There => TransactionDecision::Reply(response(ErrorCode::NONE)),
@@ -157,7 +158,8 @@ pub(super) fn decide_offsets(
     let producer = ProducerIdentity { id: request.producer_id, epoch: request.producer_epoch };
     let partition = TopicPartition { topic: OFFSETS_TOPIC, partition: offsets_partition };
     let response = |code| add_offsets_response(case.version, code);
-    match add(case, &request.transactional_id, producer, BTreeSet::from([partition]), 0) {
+    let partitions = [partition].into_iter().collect_btree();
+    match add(case, &request.transactional_id, producer, partitions, 0) {
         PartitionAddition::There => TransactionDecision::Reply(response(ErrorCode::NONE)),
         PartitionAddition::Added(next) => {
             TransactionDecision::Become(next, response(ErrorCode::NONE))

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::partition::TopicPartition;
@@ -47,7 +48,7 @@ impl PendingMarkers {
         Self {
             decision,
             attempts: FIRST_ATTEMPT,
-            on_the_way: first.collect(),
+            on_the_way: first.collect_btree(),
             remaining: partitions,
             failed: BTreeSet::new(),
         }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use milena_cluster::coordinator::record::{self, read_key, read_value, split};
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::transaction::{
     TransactionLogKey, TransactionLogPartitions, TransactionLogValue,
 };
@@ -100,7 +101,7 @@ fn transaction(value: TransactionLogValue) -> Option<TransactionMetadata> {
         next_producer_id: if is_decided { value.next_producer_id } else { ProducerId::NONE },
         timeout_ms: value.transaction_timeout_ms,
         state,
-        partitions: partitions.collect(),
+        partitions: partitions.collect_btree(),
         started_at: value.transaction_start_timestamp_ms,
         updated_at: value.transaction_last_update_timestamp_ms,
         client_version: value.client_transaction_version,

@@ -19,6 +19,7 @@ use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
 use crate::request_limits::MAX_CHANGES;
+use crate::sort::IndirectSort;
 use crate::tier::DeletedTopic;
 
 const MAX_PARTITIONS_PER_REQUEST: usize = MAX_CHANGES;
@@ -538,7 +539,7 @@ impl TopicCreation<'_> {
             }
         }
         let mut sorted = topic.assignments.clone();
-        sorted.sort_by_key(|(index, _)| *index);
+        sorted.sort_indirect_by_key(|(index, _)| *index);
         let factor = sorted.first().map(|(_, replicas)| replicas.len());
         for (at, (index, replicas)) in sorted.iter().enumerate() {
             if index.0 != at as i32 {

@@ -10,6 +10,7 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord, TopicRecord
 use crate::configs;
 use crate::controller::machine::{Controller, ControllerDecision, ControllerError};
 use crate::metadata::image::ConfigResource;
+use crate::sort::IndirectSort;
 use crate::tier::{self, DeletedTopic, SavedTopic};
 
 impl Controller {
@@ -33,7 +34,7 @@ impl Controller {
             .filter(|it| id.is_empty() || Uuid::parse(id) == Some(it.topic.id))
             .collect();
         if found.len() > 1 {
-            found.sort_by_key(|it| it.deleted_at.map_or(i64::MAX, |at| at.0));
+            found.sort_indirect_by_key(|it| it.deleted_at.map_or(i64::MAX, |at| at.0));
             let ids: Vec<String> = found.iter().map(|it| it.topic.id.to_string()).collect();
             let message = format!(
                 "Several deleted topics are named '{name}'. Specify one of these ids, which are in \

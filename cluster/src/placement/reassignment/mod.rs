@@ -14,6 +14,7 @@ use milena_protocol::partition::TopicPartition;
 use super::goal::PlacementGoal;
 use super::selection::{PreferredLeaders, Rackless, ReplicaCounts, next_replica};
 use super::snapshot::{BrokerState, ClusterSnapshot, PartitionPlacement, PlannedMove};
+use crate::sort::IndirectSort;
 
 /// Planned reassignments, and partitions that cannot be moved.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -148,7 +149,7 @@ impl ClusterSnapshot {
         };
         // Surplus replicas that are out of sync go first, then the last ones; never the leader.
         let mut kept = target.to_vec();
-        kept.sort_by_key(|id| {
+        kept.sort_indirect_by_key(|id| {
             (partition.leader != Some(*id), !self.is_live(*id), !partition.isr.contains(id))
         });
         kept.truncate(count);

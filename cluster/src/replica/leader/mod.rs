@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId};
 
@@ -115,7 +116,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             log_start_offset: Offset::ZERO,
             log_end_offset,
             high_watermark: high_watermark.min(log_end_offset),
-            followers: followers.collect(),
+            followers: followers.collect_btree(),
             proposals: ProposalTracker::default(),
             retried_gaps: BTreeSet::new(),
             standing,

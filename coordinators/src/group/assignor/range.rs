@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_cluster::sort::IndirectSort;
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -15,7 +16,7 @@ use super::spec::{GroupAssignment, GroupSpec, PartitionsByTopic};
 
 pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
     let mut order: Vec<&Text> = spec.members.keys().copied().collect();
-    order.sort_by_key(|id| {
+    order.sort_indirect_by_key(|id| {
         let instance_id = spec.members.get(id).and_then(|member| member.instance_id);
         (instance_id.is_none(), instance_id, *id)
     });
@@ -42,7 +43,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
             if next < end
                 && let Some(partitions) = assignment.get_mut(member)
             {
-                partitions.insert(topic, (next..end).map(PartitionIndex).collect());
+                partitions.insert(topic, (next..end).map(PartitionIndex).collect_btree());
             }
             next = end;
         }

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_cluster::sort::IndirectSort;
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -71,7 +72,9 @@ impl<'a> AssignmentDraft<'a> {
             spec.members.values().flat_map(|member| member.topics.iter().copied()).collect_btree();
         let mut free: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = topics
             .iter()
-            .map(|topic| (*topic, (0..spec.partition_count(topic)).map(PartitionIndex).collect()))
+            .map(|topic| {
+                (*topic, (0..spec.partition_count(topic)).map(PartitionIndex).collect_btree())
+            })
             .collect_btree();
         let mut members = Vec::with_capacity(spec.members.len());
         for (id, subscriber) in &spec.members {
@@ -114,7 +117,7 @@ impl<'a> AssignmentDraft<'a> {
         // Surplus partitions go to members that already have more than the quota, then to the first
         // ones.
         let mut order: Vec<usize> = (0..count).collect();
-        order.sort_by_key(|at| {
+        order.sort_indirect_by_key(|at| {
             let load = self.members.get(*at).map_or(0, |member| member.load);
             (std::cmp::Reverse(load.min(quota + 1)), *at)
         });
@@ -148,7 +151,7 @@ impl<'a> AssignmentDraft<'a> {
             }
         }
         let mut topics: Vec<_> = subscribers.into_iter().collect();
-        topics.sort_by_key(|(topic, members)| (members.len(), *topic));
+        topics.sort_indirect_by_key(|(topic, members)| (members.len(), *topic));
         topics
     }
 

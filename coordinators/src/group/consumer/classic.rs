@@ -17,6 +17,7 @@ use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupMemberResponse};
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::consumer_protocol::ConsumerProtocolSubscription;
 use milena_protocol::error_code::ErrorCode;
 
@@ -280,7 +281,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return (Vec::new(), responses);
         }
         let context = GroupContext { now, topics, settings };
-        (self.remove_members(&context, gone.iter().collect()), responses)
+        (self.remove_members(&context, gone.iter().collect_btree()), responses)
     }
 
     /// The member that leaves. An administrator can name a static member by its instance id alone.
@@ -315,7 +316,7 @@ fn reported(
         rack_id: said.rack_id.as_ref().map(Text::detach).or_else(|| before.rack_id.clone()),
         client_id: caller.client_id.detach(),
         client_host: caller.host.detach(),
-        topics: said.topics.iter().map(Text::detach).collect(),
+        topics: said.topics.iter().map(Text::detach).collect_btree(),
         expression: None,
         rebalance_timeout_ms: updated_timeout(
             request.rebalance_timeout_ms,

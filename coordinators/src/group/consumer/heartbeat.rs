@@ -10,6 +10,7 @@ use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatResponse, ConsumerGroupHeartbeatResponseTopicPartitions,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
@@ -329,7 +330,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return Ok((records.list, response));
         }
         let id = member.id.clone();
-        Ok((self.remove_members(context, [&id].into_iter().collect()), response))
+        Ok((self.remove_members(context, [&id].into_iter().collect_btree()), response))
     }
 
     /// Removes members, and reassigns their partitions if an assignment is due.
@@ -553,7 +554,7 @@ fn updated_member(
 ) -> ConsumerGroupMember {
     let names = request.subscribed_topic_names.as_ref();
     let topics = match names {
-        Some(names) => names.iter().map(Text::detach).collect(),
+        Some(names) => names.iter().map(Text::detach).collect_btree(),
         None => before.topics.clone(),
     };
     ConsumerGroupMember {

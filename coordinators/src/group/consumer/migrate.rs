@@ -112,7 +112,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         records.group(&ConsumerGroupMetadataValue { epoch, metadata_hash });
         for member in &members {
             let each = |(topic, owned): (&Uuid, &BTreeMap<PartitionIndex, i32>)| {
-                (*topic, owned.keys().copied().collect())
+                (*topic, owned.keys().copied().collect_btree())
             };
             let target: PartitionsByTopic = member.assigned.iter().map(each).collect_btree();
             records.target(&member.id, &target_value(&target));
@@ -208,7 +208,7 @@ fn upgraded(
         rack_id: subscription.rack_id,
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
-        topics: subscription.topics.into_iter().collect(),
+        topics: subscription.topics.into_iter().collect_btree(),
         rebalance_timeout_ms: to_millis(member.rebalance_timeout),
         classic: Some(ClassicMember {
             session_timeout: member.session_timeout,

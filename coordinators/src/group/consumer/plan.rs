@@ -255,7 +255,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 
     /// The assignor that most members prefer.
     pub fn assignor(&self, settings: &ConsumerGroupSettings) -> AssignorKind {
-        preferred(&self.members.iter().collect(), settings)
+        preferred(&self.members.iter().collect_btree(), settings)
     }
 }
 

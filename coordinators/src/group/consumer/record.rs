@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::consumer_group::{
     ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentTopicPartitions,
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataClassic,
@@ -166,7 +167,7 @@ pub(super) fn describe_member(
     member.rack_id = detach(&value.rack_id);
     member.client_id = value.client_id.detach();
     member.client_host = value.client_host.detach();
-    member.topics = value.subscribed_topic_names.iter().map(Text::detach).collect();
+    member.topics = value.subscribed_topic_names.iter().map(Text::detach).collect_btree();
     member.expression = detach(&value.subscribed_topic_regex).filter(|text| !text.is_empty());
     member.rebalance_timeout_ms = value.rebalance_timeout_ms;
     member.assignor = detach(&value.server_assignor);

@@ -1,6 +1,7 @@
 //! Applies records to a group. Its logged state changes nowhere else.
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 
 use super::group::{ConsumerGroup, ResolvedExpression};
 use super::member::ConsumerGroupMember;
@@ -57,7 +58,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             }
             ConsumerGroupRecord::Expression(key, Some(value)) => {
                 let expression = ResolvedExpression {
-                    topics: value.topics.iter().map(Text::detach).collect(),
+                    topics: value.topics.iter().map(Text::detach).collect_btree(),
                     version: value.version,
                     timestamp: value.timestamp,
                 };

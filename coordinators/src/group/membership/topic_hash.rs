@@ -25,7 +25,7 @@ impl MetadataHash {
         };
         known.filter(is_current).cloned().unwrap_or_else(|| Self {
             version,
-            names: names.iter().map(|name| (*name).clone()).collect(),
+            names: names.iter().map(|name| (*name).clone()).collect_btree(),
             hash: hash(names.iter().copied(), topics),
         })
     }

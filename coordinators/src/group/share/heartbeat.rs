@@ -184,7 +184,8 @@ impl ShareGroup {
         // The assignment may be older than the subscription.
         let subscribed: BTreeSet<_> = subscribed_ids(updated, context.topics).collect_btree();
         let target = target.into_iter().flatten().filter(|(topic, _)| subscribed.contains(*topic));
-        let assigned = target.map(|(topic, partitions)| (*topic, partitions.clone())).collect();
+        let assigned =
+            target.map(|(topic, partitions)| (*topic, partitions.clone())).collect_btree();
         let mut member = ShareGroupMember { assigned, ..updated.clone() };
         if updated.epoch != plan.assignment_epoch {
             member.epoch = plan.assignment_epoch;
@@ -235,7 +236,7 @@ impl ShareGroup {
             member_epoch: request.member_epoch,
             ..Default::default()
         };
-        (self.remove_members(context, [&request.member_id].into_iter().collect()), response)
+        (self.remove_members(context, [&request.member_id].into_iter().collect_btree()), response)
     }
 
     /// Removes members that leave or whose session has expired, and reassigns their partitions if
@@ -288,7 +289,7 @@ fn updated_member(
     request: &ShareGroupHeartbeatRequest,
 ) -> ShareGroupMember {
     let topics = match &request.subscribed_topic_names {
-        Some(names) => names.iter().map(Text::detach).collect(),
+        Some(names) => names.iter().map(Text::detach).collect_btree(),
         None => before.topics.clone(),
     };
     ShareGroupMember {

@@ -152,7 +152,7 @@ impl ShareGroup {
         for member in members.values() {
             subscribed
                 .entry(&member.topics)
-                .or_insert_with(|| subscribed_ids(member, context.topics).collect());
+                .or_insert_with(|| subscribed_ids(member, context.topics).collect_btree());
         }
         let nothing = BTreeSet::new();
         let mut spec = ShareGroupSpec { members: BTreeMap::new(), partitions };

@@ -2,6 +2,7 @@
 
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Timestamp;
 
 use super::group::ShareGroup;
@@ -24,7 +25,8 @@ impl ShareGroup {
                 member.rack_id = value.rack_id.as_ref().map(Text::detach);
                 member.client_id = value.client_id.detach();
                 member.client_host = value.client_host.detach();
-                member.topics = value.subscribed_topic_names.iter().map(Text::detach).collect();
+                member.topics =
+                    value.subscribed_topic_names.iter().map(Text::detach).collect_btree();
             }
             ShareGroupRecord::Member(key, None) => {
                 self.members.remove(&key.member_id);

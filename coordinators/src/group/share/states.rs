@@ -142,7 +142,7 @@ impl PartitionStates {
     pub(super) fn of_value(value: &ShareGroupStatePartitionMetadataValue) -> Self {
         let read = |topics: &[ShareGroupStatePartitionMetadataTopicPartitions]| -> StatesByTopic {
             let each = |topic: &ShareGroupStatePartitionMetadataTopicPartitions| {
-                let partitions = topic.partitions.iter().copied().collect();
+                let partitions = topic.partitions.iter().copied().collect_btree();
                 (topic.topic_id, TopicStates { name: topic.topic_name.detach(), partitions })
             };
             topics.iter().filter(|topic| !topic.partitions.is_empty()).map(each).collect_btree()
@@ -151,7 +151,7 @@ impl PartitionStates {
         Self {
             initializing: read(&value.initializing_topics),
             initialized: read(&value.initialized_topics),
-            deleting: deleting.map(|it| (it.topic_id, it.topic_name.detach())).collect(),
+            deleting: deleting.map(|it| (it.topic_id, it.topic_name.detach())).collect_btree(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 
 use super::group::ShareGroup;
 use super::plan::GroupContext;
@@ -34,7 +35,7 @@ impl ShareGroup {
         next.volatile_state.timers.retain(|id| self.members.contains_key(id));
         let late = next.volatile_state.timers.expired(now.instant, |_, _| false);
         if !late.is_empty() {
-            let records = next.remove_members(&context, late.iter().collect());
+            let records = next.remove_members(&context, late.iter().collect_btree());
             next.decided(records, &mut step);
         }
         next.admit_late(&context, &mut step);

@@ -7,6 +7,7 @@ use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatResponseTaskIds,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 
 use super::draft::{GroupContext, GroupDraft};
@@ -367,7 +368,7 @@ fn updated_member(
     let tags = request
         .client_tags
         .as_ref()
-        .map(|tags| tags.iter().map(|tag| (tag.key.detach(), tag.value.detach())).collect());
+        .map(|tags| tags.iter().map(|tag| (tag.key.detach(), tag.value.detach())).collect_btree());
     let process_id = request.process_id.as_ref().map(Text::detach);
     StreamsGroupMember {
         instance_id: updated_text(request.instance_id.as_ref(), before.instance_id.as_ref()),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentTaskIds,
     StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataEndpoint,
@@ -219,5 +220,5 @@ pub(super) fn describe_member(
         .user_endpoint
         .as_ref()
         .map(|endpoint| UserEndpoint { host: endpoint.host.detach(), port: endpoint.port });
-    member.client_tags = tags.collect();
+    member.client_tags = tags.collect_btree();
 }

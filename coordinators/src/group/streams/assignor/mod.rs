@@ -58,8 +58,10 @@ pub(super) fn assign(spec: &TaskSpec<'_>) -> BTreeMap<Text, TargetTasks> {
             former.entry(task).or_default().push(id);
         }
     }
-    let mut loads =
-        Loads { by_load: spec.members.keys().map(|id| (0, *id)).collect(), of: BTreeMap::new() };
+    let mut loads = Loads {
+        by_load: spec.members.keys().map(|id| (0, *id)).collect_btree(),
+        of: BTreeMap::new(),
+    };
     let owners = assign_active(spec, &former, &mut loads);
     for (task, owner) in &owners {
         let tasks = assignment.entry(owner).or_default();
