@@ -27,9 +27,6 @@ pub const MAX_GROUP_EXPRESSIONS: usize = 32;
 
 /// Checks the partitions of a request, given as the length of a topic's name and a count, against
 /// [`MAX_NAMED_PARTITIONS`] and [`MAX_PARTITION_KEY_BYTES`]. `group` is empty if there is none.
-///
-/// # Errors
-/// A message for the client that names the limit.
 pub fn check_partitions(
     group: &str,
     topics: impl IntoIterator<Item = (usize, usize)>,

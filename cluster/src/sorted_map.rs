@@ -134,7 +134,6 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         Arc::make_mut(leaf).get_mut(index).map(|entry| &mut entry.1)
     }
 
-    /// Checks that the map is consistent, and panics if it is not.
     pub fn check_invariants(&self) {
         assert!(self.leaves.iter().all(|leaf| !leaf.is_empty() && leaf.len() <= LEAF_ENTRIES));
         assert_eq!(self.count, self.leaves.iter().map(|leaf| leaf.len()).sum::<usize>());

@@ -4,7 +4,6 @@ use milena_cluster::tier::ChangeError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreErrorKind {
-    /// The object does not exist.
     NotFound,
     /// The condition of a write does not hold, possibly because of an earlier try of that write.
     Conflict,

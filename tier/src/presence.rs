@@ -13,9 +13,6 @@ use crate::store::{Listing, Store};
 const GETS_PER_LIST: usize = 12;
 
 /// Returns the first of `objects` that is missing, truncated or denied, and why.
-///
-/// # Errors
-/// If the store is unavailable.
 pub async fn first_lost_object(
     store: &dyn Store,
     partition: TierPartition,

@@ -1,6 +1,5 @@
 //! The syntax of node paths.
 
-/// The longest path of a node or a watch.
 pub const MAX_PATH_BYTES: usize = 4096;
 
 /// Returns whether ZooKeeper accepts this path, and it is within [`MAX_PATH_BYTES`].

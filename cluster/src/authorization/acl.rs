@@ -74,7 +74,6 @@ impl Acl {
         self.code(3)
     }
 
-    /// Returns whether the resource name is matched as a prefix.
     pub fn is_prefixed(&self) -> bool {
         self.pattern_type() == AclPatternType::Prefixed.code()
     }

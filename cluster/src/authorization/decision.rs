@@ -24,7 +24,6 @@ pub struct StandardAuthorizer {
 
 #[derive(Clone, Copy, Debug)]
 pub struct AclRequest<'a> {
-    /// The client that performs the action.
     pub subject: AclSubject<'a>,
     pub operation: AclOperation,
     pub resource_type: AclResourceType,
@@ -41,7 +40,6 @@ pub struct Decision<'a> {
 pub enum AuthorizationReason<'a> {
     SuperUser,
     MatchingAcl(&'a Acl),
-    /// No entry allows it.
     DefaultDeny,
     /// No entry applies to the resource, and `allow.everyone.if.no.acl.found` is set.
     DefaultAllow,

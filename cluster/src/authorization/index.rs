@@ -14,7 +14,6 @@ use super::patterns::PatternTree;
 use super::rules::{AclSubject, PatternRules};
 use crate::sorted_map::SortedMap;
 
-/// All access control entries.
 #[derive(Clone, Debug, Default)]
 pub struct AclIndex {
     by_id: SortedMap<Uuid, Acl>,

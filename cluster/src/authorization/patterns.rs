@@ -226,7 +226,6 @@ impl Node {
         }
     }
 
-    /// Merges this node with its only child.
     fn join(&mut self) {
         if let Some(child) = std::mem::take(&mut self.children).into_iter().next() {
             let child = Arc::unwrap_or_clone(child);

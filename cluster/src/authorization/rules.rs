@@ -18,7 +18,6 @@ use crate::sorted_map::SortedMap;
 /// to cover both representations.
 const MOST_IN_ONE_PIECE: usize = if cfg!(test) { 2 } else { 16 };
 
-/// The principal and address of the client to authorize.
 #[derive(Clone, Copy, Debug)]
 pub struct AclSubject<'a> {
     /// The type of the principal: `User`.
@@ -45,7 +44,6 @@ impl AclSubject<'_> {
     }
 }
 
-/// A subject with its precomputed lookup keys.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PreparedSubject<'a> {
     subject: &'a AclSubject<'a>,

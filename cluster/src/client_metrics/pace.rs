@@ -47,7 +47,6 @@ impl ClientPace {
         self.interval
     }
 
-    /// Returns whether the client has sent its terminating push.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }

@@ -18,7 +18,6 @@ pub struct ClientAttributes<'a> {
 }
 
 impl<'a> ClientAttributes<'a> {
-    /// The attribute with this name; none if there is no such attribute.
     fn get(&self, name: &str) -> Option<&'a str> {
         Some(match name {
             "client_id" => self.client_id,
@@ -47,9 +46,6 @@ pub struct ClientPatterns(BTreeMap<String, NamePattern>);
 
 impl ClientPatterns {
     /// Reads a list such as `client_id=app-.*,client_software_name=librdkafka`.
-    ///
-    /// # Errors
-    /// A description of the first invalid pattern.
     pub fn read(list: &str) -> Result<Self, String> {
         let mut patterns = BTreeMap::new();
         let mut budget = StepBudget::for_one_name();

@@ -59,9 +59,6 @@ impl ClientDataPoint {
 
 impl ClientReport {
     /// Decodes metrics in OpenTelemetry's binary format, dropping anything that exceeds the limits.
-    ///
-    /// # Errors
-    /// If the bytes are not in that format.
     pub fn read(identity: ClientIdentity, metrics: &[u8]) -> Result<Self, OtlpError> {
         let ClientIdentity { client_id, principal, address, software_name, software_version } =
             identity;
@@ -117,7 +114,6 @@ impl ClientReport {
         }
     }
 
-    /// Returns the approximate memory usage of the report.
     pub(super) fn size_bytes(&self) -> usize {
         let attributes = self.figures.iter().map(|metric| metric.attributes.len());
         self.text_bytes

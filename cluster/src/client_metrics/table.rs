@@ -15,7 +15,6 @@ use super::report::ClientReport;
 use super::subscription::RequestedMetrics;
 use crate::time::MonotonicTime;
 
-/// The maximum number of tracked clients.
 pub const MAX_CLIENTS: usize = 16_384;
 /// The memory budget for the metrics of all clients.
 const MAX_REPORT_BYTES: usize = 64 << 20;
@@ -23,7 +22,6 @@ const MAX_REPORT_BYTES: usize = 64 << 20;
 const MIN_LIFETIME: Duration = Duration::from_secs(60);
 /// The number of push intervals after which an inactive client expires.
 const LIFETIME_INTERVALS: u32 = 3;
-/// The interval between scans for expired clients.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -110,7 +108,6 @@ impl ClientTable {
         self.clients.values().filter(|client| !client.is_over(now)).count()
     }
 
-    /// Marks the client as just seen and returns its entry.
     fn seen(
         &mut self,
         now: MonotonicTime,

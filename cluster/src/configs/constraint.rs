@@ -11,7 +11,6 @@ pub enum ValueConstraint {
     Between {
         least: i64,
         most: i64,
-        /// Whether −1 is also valid.
         or_minus_one: bool,
     },
     /// Real numbers in a range, both ends included.
@@ -79,7 +78,6 @@ impl ValueConstraint {
         }
     }
 
-    /// Describes the valid values for users.
     pub(super) fn reported(self, kind: ConfigType) -> String {
         let noun = match kind {
             ConfigType::Boolean => return "true or false".to_owned(),

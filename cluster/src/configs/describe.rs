@@ -31,7 +31,6 @@ pub struct ConfigDescription {
     /// The effective value; none if it has none or is a secret.
     pub value: Option<String>,
     pub source: ConfigValueSource,
-    /// Whether it can only be set at start.
     pub is_read_only: bool,
     pub is_sensitive: bool,
     /// All sources that set it, the effective one first.

@@ -7,7 +7,6 @@ use std::marker::PhantomData;
 use super::declaration::ConfigDeclaration;
 use super::values::ConfigValue;
 
-/// A configuration key whose values are read as `T`.
 pub struct ConfigKey<T> {
     pub declaration: &'static ConfigDeclaration,
     pub(super) value: PhantomData<fn() -> T>,

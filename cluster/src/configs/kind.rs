@@ -10,7 +10,6 @@ pub enum ConfigType {
     Short,
     /// A 64-bit integer.
     Long,
-    /// A floating-point number.
     Double,
     /// Words separated by commas.
     List,

@@ -17,7 +17,6 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokenRule {
     pub keys: Vec<&'static str>,
-    /// What the rule requires, and the current values.
     pub why: String,
 }
 

@@ -12,7 +12,6 @@ use crate::metadata::image::{
 };
 use crate::metadata::private::BUCKET;
 
-/// The topic in which Apache Kafka lists its remote segments.
 const KAFKA_TIER_METADATA_TOPIC: &str = "__remote_log_metadata";
 /// The key of [`BUCKET`] that the active controller sets once it has a bucket and may use it.
 pub(crate) const BUCKET_OWNER_KEY: &str = "owner";
@@ -177,9 +176,6 @@ impl TopicTiering {
     }
 
     /// Checks a change of a topic's overrides.
-    ///
-    /// # Errors
-    /// The message for the client.
     pub fn check(
         resolver: &ConfigResolver<'_>,
         before: &ConfigOverrides,

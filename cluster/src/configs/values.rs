@@ -8,7 +8,6 @@ use milena_protocol::record::expected_offset::ConditionalAppend;
 
 use super::secret::Secret;
 
-/// A type that configuration values can be read as.
 pub trait ConfigValue: Sized {
     /// Converts a canonical text; `unit_ms` is the unit of durations. None if the text does not fit
     /// the type.
@@ -114,7 +113,6 @@ pub fn trimmed(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || is_invisible(c))
 }
 
-/// How old records are removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanupPolicy {
     /// Old segments are deleted.
@@ -130,7 +128,6 @@ impl ConfigValue for CleanupPolicy {
     }
 }
 
-/// The codec in which batches are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompressionType {
     /// The codec of the producer.
@@ -291,12 +288,10 @@ pub enum GroupMigrationPolicy {
 }
 
 impl GroupMigrationPolicy {
-    /// Whether classic groups become consumer groups.
     pub const fn upgrades(self) -> bool {
         matches!(self, Self::Upgrade | Self::Bidirectional)
     }
 
-    /// Whether consumer groups become classic groups.
     pub const fn downgrades(self) -> bool {
         matches!(self, Self::Downgrade | Self::Bidirectional)
     }

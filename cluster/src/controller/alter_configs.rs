@@ -33,9 +33,7 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 pub enum ConfigOperation {
     Set,
     Delete,
-    /// Add values to a list.
     Append,
-    /// Remove values from a list.
     Subtract,
 }
 

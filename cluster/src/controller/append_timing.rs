@@ -54,7 +54,6 @@ impl IdleLogWatch {
         Self { interval, end_offset, due_at: now.plus(interval) }
     }
 
-    /// When to check again.
     pub fn deadline(&self) -> MonotonicTime {
         self.due_at
     }

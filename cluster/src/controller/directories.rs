@@ -13,7 +13,6 @@ use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::metadata::batch::{CORDONED, DIRECTORIES};
 use crate::metadata::image::{BrokerImage, PartitionImage, TopicImage};
 
-/// A replica of a broker, with its log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DirectoryAssignment {
     pub directory: Uuid,

@@ -119,7 +119,6 @@ fn min_insync_record(resource_name: Text, value: Option<Text>) -> MetadataRecord
 }
 
 impl Controller {
-    /// The first records of a new cluster that this node leads.
     pub fn bootstrap(&self) -> Vec<MetadataRecord> {
         bootstrap(&self.static_values)
     }
@@ -205,7 +204,6 @@ impl Controller {
             && (0..self.image.milena_version()).contains(&update.level)
     }
 
-    /// Checks that every registered broker supports the level.
     fn check_brokers(&self, update: &FeatureUpdate) -> Result<(), ControllerError> {
         let unable = self.image.brokers().find(|broker| {
             let (min, max) = broker.features.get(update.name.as_str()).copied().unwrap_or((0, 0));
@@ -347,7 +345,6 @@ fn check_direction(
     }
 }
 
-/// The changes that a request allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FeatureUpgradeType {
     Upgrade,

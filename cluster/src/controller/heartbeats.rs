@@ -22,7 +22,6 @@ const STOPS: i8 = 1;
 pub struct BrokerHeartbeat {
     pub id: NodeId,
     pub epoch: BrokerEpoch,
-    /// The offset of the last metadata record that the broker has read.
     pub metadata_offset: Offset,
     pub wants_fence: bool,
     pub wants_shut_down: bool,

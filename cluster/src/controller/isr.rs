@@ -16,7 +16,6 @@ use super::features::ELIGIBLE_LEADERS;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::metadata::image::{PartitionImage, TopicImage};
 
-/// A leader's proposal for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChange {
     pub topic_id: Uuid,

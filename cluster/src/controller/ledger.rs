@@ -29,9 +29,6 @@ pub struct AppendedBatch {
 
 impl AppendedBatch {
     /// Decodes a batch from the leader or from the log.
-    ///
-    /// # Errors
-    /// If a record is malformed.
     pub fn read(batch: &quorum::ReplicatedBatch) -> Result<Self, BadBatch> {
         let mut records = Vec::new();
         for one in Batches::new(&batch.bytes) {
@@ -76,7 +73,6 @@ impl MetadataLedger {
         &self.image
     }
 
-    /// The controller, which has replayed all appended batches.
     pub fn controller(&self) -> &Controller {
         &self.controller
     }
@@ -145,17 +141,12 @@ impl MetadataLedger {
         Ok(Some(changes))
     }
 
-    /// Rebuilds the controller from the image and the uncommitted batches.
     fn rebuild(&mut self) -> Result<(), ReplayError> {
         let image = (*self.image).clone();
         self.controller = Controller::new(self.node, self.static_values.clone(), image);
         self.uncommitted.iter().try_for_each(|batch| replay(&mut self.controller, batch))
     }
 
-    /// Checks the invariants.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self) {
         self.controller.check_invariants();
         let last = self.uncommitted.last().map(|batch| batch.end_offset.plus(-1));

@@ -172,10 +172,6 @@ impl Controller {
         }
     }
 
-    /// Checks the invariants.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self) {
         self.image.check_invariants();
         let ambiguous = self

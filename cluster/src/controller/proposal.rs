@@ -29,7 +29,6 @@ impl MetadataProposal {
         Ok(Self { records, values })
     }
 
-    /// The size of all encoded records in bytes.
     pub fn bytes(&self) -> usize {
         self.values.iter().map(Bytes::len).sum()
     }

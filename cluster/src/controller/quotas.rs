@@ -18,15 +18,12 @@ pub struct QuotaAlteration {
     pub changes: Vec<(Text, Option<f64>)>,
 }
 
-/// A condition on one part of an entity.
 #[derive(Clone, Debug)]
 pub struct QuotaFilter {
     pub entity_type: Text,
-    /// The condition on the entity name.
     pub wanted: QuotaMatch,
 }
 
-/// A condition on one component of an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuotaMatch {
     Name(Text),

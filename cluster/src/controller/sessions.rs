@@ -141,7 +141,6 @@ impl BrokerSessions {
             .is_some_and(|known| !known.is_inherited || known.metadata_offset != Offset::NONE)
     }
 
-    /// Returns whether the process of an unfenced broker has exited.
     pub fn has_ended(&self, id: NodeId) -> bool {
         self.brokers
             .get(&id)
@@ -185,9 +184,6 @@ impl BrokerSessions {
     }
 
     /// Checks the invariants, which hold after every update.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self, image: &MetadataImage) {
         assert_eq!(self.brokers.len(), image.brokers().len(), "exactly the registered brokers");
         for broker in image.brokers() {

@@ -42,7 +42,6 @@ pub struct NewToken {
     pub max_lifetime: Option<Duration>,
 }
 
-/// The result of a token operation, containing the updated token.
 pub type TokenDecision = ControllerDecision<Result<DelegationTokenRecord, ControllerError>>;
 
 /// Returns whether a token has expired and can no longer be used to authenticate.
@@ -260,7 +259,6 @@ mod tests {
             self.0.replay(base, LeaderEpoch(1), records).unwrap();
         }
 
-        /// When the token expires after a decision.
         fn apply(&mut self, decided: TokenDecision) -> Result<i64, ErrorCode> {
             self.replay(&decided.records);
             decided.response.map(|it| it.expiration_timestamp.0).map_err(|it| it.code)

@@ -23,7 +23,6 @@ use self::placement::KeyPlacement;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
-/// Identifies a request that is awaiting its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestTicket(pub u64);
 
@@ -130,7 +129,6 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
         outputs: &mut CoordinatorOutputs<Self>,
     );
 
-    /// Handles deadlines that have passed.
     fn tick(&mut self, now: ClockReading, outputs: &mut CoordinatorOutputs<Self>);
 
     /// When the next tick is due, if any.

@@ -23,7 +23,6 @@ const UUID_VERSION_BYTE: usize = 6;
 /// UUID version 8 (RFC 9562). Earlier releases and Apache Kafka create topic ids of version 4.
 const KAFKA_ONLY_UUID_VERSION: u8 = 8;
 
-/// How the hash of a key selects its partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyPlacement {
     /// By its absolute value, as in Apache Kafka.

@@ -47,7 +47,6 @@ pub enum FormationOutput {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClusterFormation {
     vote: FormationVote,
-    /// The last response of each server in the list.
     responses: Vec<BootstrapResponse>,
     /// The number of responses from each server since all servers became new nodes and none is the
     /// candidate.
@@ -65,7 +64,6 @@ impl ClusterFormation {
         self.vote
     }
 
-    /// Returns the last response of each server in the list.
     pub fn responses(&self) -> &[BootstrapResponse] {
         &self.responses
     }

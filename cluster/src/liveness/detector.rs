@@ -46,7 +46,6 @@ pub enum DetectorOutput {
     Unresponsive(NodeId),
 }
 
-/// Finds unresponsive peers.
 #[derive(Clone, Debug)]
 pub struct FailureDetector<R = DefaultDetectorRules> {
     peers: BTreeMap<NodeId, PeerState>,
@@ -86,7 +85,6 @@ impl<R: DetectorRules> FailureDetector<R> {
         self.deadline
     }
 
-    /// Applies an input and appends the outputs for the driver.
     pub fn step(
         &mut self,
         now: MonotonicTime,

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-/// The rules of a [`FailureDetector`](super::FailureDetector).
 pub trait DetectorRules {
     /// Whether a step that comes this long after its deadline shows that this node itself did not
     /// run, or that its clock jumped. The silence of peers until then proves nothing.

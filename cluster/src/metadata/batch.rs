@@ -26,7 +26,6 @@ use crate::quorum::{
 pub enum BadBatch {
     #[error("a metadata batch is damaged: {0}")]
     Damaged(String),
-    /// A record in it is malformed or of an unknown type.
     #[error("a metadata record cannot be read: {0}")]
     Record(MetadataRecordError),
 }
@@ -163,9 +162,6 @@ pub fn voters_value(voters: &VoterSet) -> Result<Bytes, EncodeError> {
 
 /// The control records of a batch that change the voters or `kraft.version`, each with its offset.
 /// Control records of unknown types are skipped.
-///
-/// # Errors
-/// [`BadBatch`] if a control record is corrupt.
 pub fn decode_control_records(
     batch: &Batch<'_>,
 ) -> Result<Vec<(Offset, MembershipRecord)>, BadBatch> {
@@ -212,9 +208,6 @@ fn voter_set(record: &VotersRecord) -> VoterSet {
 }
 
 /// Decodes the complete batches in a read or fetched buffer, ignoring a truncated batch at the end.
-///
-/// # Errors
-/// [`BadBatch`] if a checksum does not match or a control record is corrupt.
 pub fn decode_replicated_batches(bytes: &Bytes) -> Result<Vec<quorum::ReplicatedBatch>, BadBatch> {
     let mut found = Vec::new();
     let mut begin = 0;
@@ -235,9 +228,6 @@ pub fn decode_replicated_batches(bytes: &Bytes) -> Result<Vec<quorum::Replicated
 }
 
 /// The metadata records of a batch; none of a control batch.
-///
-/// # Errors
-/// [`BadBatch`] if a record cannot be decoded.
 pub fn decode_records(batch: &Batch<'_>) -> Result<Vec<MetadataRecord>, BadBatch> {
     batch.verify_crc().map_err(|error| BadBatch::Damaged(error.to_string()))?;
     if batch.attributes().is_control() {

@@ -46,7 +46,6 @@ pub enum ReplayError {
     Transaction,
 }
 
-/// The changes between two images.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetadataChanges {
     /// New and changed partitions, by topic id; all partitions of a new topic.

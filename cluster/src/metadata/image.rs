@@ -237,7 +237,6 @@ impl MetadataImage {
         self.quotas.get(entity).map(|quotas| &**quotas)
     }
 
-    /// The access control entries.
     pub fn acls(&self) -> &AclIndex {
         &self.acls
     }
@@ -278,7 +277,6 @@ impl MetadataImage {
         })
     }
 
-    /// Checks that the image is consistent, and panics if it is not.
     pub fn check_invariants(&self) {
         self.topics.check_invariants();
         self.names.check_invariants();

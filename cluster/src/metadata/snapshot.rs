@@ -32,7 +32,6 @@ use crate::sort::IndirectSort;
 
 const RECORDS_PER_BATCH: usize = 1024;
 
-/// The content of a checkpoint file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataSnapshot {
     pub image: MetadataImage,
@@ -211,9 +210,6 @@ pub fn write(
 }
 
 /// Decodes a snapshot file with this end offset and epoch.
-///
-/// # Errors
-/// [`BadSnapshot`] if the file cannot be used.
 pub fn read(
     file: &[u8],
     end_offset: Offset,

@@ -26,9 +26,6 @@ pub struct NamePattern(NFA);
 
 impl NamePattern {
     /// Compiles an expression in the syntax of the crate `regex`, for names of this alphabet.
-    ///
-    /// # Errors
-    /// [`PatternError`] if it is invalid, or exceeds the budget.
     pub fn compile(
         expression: &str,
         alphabet: Alphabet,

@@ -10,7 +10,6 @@ use crate::sort::IndirectSort;
 /// Disks whose utilisation differs by less than this fraction count as balanced.
 const WORTH_MOVING: f64 = 0.02;
 
-/// A log directory of a broker.
 #[derive(Clone, Debug, Default)]
 pub struct DiskState {
     pub path: String,

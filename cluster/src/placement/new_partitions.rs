@@ -12,7 +12,6 @@ use milena_protocol::ids::NodeId;
 use super::selection::{Rackless, next_replica};
 use super::snapshot::BrokerState;
 
-/// Why new partitions cannot be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlacementError {
     NoLiveBroker,
@@ -21,9 +20,6 @@ pub enum PlacementError {
 }
 
 /// Returns `factor` replicas for each of a topic's partitions with these indexes.
-///
-/// # Errors
-/// If the brokers do not suffice.
 pub fn place_partitions(
     brokers: &[BrokerState],
     indexes: Range<usize>,

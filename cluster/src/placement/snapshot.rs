@@ -6,7 +6,6 @@ use milena_protocol::partition::TopicPartition;
 
 use crate::metadata::image::MetadataImage;
 
-/// The brokers and partitions of a cluster at one time.
 #[derive(Debug)]
 pub struct ClusterSnapshot {
     pub brokers: Vec<BrokerState>,
@@ -38,7 +37,6 @@ pub struct OngoingReassignment {
     pub adding: Vec<NodeId>,
 }
 
-/// A change of a partition's replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMove {
     pub id: TopicPartition,

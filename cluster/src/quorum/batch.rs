@@ -26,7 +26,6 @@ pub enum BatchContent {
     /// effect together.
     Membership(QuorumMembership),
     Voters(VoterSet),
-    /// Encoded metadata records from the controller.
     Records(Vec<Bytes>),
 }
 

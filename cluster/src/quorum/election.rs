@@ -24,7 +24,6 @@ fn election_epoch(named: LeaderEpoch, is_pre_vote: bool) -> LeaderEpoch {
 }
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// Starts a pre-vote after the election deadline has passed.
     pub(super) fn start_pre_vote(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         if self.epoch() == LeaderEpoch(i32::MAX) {
             // The epoch cannot be raised any further.

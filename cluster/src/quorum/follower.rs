@@ -48,13 +48,11 @@ pub struct FollowedLeader {
     pub leader: NodeId,
     /// The leader's endpoints if they are not in the voter set.
     pub endpoints: Vec<QuorumEndpoint>,
-    /// The request or installation in progress.
     pub exchange: ReplicationPhase,
     /// The leader's high watermark, from the last response that accepted the fetch offset.
     pub high_watermark: Option<Offset>,
 }
 
-/// The request or installation in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationPhase {
     /// No request is in flight. The next fetch may be sent from this instant on.
@@ -62,7 +60,6 @@ pub enum ReplicationPhase {
     Fetching(InFlightRequest),
     Downloading {
         snapshot: SnapshotId,
-        /// The number of bytes received.
         position: u64,
         /// The request for the next chunk, or when to send it.
         pending: Result<InFlightRequest, MonotonicTime>,
@@ -72,7 +69,6 @@ pub enum ReplicationPhase {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InFlightRequest {
-    /// The correlation id that its response will carry.
     pub correlation: CorrelationId,
     pub give_up_at: MonotonicTime,
 }
@@ -93,7 +89,6 @@ impl FollowedLeader {
         }
     }
 
-    /// Abandons a request that has timed out.
     pub fn give_up(&mut self, now: MonotonicTime) {
         match &mut self.exchange {
             ReplicationPhase::Fetching(pending) if pending.give_up_at <= now => {

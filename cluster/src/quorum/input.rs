@@ -9,7 +9,6 @@ use super::message::{CorrelationId, QuorumMessage, SnapshotId};
 use super::state::QuorumState;
 use super::voters::{QuorumEndpoint, QuorumMembership, ReplicaKey};
 
-/// A message with its sender or receiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumEnvelope {
     /// The sender or receiver. Bootstrap servers are −2 and below; −1 is a client that is not a

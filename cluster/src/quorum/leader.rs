@@ -22,7 +22,6 @@ const MAX_OBSERVERS: usize = 10_000;
 pub struct QuorumLeader {
     me: ReplicaKey,
     pub epoch_start_offset: Offset,
-    /// The time from which the silence of voters is measured.
     listening_since: MonotonicTime,
     voters: BTreeMap<NodeId, ReplicaProgress>,
     observers: BTreeMap<ReplicaKey, ReplicaProgress>,
@@ -31,7 +30,6 @@ pub struct QuorumLeader {
     pub pending_epoch_notices: BTreeMap<NodeId, CorrelationId>,
     /// When BeginQuorumEpoch is sent again to voters that do not fetch.
     pub next_epoch_notice_at: MonotonicTime,
-    /// The change of voters that is not committed yet.
     pub change: Option<PendingVoterChange>,
 }
 
@@ -58,11 +56,9 @@ pub struct DelayedFetch {
     pub high_watermark: Option<Offset>,
     /// When it completes even without new data.
     pub deadline: MonotonicTime,
-    /// The maximum size of the response.
     pub max_bytes: usize,
 }
 
-/// A change of voters that is appended and not committed.
 #[derive(Clone, Debug)]
 pub struct PendingVoterChange {
     /// The offset of its record.
@@ -208,7 +204,6 @@ impl QuorumLeader {
         self.voters.get(&id).map_or(Uuid::ZERO, |known| known.key.directory_id)
     }
 
-    /// The voters that have not fetched since an instant.
     pub fn silent_voters(&self, since: MonotonicTime) -> Vec<ReplicaKey> {
         let is_silent =
             |known: &&ReplicaProgress| known.contact.is_none_or(|at| at.instant < since);
@@ -246,7 +241,6 @@ impl QuorumLeader {
         replicas.filter(is_live).filter_map(|known| known.high_watermark).min()
     }
 
-    /// Whether a replica had caught up within the last `span`.
     pub fn is_caught_up(&self, key: &ReplicaKey, now: MonotonicTime, span: Duration) -> bool {
         let caught_up = self.observers.get(key).and_then(|known| known.caught_up);
         caught_up.is_some_and(|at| now.since(at.instant) <= span)
@@ -261,7 +255,6 @@ impl QuorumLeader {
         self.waiting.insert(key, waiting)
     }
 
-    /// Removes and returns the delayed fetches that have new data or have timed out.
     pub fn take_ready_fetches(
         &mut self,
         log_end: Offset,
@@ -284,7 +277,6 @@ impl QuorumLeader {
         fetches.chain(self.change.and_then(|change| change.response)).collect()
     }
 
-    /// Forgets observers that have not fetched for [`OBSERVER_SESSION`].
     pub fn forget_observers(&mut self, now: MonotonicTime) {
         self.observers.retain(|_, known| {
             known.contact.is_some_and(|at| now.since(at.instant) < OBSERVER_SESSION)

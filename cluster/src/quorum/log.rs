@@ -22,7 +22,6 @@ pub struct EpochStart {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogGeneration(pub u64);
 
-/// How a replica's log relates to the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogComparison {
     /// It is a prefix of the leader's.
@@ -247,10 +246,6 @@ impl LogOutline {
         self.generation = generation;
     }
 
-    /// Checks the invariants.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self) {
         assert!(self.start <= self.flushed, "the log starts above its flushed end");
         assert!(self.flushed <= self.end, "flushed above the log end");

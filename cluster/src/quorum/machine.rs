@@ -54,7 +54,6 @@ pub struct RestoredMember {
 /// A member that follows the KRaft rules. Tests inject bugs by using other rules.
 pub type KraftMember = QuorumParticipant<KraftRules>;
 
-/// A member of the quorum: voter or observer.
 #[derive(Clone, Debug)]
 pub struct QuorumParticipant<R> {
     pub(super) me: Voter,
@@ -167,7 +166,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.state.leader_epoch
     }
 
-    /// The leader of the current epoch, if known.
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
             QuorumRole::Leader(_) => Some(self.me.key.id),
@@ -535,10 +533,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.installing = snapshot;
     }
 
-    /// Checks the invariants.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self) {
         self.log.check_invariants();
         if let Some(high_watermark) = self.high_watermark {

@@ -133,7 +133,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Whether this member can change the voters now.
     fn check_change(&self) -> Result<(), ErrorCode> {
         let QuorumRole::Leader(leader) = &self.role else {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);

@@ -47,13 +47,11 @@ pub enum QuorumMessage {
 pub enum QuorumRequest {
     Vote(VoteRequest),
     BeginQuorumEpoch(BeginQuorumEpochRequest),
-    /// Announces that a leader resigned.
     EndQuorumEpoch(EndQuorumEpochRequest),
     Fetch(FetchRequest),
     FetchSnapshot(FetchSnapshotRequest),
     AddVoter(AddVoterRequest),
     RemoveVoter(RemoveVoterRequest),
-    /// Changes a voter's endpoints or versions.
     UpdateVoter(UpdateVoterRequest),
     DescribeQuorum,
 }
@@ -127,7 +125,6 @@ pub struct BeginQuorumEpochRequest {
     pub endpoints: Vec<QuorumEndpoint>,
 }
 
-/// A leader's announcement that it resigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndQuorumEpochRequest {
     pub leader: NodeId,
@@ -149,7 +146,6 @@ pub struct FetchRequest {
     pub high_watermark: Option<Offset>,
     /// How long the leader may delay the response when it has nothing new.
     pub max_wait: Duration,
-    /// The maximum size of the response.
     pub max_bytes: usize,
 }
 
@@ -180,7 +176,6 @@ pub struct FetchSnapshotRequest {
     pub epoch: LeaderEpoch,
     pub snapshot: SnapshotId,
     pub position: u64,
-    /// Upper bound on the bytes of the chunk.
     pub max_bytes: usize,
 }
 

@@ -26,9 +26,7 @@ use crate::time::MonotonicTime;
 pub enum QuorumRole {
     /// A voter that knows no leader and waits.
     Unattached(UnattachedVoter),
-    /// A voter that sends pre-votes.
     Prospective(ProspectiveVoter),
-    /// A voter that requests votes.
     Candidate(ElectionCandidate),
     Leader(Box<QuorumLeader>),
     Follower(QuorumFollower),
@@ -111,17 +109,13 @@ impl UnattachedVoter {
     }
 }
 
-/// A voter that sends pre-votes.
 #[derive(Clone, Debug)]
 pub struct ProspectiveVoter {
-    /// The responses so far.
     pub tally: VoteTally,
 }
 
-/// A voter that requests votes.
 #[derive(Clone, Debug)]
 pub struct ElectionCandidate {
-    /// The responses so far.
     pub tally: VoteTally,
 }
 
@@ -129,7 +123,6 @@ pub struct ElectionCandidate {
 /// because records that it had not synced may be lost.
 #[derive(Clone, Debug)]
 pub struct ResignedLeader {
-    /// When it starts the next election.
     pub election_deadline: MonotonicTime,
     /// Voters that have not acknowledged the resignation, with the correlation id of the request.
     pub unacknowledged: BTreeMap<NodeId, CorrelationId>,
@@ -152,7 +145,6 @@ impl ElectionCandidate {
 
 #[derive(Clone, Debug)]
 pub struct VoteTally {
-    /// When the election times out.
     pub deadline: MonotonicTime,
     granted: Vec<NodeId>,
     refused: Vec<NodeId>,

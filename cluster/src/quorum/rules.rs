@@ -13,7 +13,6 @@ use super::voters::ReplicaKey;
 pub type LogEnd = (LeaderEpoch, Offset);
 
 pub trait QuorumRules {
-    /// The size of a majority among this many voters.
     fn majority(voters: usize) -> usize {
         voters / 2 + 1
     }
@@ -52,7 +51,6 @@ pub trait QuorumRules {
         changed_at.is_none_or(|offset| high_watermark > Some(offset))
     }
 
-    /// Returns whether a response matches the request in flight.
     fn is_response(awaited: CorrelationId, received: CorrelationId) -> bool {
         awaited == received
     }
@@ -76,7 +74,6 @@ pub trait QuorumRules {
     }
 }
 
-/// The rules of KRaft, unchanged.
 #[derive(Clone, Copy, Debug)]
 pub enum KraftRules {}
 

@@ -82,7 +82,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Requests the next chunk if one is due.
     pub(super) fn fetch_snapshot_chunk(
         &mut self,
         now: ClockReading,
@@ -181,7 +180,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Downloads the snapshot again from the start.
     pub(super) fn snapshot_damaged(&mut self, now: ClockReading, snapshot: SnapshotId) {
         assert_eq!(self.installing(), Some(snapshot), "not the snapshot being installed");
         self.set_installing(None);

@@ -96,9 +96,6 @@ impl QuorumState {
     }
 
     /// Parses the text of the file.
-    ///
-    /// # Errors
-    /// [`BadQuorumState`] if it is corrupt.
     pub fn parse(text: &str) -> Result<Self, BadQuorumState> {
         let mut json: QuorumStateJson = serde_json::from_str(text).map_err(|_| BadQuorumState)?;
         let is_known = (0..=DATA_VERSION).contains(&json.data_version);

@@ -12,7 +12,6 @@ use super::rules::QuorumRules;
 use crate::time::ClockReading;
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// Applies an input and appends the outputs for the driver.
     pub fn step(&mut self, now: ClockReading, input: QuorumInput, outputs: &mut Vec<QuorumOutput>) {
         let is_end =
             matches!(input, QuorumInput::SnapshotInstalled(..) | QuorumInput::SnapshotDamaged(_));

@@ -10,7 +10,6 @@ use crate::time::MonotonicTime;
 /// to remove a voter.
 const STEP_DOWN_DELAY: Duration = Duration::from_secs(2);
 
-/// The voters, as the leader sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterSnapshot {
     pub voters: Vec<NodeId>,

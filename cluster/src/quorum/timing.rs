@@ -20,13 +20,10 @@ pub struct QuorumTimeouts {
     pub fetch_timeout: Duration,
     /// A request times out after this long without a response.
     pub request_timeout: Duration,
-    /// The backoff before a rejected request is retried.
     pub retry_backoff: Duration,
     /// How long a leader delays a fetch when it has nothing new.
     pub fetch_max_wait: Duration,
-    /// The maximum size of a fetch response.
     pub fetch_max_bytes: usize,
-    /// Upper bound on the bytes of a snapshot chunk.
     pub snapshot_max_bytes: usize,
     /// Upper bound on the wait after a lost election. Below one slot per voter the ranks lose their
     /// order, and elections are split more often.

@@ -32,7 +32,6 @@ pub struct QuorumEndpoint {
     pub port: u16,
 }
 
-/// A voter with its endpoints and supported versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
     pub key: ReplicaKey,
@@ -175,7 +174,6 @@ impl VoterHistory {
         self.sets.insert(offset, voters);
     }
 
-    /// Reverts changes at or above this end offset.
     pub fn truncate(&mut self, end_offset: Offset) {
         self.versions.split_off(&end_offset);
         self.sets.split_off(&end_offset);

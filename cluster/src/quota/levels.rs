@@ -9,11 +9,8 @@ use super::kind::QuotaKind;
 use crate::metadata::image::{MetadataImage, QuotaEntity};
 
 pub const USER: &str = "user";
-/// The entity type of client ids.
 pub const CLIENT_ID: &str = "client-id";
-/// The entity type of IP addresses.
 pub const IP: &str = "ip";
-/// The key of the quota for IP addresses.
 pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,7 +50,6 @@ struct UserQuotas {
     all_clients: Option<f64>,
 }
 
-/// A value for each name, with a default for all other names.
 #[derive(Clone, Debug, PartialEq)]
 struct ByName<T> {
     named: BTreeMap<Text, T>,

@@ -65,7 +65,6 @@ enum ProposalStatus {
     /// None is in flight.
     #[default]
     Idle,
-    /// It is waiting for the controller's response.
     Sent,
     /// It failed; the next attempt may start at this instant.
     WaitingToRetry(MonotonicTime),

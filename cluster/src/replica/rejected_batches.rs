@@ -39,7 +39,6 @@ pub struct NamedPartition<'a> {
     pub index: PartitionIndex,
 }
 
-/// The sequence range of one batch of an idempotent producer.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchSequences {
     producer: (ProducerId, ProducerEpoch),
@@ -65,7 +64,6 @@ impl BatchSequences {
 }
 
 impl RejectedBatches {
-    /// Whether a producer resends a batch that gets this error.
     pub fn is_retried(code: ErrorCode) -> bool {
         // The protocol counts a bad checksum as retriable, but librdkafka abandons such a batch.
         code.is_retriable() && code != ErrorCode::CORRUPT_MESSAGE

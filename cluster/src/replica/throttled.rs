@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
-/// The partitions of a topic whose replicas on one broker are throttled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ThrottledPartitions {
     #[default]

@@ -83,7 +83,6 @@ pub struct PendingAppend {
     pub leader: NodeId,
     pub high_watermark: Offset,
     pub log_end_offset: Offset,
-    /// Whether the follower's log has no records.
     pub is_log_empty: bool,
 }
 

@@ -44,7 +44,6 @@ pub enum Change {
     AddPage { page: ManifestPage },
 }
 
-/// Why a change cannot be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// Another writer has claimed the manifest.

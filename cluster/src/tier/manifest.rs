@@ -55,7 +55,6 @@ impl TierObject {
     }
 }
 
-/// The first offset of a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EpochStart {
     pub epoch: LeaderEpoch,
@@ -78,7 +77,6 @@ pub struct ManifestPage {
     pub end_offset: Offset,
 }
 
-/// What the bucket holds of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Manifest {
     pub partition: TierPartition,
@@ -154,9 +152,6 @@ impl Manifest {
     }
 
     /// Checks the invariants.
-    ///
-    /// # Errors
-    /// The first one that does not hold.
     pub fn check_invariants(&self) -> Result<(), &'static str> {
         let require = |holds: bool, otherwise| if holds { Ok(()) } else { Err(otherwise) };
         require(Offset::ZERO <= self.log_start, "the log start is negative")?;

@@ -40,7 +40,6 @@ pub struct SavedCluster {
     pub metadata: SavedMetadata,
 }
 
-/// An offset that a consumer group has committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SavedOffset {
     pub group: Text,

@@ -60,7 +60,6 @@ impl SavedTopic {
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
-    /// Whether its cleanup policy includes compaction.
     pub fn is_compacted(&self) -> bool {
         let key = topic_keys::CLEANUP_POLICY.name();
         self.overrides.get(key).or(self.inherited.get(key)).is_some_and(|it| it.contains("compact"))

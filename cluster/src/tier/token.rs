@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use crate::time::MonotonicTime;
 
-/// The most ids that a directory remembers.
 const MAX_IDS: usize = 16;
 
 /// What the bucket holds for one node.

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::registry::{JoinTokenEntry, NodeEntry, NodeReport, RotationStage, TrustRegistry};
 
-/// The most join tokens that have not expired.
 pub const MAX_JOIN_TOKENS: usize = 1000;
 
 /// What the registry says about a certificate of the cluster's CA.
@@ -17,7 +16,6 @@ pub enum NodeStanding {
     Revoked,
 }
 
-/// A node that presents a join token.
 #[derive(Clone, Debug)]
 pub struct JoinRequest {
     /// The hash of the token's secret.
@@ -28,10 +26,8 @@ pub struct JoinRequest {
     pub node_id: Option<i32>,
 }
 
-/// Why a node cannot join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinRejection {
-    /// The registry has no such token.
     #[error(
         "the token is not valid in this cluster, or was revoked by a CA rotation or together with \
          the node or password that created it; create another one with `milena cluster token`"
@@ -82,7 +78,6 @@ impl NodeEntry {
         self.key.iter().chain(&self.previous_key)
     }
 
-    /// Whether the node has reported that it uses its registered key.
     pub(super) fn has_confirmed_key(&self) -> bool {
         self.key.as_ref() == Some(&self.report.key)
     }
@@ -115,7 +110,6 @@ impl TrustRegistry {
         true
     }
 
-    /// Revokes the unused join tokens of the principals that `is_revoked`.
     pub fn revoke_tokens_of(&mut self, is_revoked: impl Fn(&str) -> bool) {
         self.tokens.retain(|_, token| {
             token.used_for.is_some()

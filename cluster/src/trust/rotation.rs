@@ -34,7 +34,6 @@ pub struct NewCa {
     pub is_transparent: bool,
 }
 
-/// Why a rotation cannot begin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RotationRejection {
     /// The cluster has no registry.
@@ -118,7 +117,6 @@ impl TrustRegistry {
         }
     }
 
-    /// Lets a rotation that waits for clients continue.
     pub fn confirm_clients(&mut self) {
         if let Some(ca) = &mut self.ca {
             ca.waits_for_clients = false;

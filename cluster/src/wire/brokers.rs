@@ -107,9 +107,6 @@ impl ControllerApi for BrokerRegistrationRequest {
 }
 
 /// The broker epoch that the controller assigned.
-///
-/// # Errors
-/// The controller's error.
 pub fn broker_epoch(response: &BrokerRegistrationResponse) -> Result<BrokerEpoch, ErrorCode> {
     checked(response.error_code, response.broker_epoch)
 }
@@ -142,9 +139,6 @@ impl BrokerHeartbeat {
 
 impl HeartbeatAnswer {
     /// Decodes a heartbeat response.
-    ///
-    /// # Errors
-    /// The controller's error.
     pub fn in_response(response: &BrokerHeartbeatResponse) -> Result<Self, ErrorCode> {
         let reply = Self {
             is_caught_up: response.is_caught_up,
@@ -229,7 +223,6 @@ impl ControllerApi for UnregisterControllerRequest {
     }
 }
 
-/// The request for a block of producer ids (KIP-730).
 pub fn producer_ids_request(
     broker_id: NodeId,
     broker_epoch: BrokerEpoch,

@@ -36,7 +36,6 @@ const NAMES_PROTOCOL: i16 = 5;
 
 pub(super) type GroupOutputs = Vec<CoordinatorOutput<Reply, GroupEffect>>;
 
-/// The coordinator of the groups in one partition of `__consumer_offsets`.
 #[derive(Debug)]
 pub struct GroupCoordinator {
     pub(super) settings: Arc<GroupSettings>,

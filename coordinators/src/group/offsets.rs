@@ -20,7 +20,6 @@ pub struct StoredOffset {
 #[derive(Clone, Debug, Default)]
 pub struct GroupOffsets {
     groups: BTreeMap<Text, BTreeMap<TopicPartition, StoredOffset>>,
-    /// The offsets that are committed in each producer's open transaction.
     pending_transactional_offsets:
         BTreeMap<ProducerIdentity, BTreeMap<(Text, TopicPartition), StoredOffset>>,
 }

@@ -111,7 +111,6 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Deletes the offsets of deleted topics.
     pub(super) fn forget_topics(&self, topics: &[Text], outputs: &mut GroupOutputs) {
         self.forget_where(|place, _| topics.contains(&place.topic), outputs);
     }

@@ -159,13 +159,11 @@ impl GroupRegistry {
         Some(result)
     }
 
-    /// Returns the groups whose deadline has passed.
     pub(super) fn due(&self, now: MonotonicTime) -> Vec<Text> {
         let due = self.due.iter().take_while(|(at, _)| *at <= now);
         due.map(|(_, id)| id.clone()).collect()
     }
 
-    /// Returns the earliest deadline of any group.
     pub(super) fn next_due_at(&self) -> Option<MonotonicTime> {
         self.due.first().map(|(at, _)| *at)
     }

@@ -69,7 +69,6 @@ pub enum GroupRequest {
     DeleteOffsets(OffsetDeleteRequest),
     /// DescribeGroups for one group.
     Describe(GroupRequestContext, Text),
-    /// ListGroups with these states and types.
     List {
         /// States, in any case; empty for all.
         states: Vec<Text>,

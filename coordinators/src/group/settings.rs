@@ -39,7 +39,6 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// The effective settings of a consumer group, with its own overrides.
     pub fn of_consumer_group(
         &self,
         id: &str,
@@ -57,7 +56,6 @@ impl GroupSettings {
         consumer::ConsumerGroupSettings { membership, ..self.consumer.clone() }
     }
 
-    /// The effective settings of a share group, with its own overrides.
     pub fn of_share_group(&self, id: &str, image: &MetadataImage) -> share::ShareGroupSettings {
         let keys = MembershipKeys {
             session_timeout: group_keys::SHARE_SESSION_TIMEOUT_MS,
@@ -71,7 +69,6 @@ impl GroupSettings {
         share::ShareGroupSettings { membership, ..self.share.clone() }
     }
 
-    /// The effective settings of a streams group, with its own overrides.
     pub fn of_streams_group(
         &self,
         id: &str,

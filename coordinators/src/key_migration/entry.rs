@@ -9,11 +9,9 @@ pub enum LogEntry<'a> {
         record: ReplayedRecord<'a>,
         /// The base offset of its batch, which compaction preserves.
         batch_offset: Offset,
-        /// When it was first written.
         timestamp: Timestamp,
     },
     Marker {
-        /// The producer whose transaction ends.
         producer: ProducerIdentity,
         is_commit: bool,
     },

@@ -34,7 +34,6 @@ pub(super) fn is_copy(producer: ProducerIdentity) -> bool {
     producer.id.0 >= COPY_BIT
 }
 
-/// The state of the migration in a target partition.
 #[derive(Clone, Debug, Default)]
 pub struct CopyProgress {
     is_copied: bool,
@@ -54,7 +53,6 @@ impl CopyProgress {
         }
     }
 
-    /// Whether the log has the completion record.
     pub fn is_copied(&self) -> bool {
         self.is_copied
     }

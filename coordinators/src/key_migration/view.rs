@@ -27,7 +27,6 @@ pub struct MovedKeys {
     pub(super) partition_count: usize,
     /// The latest committed record of each key, including tombstones.
     pub(super) committed: BTreeMap<Bytes, Version>,
-    /// The records of open transactions.
     pending: BTreeMap<ProducerIdentity, BTreeMap<Bytes, Version>>,
 }
 

@@ -64,9 +64,6 @@ pub fn dead_letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<T
 }
 
 /// Resolves the destination of a group's dead letters, or `None` if they are disabled.
-///
-/// # Errors
-/// If the topic cannot be used for dead letters.
 pub fn letter_route(
     resolver: &ConfigResolver<'_>,
     group: &str,

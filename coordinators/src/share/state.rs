@@ -69,7 +69,6 @@ impl DeliveryState {
     }
 }
 
-/// The same state for a range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateBatch {
     pub first: Offset,
@@ -96,7 +95,6 @@ pub struct ShareState {
 }
 
 impl ShareState {
-    /// Returns the summary that administrators can request.
     pub fn summary(&self) -> ShareStateSummary {
         ShareStateSummary {
             state_epoch: self.state_epoch,
@@ -119,7 +117,6 @@ pub struct ShareStateSummary {
     pub delivery_complete_count: Option<i32>,
 }
 
-/// An incremental change that a leader writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareStateChange {
     /// As in the state that the leader has read.

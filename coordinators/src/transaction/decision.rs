@@ -8,7 +8,6 @@ use super::metadata::{LAST_EPOCH, TransactionMetadata};
 use super::request::TransactionResponse;
 use super::settings::TransactionSettings;
 
-/// The state on which a request is decided.
 pub(super) struct TransactionContext<'a> {
     pub(super) now: Timestamp,
     pub(super) settings: &'a TransactionSettings,

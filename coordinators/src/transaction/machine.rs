@@ -50,7 +50,6 @@ const FAILED_APPEND_BACKOFF: Duration = Duration::from_secs(1);
 
 pub type TransactionCoordinator = TransactionMachine<KafkaTransactionRules>;
 
-/// The coordinator of the transactional ids in one partition of `__transaction_state`.
 #[derive(Debug)]
 pub struct TransactionMachine<R> {
     settings: TransactionSettings,
@@ -68,7 +67,6 @@ pub struct TransactionMachine<R> {
     rules: PhantomData<fn() -> R>,
 }
 
-/// The state of a transactional id in memory.
 #[derive(Debug)]
 struct TransactionEntry {
     transaction: TransactionMetadata,
@@ -167,7 +165,6 @@ impl<R: TransactionRules> TransactionMachine<R> {
         self.entries.iter().map(|(id, entry)| (id, &entry.transaction))
     }
 
-    /// The number of requests that wait for markers.
     pub fn waiting_count(&self) -> usize {
         self.waits.len()
     }

@@ -20,7 +20,6 @@ use super::rules::TransactionRules;
 pub(super) const MARKER_REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before the first failed marker is written again; it doubles each time.
 const FIRST_RETRY: Duration = Duration::from_millis(20);
-/// Upper bound on that delay.
 const LAST_RETRY: Duration = Duration::from_secs(1);
 const RETRIES_UNTIL_LAST: u32 = 6;
 
@@ -32,7 +31,6 @@ pub(super) const FIRST_ATTEMPT: u32 = 1;
 #[derive(Clone, Debug)]
 pub(super) struct PendingMarkers {
     decision: Offset,
-    /// The number of attempts so far.
     attempts: u32,
     pub(super) remaining: BTreeSet<TopicPartition>,
     /// The partitions of [`Self::remaining`] with an attempt in flight, and its number.
@@ -93,7 +91,6 @@ impl PendingMarkers {
         (!partitions.is_empty()).then(|| self.begin(coordinator_epoch, partitions))
     }
 
-    /// Starts another attempt for all remaining partitions.
     pub(super) fn retry_all(
         &mut self,
         coordinator_epoch: LeaderEpoch,

@@ -31,7 +31,6 @@ pub struct TransactionMetadata {
     pub partitions: BTreeSet<TopicPartition>,
     /// When the transaction started; −1 if there is none.
     pub started_at: Timestamp,
-    /// The time of the last change.
     pub updated_at: Timestamp,
     /// The transaction version of the client that made the last change.
     pub client_version: i16,
@@ -86,7 +85,6 @@ impl TransactionMetadata {
         }
     }
 
-    /// Assigns a producer id and epoch to a new or returning producer.
     pub(super) fn with_new_producer(
         &self,
         producer: ProducerIdentity,

@@ -29,7 +29,6 @@ pub enum TransactionRequest {
     Report(MarkerReport),
 }
 
-/// A request that may have to wait for markers.
 #[derive(Clone, Debug)]
 pub struct DeferrableRequest {
     pub version: i16,
@@ -92,7 +91,6 @@ pub struct TransactionMarkers {
     pub partitions: BTreeSet<TopicPartition>,
 }
 
-/// The results of some or all markers of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkerReport {
     pub transactional_id: Text,

@@ -47,9 +47,6 @@ impl TransactionState {
     }
 
     /// Returns the state with this name, or `None` if no transaction is ever reported in it.
-    ///
-    /// # Errors
-    /// If there is no state with this name.
     pub fn from_name(name: &str) -> Result<Option<Self>, UnknownState> {
         let state = TABLE.iter().find(|row| row.2 == name).map(|row| row.0);
         if state.is_none() && !UNSEEN.contains(&name) {

@@ -14,7 +14,6 @@ pub trait DesignModel: Model {
 
     fn design(&self) -> String;
 
-    /// Describes the explored scope, for reports.
     fn scope(&self) -> String;
 
     /// Returns the property that a faulty design violates, or `None` for the correct design.
@@ -32,10 +31,7 @@ pub enum ModelVerdict {
     },
     /// No property is violated, but an event that must be possible never happens, so the model
     /// proves less than it claims.
-    Vacuous {
-        /// The event that never happens.
-        property: &'static str,
-    },
+    Vacuous { property: &'static str },
 }
 
 #[derive(Clone, Debug)]
@@ -95,9 +91,6 @@ impl Display for ExplorationReport {
 }
 
 /// Explores a model breadth first, so that counterexamples are short.
-///
-/// # Panics
-/// When the model panics.
 pub fn check<M>(model: M, threads: usize) -> ExplorationReport
 where
     M: DesignModel + Send + Sync + 'static,

@@ -28,9 +28,7 @@ use stateright::{Model, Property};
 use crate::check::DesignModel;
 use crate::log::{Log, Record};
 
-/// The maximum number of voters in a scope.
 const MAX_VOTERS: usize = 5;
-/// The maximum number of epochs in a scope.
 const MAX_EPOCHS: usize = 6;
 
 const ONE_LEADER: &str = "an epoch has one leader";
@@ -45,7 +43,6 @@ const SOME_CHANGE: &str = "a change of voters commits";
 /// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionDesign {
-    /// The rules of KRaft.
     Permission,
     /// A voter votes for a candidate whose log lacks records that its own has.
     StaleLogVote,
@@ -88,7 +85,6 @@ pub struct ElectionModel {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum QuorumRole {
-    /// Follows a leader, or knows none.
     Follower,
     Candidate,
     Leader,
@@ -156,9 +152,7 @@ pub struct ElectionState {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionAction {
-    /// The node becomes a candidate.
     Stand(u8),
-    /// The node receives a vote request.
     Vote(u8, QuorumMessage),
     /// The node has enough votes and becomes the leader.
     Lead(u8),

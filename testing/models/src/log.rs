@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-/// The maximum number of records in a log.
 const CAPACITY: usize = 6;
 
 /// A record, which consists of its leader epoch and a value.
@@ -14,7 +13,6 @@ pub struct Record {
     pub value: u8,
 }
 
-/// A log that starts at offset 0.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Log {
     end_offset: u8,
@@ -23,7 +21,6 @@ pub struct Log {
 }
 
 impl Log {
-    /// Returns the offset after the last record.
     pub fn end_offset(&self) -> u8 {
         self.end_offset
     }

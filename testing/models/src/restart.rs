@@ -54,7 +54,6 @@ pub struct RestartModel {
     pub scope: RestartScope,
 }
 
-/// A step of the broker or its machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestartAction {
     Start,
@@ -105,7 +104,6 @@ struct Process {
     checked: Option<[bool; LOGS]>,
 }
 
-/// The state of the machine, the directory and the broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct RestartState {
     mount: Mount,

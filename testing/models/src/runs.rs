@@ -13,7 +13,6 @@ use crate::restart::{RestartDesign, RestartModel, RestartScope};
 use crate::tier::{TierDesign, TierModel, TierScope};
 use crate::transaction::{self, TransactionModel};
 
-/// The size of the scopes for the correct designs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExplorationSize {
     /// Takes seconds; for `cargo test`.
@@ -356,7 +355,6 @@ pub fn restarts(size: ExplorationSize) -> Vec<RestartModel> {
         .to_vec()
 }
 
-/// Returns the faulty models of the loss witness.
 pub fn wrong_restarts() -> Vec<RestartModel> {
     let scope = RestartScope { has_unique_mounts: false, has_file_system_id: true, changes: 1 };
     [
@@ -375,7 +373,6 @@ pub fn wrong_restarts() -> Vec<RestartModel> {
     .to_vec()
 }
 
-/// Returns the models of Ben-Or's consensus with the correct rules.
 pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
     let rounds = if size == ExplorationSize::Large { 3 } else { 2 };
     let right = |coin| ConsensusModel {
@@ -402,7 +399,6 @@ fn three_voters() -> consensus::ConsensusScope {
     consensus::ConsensusScope { voters: 3, faults: 1, rounds: 2 }
 }
 
-/// Returns the models of tiered storage with the correct rules.
 pub fn tiers(size: ExplorationSize) -> Vec<TierModel> {
     let two = two_tiered_leaders();
     let mut scopes = vec![two];

@@ -39,7 +39,6 @@ const CONCURRENT_REQUESTS: usize = 64;
 const EPOCH_MARGIN: i32 = 10_000;
 const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
 
-/// Whether [`prepare_restore`] changes the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreMode {
     DryRun,

@@ -17,7 +17,6 @@ use crate::presence::first_lost_object;
 use crate::read::TierReader;
 use crate::store::Store;
 
-/// How much of each object is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VerifyDepth {
     /// That it exists and is large enough, and that the oldest is not archived. This takes three

@@ -10,7 +10,6 @@ use crate::format::backup::{self, SavedTree};
 use crate::layout::{TREES, tree_key};
 use crate::store::{Condition, Store, Version};
 
-/// What the bucket holds of a cluster's tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TreeCheck {
     /// The cluster has no tree.

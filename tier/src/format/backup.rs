@@ -21,7 +21,6 @@ const CHECKPOINTS: Magic = *b"MLTK";
 const PLAN: Magic = *b"MLTR";
 const TREE: Magic = *b"MLTZ";
 
-/// The ZooKeeper tree in the bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedTree {
     /// The topic whose log has yielded it.

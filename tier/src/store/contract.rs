@@ -40,7 +40,6 @@ pub struct Listing {
 /// An object store. Keys are paths with `/`. A write is atomic, and is durable and visible to all
 /// readers when it returns. Every request ends in bounded time.
 pub trait Store: fmt::Debug + Send + Sync {
-    /// Reads a whole object.
     fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)>;
 
     /// Reads a range that is not empty. Returns fewer bytes if the object ends within it.

@@ -19,7 +19,6 @@ pub struct RequestCounts {
     pub bytes: u64,
 }
 
-/// The totals since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreCounts {
     pub get: RequestCounts,

@@ -64,7 +64,6 @@ impl MemoryStore {
         *self.plan.lock() = Some(Box::new(plan));
     }
 
-    /// Ends the injection of faults.
     pub fn heal(&self) {
         *self.plan.lock() = None;
     }

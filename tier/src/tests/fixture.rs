@@ -61,7 +61,6 @@ pub(super) async fn claimed() -> (Arc<MemoryStore>, TierWriter) {
     (store.clone(), claim(store, 0).await.unwrap())
 }
 
-/// Reads from the log start to the end.
 pub(super) async fn read_all(
     reader: &TierReader,
     manifest: &Manifest,

@@ -13,7 +13,6 @@ use crate::layout::{self, DAMAGE_MARK};
 use crate::presence::{object_sizes, size_fault};
 use crate::store::Condition;
 
-/// What the listing of a partition's folder shows.
 #[derive(Debug)]
 pub struct FolderCheck {
     /// The objects that are missing or truncated.

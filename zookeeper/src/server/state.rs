@@ -34,15 +34,12 @@ pub struct ServerSettings {
     pub super_digest: Option<String>,
     /// How often empty containers and expired TTL nodes are deleted.
     pub container_check_interval_ms: u64,
-    /// The limit on the tree's estimated memory.
     pub max_tree_bytes: usize,
-    /// The limit on the estimated memory of all watches.
     pub max_watch_bytes: usize,
     /// A snapshot starts when the log exceeds twice the size of one by this much.
     pub snapshot_threshold_bytes: usize,
 }
 
-/// The other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
     /// Its address, which `ip` ACLs match.
@@ -188,9 +185,6 @@ impl Server {
     }
 
     /// Checks the invariants. It visits the whole tree, so it is for tests and simulations.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self) {
         self.tree.check_invariants(self.zxids.latest);
         self.sessions.check_invariants();

@@ -16,7 +16,6 @@ use crate::wire::{
 /// Imported zxids must leave enough epochs for the future.
 const MAX_IMPORTED_ZXID: i64 = 1 << 62;
 
-/// The result of one successful operation.
 enum Outcome {
     Empty,
     Created(Arc<str>, Stat),

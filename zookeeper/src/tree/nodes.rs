@@ -186,7 +186,6 @@ impl Tree {
         self.ephemerals.get(&session).into_iter().flat_map(|owned| &owned.paths)
     }
 
-    /// Returns the ephemeral nodes of a session whose paths start with `prefix`.
     pub fn ephemerals_with_prefix(&self, session: i64, prefix: &str) -> Vec<&str> {
         let Some(owned) = self.ephemerals.get(&session) else { return Vec::new() };
         let paths = owned.paths.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));

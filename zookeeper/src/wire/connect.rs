@@ -33,9 +33,6 @@ impl<'a> ConnectRequest<'a> {
     }
 
     /// Decodes the body of a frame.
-    ///
-    /// # Errors
-    /// When it is truncated.
     pub fn decode(frame: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(frame);
         let _protocol_version = reader.int()?;

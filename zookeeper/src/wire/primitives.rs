@@ -14,11 +14,7 @@ pub enum DecodeError {
     Truncated,
     /// A frame's length is negative or above the limit.
     #[error("a frame of {length} bytes is outside the limit of {limit} bytes")]
-    FrameLength {
-        length: i32,
-        /// The largest accepted length.
-        limit: usize,
-    },
+    FrameLength { length: i32, limit: usize },
     /// The opcode is unknown, or not valid at the top level of a request.
     #[error("opcode {0} is not supported")]
     UnknownOpcode(i32),
@@ -82,12 +78,10 @@ impl<'a> Reader<'a> {
         Ok(self.array()? != [0])
     }
 
-    /// Reads four bytes.
     pub fn int(&mut self) -> Result<i32, DecodeError> {
         self.array().map(i32::from_be_bytes)
     }
 
-    /// Reads eight bytes.
     pub fn long(&mut self) -> Result<i64, DecodeError> {
         self.array().map(i64::from_be_bytes)
     }
@@ -126,7 +120,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Appends fields to a buffer.
 #[derive(Debug)]
 pub struct Writer<'a> {
     out: &'a mut BytesMut,
@@ -156,12 +149,10 @@ impl<'a> Writer<'a> {
         self.raw(&[u8::from(value)])
     }
 
-    /// Writes four bytes.
     pub fn int(&mut self, value: i32) -> &mut Self {
         self.raw(&value.to_be_bytes())
     }
 
-    /// Writes eight bytes.
     pub fn long(&mut self, value: i64) -> &mut Self {
         self.raw(&value.to_be_bytes())
     }

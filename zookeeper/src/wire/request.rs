@@ -17,9 +17,6 @@ pub struct RequestHeader {
 
 impl RequestHeader {
     /// Splits a frame into its header and the request's body.
-    ///
-    /// # Errors
-    /// When the frame is shorter than a header.
     pub fn decode(frame: &[u8]) -> Result<(Self, &[u8]), DecodeError> {
         let mut reader = Reader::new(frame);
         Ok((Self { xid: reader.int()?, opcode: reader.int()? }, reader.rest()))

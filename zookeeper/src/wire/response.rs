@@ -20,9 +20,6 @@ pub struct ResponseHeader {
 
 impl ResponseHeader {
     /// Splits a frame into its header and the response's body.
-    ///
-    /// # Errors
-    /// When the frame is shorter than a header.
     pub fn decode(frame: &[u8]) -> Result<(Self, &[u8]), DecodeError> {
         let mut reader = Reader::new(frame);
         let (xid, zxid) = (reader.int()?, reader.long()?);
@@ -83,9 +80,6 @@ impl<'a> Response<'a> {
     }
 
     /// Decodes what follows a header without an error. `opcode` is that of the request.
-    ///
-    /// # Errors
-    /// When the body is malformed.
     pub fn decode(opcode: Opcode, body: &'a [u8]) -> Result<Self, DecodeError> {
         Self::read(opcode, &mut Reader::new(body))
     }

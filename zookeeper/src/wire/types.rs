@@ -83,7 +83,6 @@ impl<'a> Acl<'a> {
     pub const DELETE: i32 = 8;
     pub const ADMIN: i32 = 16;
     pub const ALL: i32 = 31;
-    /// Permits everything to everyone.
     pub const OPEN: Acl<'static> = Acl { permissions: Self::ALL, scheme: "world", id: "anyone" };
 
     pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
@@ -164,7 +163,6 @@ impl WatchKind {
     }
 }
 
-/// What happened to a watched node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventType {
     Created = 1,

@@ -36,7 +36,6 @@ pub enum ConfigEffect {
     Refused(&'static str),
 }
 
-/// The reason why a value is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigValueError {
     /// The value is invalid. Contains a description of the valid values.
@@ -54,7 +53,6 @@ pub struct ConfigDeclaration {
     pub valid: ValueConstraint,
     /// Alternative spellings of its words, each with the canonical word.
     pub aliases: &'static [(&'static str, &'static str)],
-    /// When it can be changed.
     pub scope: ConfigUpdateMode,
     /// Broker keys for the same setting in a larger unit, in order of precedence. They apply if
     /// this key is not set.
@@ -89,7 +87,6 @@ macro_rules! kinds {
 kinds!(boolean Boolean, string String, int Int, short Short, long Long, double Double, list List,
     class Class, password Password);
 
-/// Builders for the tables of keys.
 impl ConfigDeclaration {
     const fn of(name: &'static str, kind: ConfigType) -> Self {
         Self {
@@ -233,7 +230,6 @@ impl ConfigDeclaration {
         Self { built_in, ..self }
     }
 
-    /// Sets the description for users.
     pub(super) const fn documented(self, doc: &'static str) -> Self {
         Self { doc: doc.trim_ascii(), ..self }
     }
@@ -251,7 +247,6 @@ impl ConfigDeclaration {
             || matches!(self.effect, ConfigEffect::Refused(_))
     }
 
-    /// Whether it can be changed at runtime.
     pub fn is_dynamic(&self) -> bool {
         matches!(self.scope, ConfigUpdateMode::PerBroker | ConfigUpdateMode::Cluster)
     }
@@ -271,9 +266,6 @@ impl ConfigDeclaration {
     }
 
     /// Checks a value and returns its canonical form.
-    ///
-    /// # Errors
-    /// [`ConfigValueError`] if the value is invalid.
     pub fn parse<'a>(&self, value: &'a str) -> Result<Cow<'a, str>, ConfigValueError> {
         if value.len() > MAX_VALUE_BYTES {
             return Err(ConfigValueError::Value(format!("at most {MAX_VALUE_BYTES} bytes")));

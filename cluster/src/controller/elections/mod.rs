@@ -80,7 +80,6 @@ impl Controller {
         ControllerDecision { records, response }
     }
 
-    /// Decides on an election for one partition, if it is needed and possible.
     fn election(
         &self,
         topic: &str,
@@ -442,7 +441,6 @@ impl PartitionElection<'_> {
 }
 
 impl PartitionTarget {
-    /// Returns the current state, unchanged.
     fn same(partition: &PartitionImage) -> Self {
         Self {
             isr: partition.isr.clone(),

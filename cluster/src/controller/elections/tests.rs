@@ -103,7 +103,6 @@ impl ElectionModel {
         }
     }
 
-    /// The events that are possible now.
     fn moves(&self) -> Vec<ReplicaFault> {
         let partition = self.partition();
         let mut moves = Vec::new();

@@ -23,7 +23,6 @@ use crate::sort::IndirectSort;
 use crate::tier::DeletedTopic;
 
 const MAX_PARTITIONS_PER_REQUEST: usize = MAX_CHANGES;
-/// Kafka's message for a topic or partition that does not exist.
 const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 /// The leader has recovered, or needed no recovery.
 const RECOVERED: i8 = 0;
@@ -49,7 +48,6 @@ pub struct CreatedTopic {
     pub replication_factor: i16,
 }
 
-/// A topic named by its name or id.
 #[derive(Clone, Debug)]
 pub enum TopicRef {
     Name(Text),

@@ -54,7 +54,6 @@ pub enum FollowerInput {
     Truncated(LogPosition),
     /// An output could not be executed, and the log has these offsets.
     Interrupted(LogPosition),
-    /// The result of [`FollowerOutput::FindEpoch`].
     FoundEpoch {
         /// The epoch end that the leader named.
         leader: EpochEnd,
@@ -168,7 +167,6 @@ impl PartitionFollower {
         self.position.last_epoch > self.leadership.epoch
     }
 
-    /// Applies an input and appends the outputs for the driver.
     pub fn step(&mut self, input: FollowerInput, outputs: &mut Vec<FollowerOutput>) {
         match input {
             FollowerInput::Follow(leadership) => self.follow(leadership, outputs),
@@ -367,10 +365,6 @@ impl PartitionFollower {
         outputs.push(FollowerOutput::StartAt(start));
     }
 
-    /// Checks the invariants.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self) {
         let position = &self.position;
         assert!(position.start_offset <= position.end_offset, "the log start is above the log end");

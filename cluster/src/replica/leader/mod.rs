@@ -40,7 +40,6 @@ pub struct LeadershipStart {
     pub settings: LeaderSettings,
 }
 
-/// Settings of the topic and the broker that a leader needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderSettings {
     /// `min.insync.replicas`.
@@ -127,7 +126,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         leader
     }
 
-    /// Applies an input and appends the outputs for the driver.
     pub fn step(
         &mut self,
         now: MonotonicTime,
@@ -435,10 +433,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         }
     }
 
-    /// Checks the invariants.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self) {
         assert!(
             self.high_watermark <= self.log_end_offset,

@@ -27,7 +27,6 @@ fn inactive(id: i32, mut standing: PartitionEpochState) -> PartitionEpochState {
     standing
 }
 
-/// A leader with its clock and its last proposal.
 struct LeaderFixture {
     leader: PartitionLeader,
     now: MonotonicTime,

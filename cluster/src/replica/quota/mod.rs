@@ -15,7 +15,6 @@ use crate::time::MonotonicTime;
 /// not resumed for every byte.
 const PORTIONS_PER_WINDOW: u128 = 10;
 
-/// The windows over which the rate is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuotaWindows {
     /// The number of samples kept (`replication.quota.window.num`).
@@ -43,14 +42,12 @@ impl QuotaWindows {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotaAllowance {
-    /// Any number of bytes.
     Unlimited,
     /// This many bytes, or one batch that is larger.
     Bytes(u64),
     NothingUntil(MonotonicTime),
 }
 
-/// The bytes counted in one window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct QuotaSample {
     began_at: MonotonicTime,
@@ -71,7 +68,6 @@ pub struct ReplicaQuota {
 }
 
 impl ReplicaQuota {
-    /// A quota without limit and samples.
     pub fn new(windows: QuotaWindows) -> Self {
         Self { windows, ..Self::default() }
     }
@@ -88,7 +84,6 @@ impl ReplicaQuota {
         self.limit.is_some()
     }
 
-    /// Counts bytes sent or received.
     pub fn record(&mut self, now: MonotonicTime, bytes: u64) {
         let now = self.forget(now);
         match self.samples.back_mut() {
@@ -181,9 +176,6 @@ impl ReplicaQuota {
     }
 
     /// Checks that samples begin at least one window apart and that none is outdated.
-    ///
-    /// # Panics
-    /// If one of these is violated, which is a bug.
     pub fn check_invariants(&self) {
         let size = self.windows.size;
         let apart =

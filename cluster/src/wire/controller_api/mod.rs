@@ -42,7 +42,6 @@ pub trait ControllerApi: Request {
         ControllerDecision { records, response }
     }
 
-    /// Builds the response that rejects the request before it reaches the controller.
     fn reject(&self, code: ErrorCode) -> Self::Response {
         Self::fail(code)
     }
@@ -53,7 +52,6 @@ pub trait ControllerApi: Request {
     }
 }
 
-/// The error code and message for one part of a response.
 pub(super) fn outcome<T>(result: &Result<T, ControllerError>) -> (ErrorCode, Option<Text>) {
     match result {
         Ok(_) => (ErrorCode::NONE, None),

@@ -12,7 +12,6 @@ use std::time::Duration;
 use milena_seeds::simulation::{self, Outcome, quietly};
 use world::{PlantedBug, World};
 
-/// The number of seeds in a long run.
 const SEEDS: u64 = 40;
 
 fn run(bug: Option<PlantedBug>) -> impl Fn(u64, bool) -> Outcome {

@@ -119,7 +119,6 @@ impl World {
         self.has_racks.then(|| format!("rack-{}", broker.0 % 3))
     }
 
-    /// Adds a broker with a disk of this size.
     pub fn join(&mut self, disk_bytes: u64) -> NodeId {
         let id = NodeId(self.disks.len() as i32 + 1);
         self.disks.insert(id, disk_bytes);

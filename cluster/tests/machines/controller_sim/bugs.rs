@@ -62,7 +62,6 @@ fn changed(
     each.collect()
 }
 
-/// A fenced broker keeps its partitions.
 #[derive(Debug)]
 pub enum FencedStays {}
 
@@ -78,7 +77,6 @@ impl ControllerBugs for FencedStays {
     }
 }
 
-/// The partition epoch of a proposal is not checked.
 #[derive(Debug)]
 pub enum AnyPartitionEpoch {}
 

@@ -7,7 +7,6 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId};
 
 use crate::controller_sim::host::{BrokerHost, PartitionKey};
 
-/// The result of a check, with a description of any violation.
 pub type CheckResult = Result<(), String>;
 
 /// Fails with the given description unless the condition holds.
@@ -15,7 +14,6 @@ pub fn ensure(holds: bool, what: impl FnOnce() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(what()) }
 }
 
-/// The metadata before and after a decision.
 pub struct MetadataTransition<'a> {
     pub before: &'a MetadataImage,
     pub after: &'a MetadataImage,

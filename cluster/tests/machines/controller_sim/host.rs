@@ -73,7 +73,6 @@ impl BrokerHost {
         host
     }
 
-    /// Returns the unique incarnation id of a process.
     pub fn incarnation(&self, start: u64) -> Uuid {
         Uuid::from_u128(1_000_000 * (1 + self.id.0 as u128) + start as u128)
     }

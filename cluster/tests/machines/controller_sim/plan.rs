@@ -2,7 +2,6 @@
 
 use milena_seeds::Rng;
 
-/// The cluster configuration and fault rates of a run.
 #[derive(Clone, Debug)]
 pub struct ControllerFaultPlan {
     pub brokers: i32,
@@ -12,7 +11,6 @@ pub struct ControllerFaultPlan {
     pub min_in_sync: usize,
     /// `unclean.leader.election.enable`.
     pub is_unclean: bool,
-    /// The relative frequency of each event.
     pub kills: u64,
     pub power_cuts: u64,
     pub stops: u64,

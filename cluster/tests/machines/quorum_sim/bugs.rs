@@ -25,7 +25,6 @@ impl QuorumRules for StaleLogVote {
     }
 }
 
-/// A voter grants a vote request that was meant for another voter.
 pub enum VoteForAnotherVoter {}
 
 impl QuorumRules for VoteForAnotherVoter {

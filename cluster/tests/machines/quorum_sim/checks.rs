@@ -23,7 +23,6 @@ fn require(holds: bool, violation: impl FnOnce() -> Violation) -> Result<(), Vio
 }
 
 impl Checks {
-    /// Returns the highest offset that any member has committed.
     pub fn committed_end(&self) -> Offset {
         self.committed.last().map_or(Offset::ZERO, |(last, _)| last.end_offset)
     }

@@ -83,7 +83,6 @@ pub struct Disk {
     /// The part of the log that is guaranteed to survive a power cut.
     pub durable: LogImage,
     unsynced: VecDeque<Change>,
-    /// The number of changes so far.
     changes: u64,
 }
 

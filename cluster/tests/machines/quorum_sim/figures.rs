@@ -6,7 +6,6 @@ use milena_protocol::ids::NodeId;
 use crate::quorum_sim::checks::Violation;
 use crate::quorum_sim::world::World;
 
-/// Starts all nodes and returns the leader and the others.
 pub fn begin<R: QuorumRules>(
     world: &mut World<R>,
     voters: usize,

@@ -21,7 +21,6 @@ use world::World;
 
 const SEEDS: u64 = 200;
 
-/// What the seeds must reach.
 const SITUATIONS: [&str; 8] = [
     "diverging",
     "leader",

@@ -93,7 +93,6 @@ impl ReplicaRules for DemotedFollowerAwaited {
     }
 }
 
-/// Fetches with an older leader epoch count.
 #[derive(Clone, Debug)]
 pub enum OldEpochCounts {}
 
@@ -123,7 +122,6 @@ impl ReplicaRules for NoComparison {
     }
 }
 
-/// It waits for one of the other logs only.
 #[derive(Clone, Debug)]
 pub enum FirstLogSuffices {}
 
@@ -163,7 +161,6 @@ impl ReplicaRules for YieldsToLaterEpoch {
     }
 }
 
-/// Logs are compared by the epoch of their last record.
 #[derive(Clone, Debug)]
 pub enum LastEpochWins {}
 

@@ -4,7 +4,6 @@ use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX
 use milena_cluster::replica::follower::EpochEnd;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
-/// A record with its leader epoch and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SimulatedRecord {
     pub epoch: LeaderEpoch,
@@ -22,7 +21,6 @@ pub struct SimulatedLog {
     pub synced_epoch: Option<LeaderEpoch>,
 }
 
-/// Converts an offset to a number of records.
 pub fn count(offset: Offset) -> usize {
     usize::try_from(offset.0).unwrap_or(0)
 }
@@ -63,7 +61,6 @@ impl SimulatedLog {
         self.records.starts_with(prefix)
     }
 
-    /// Returns the length of the common prefix of both logs.
     pub fn common(&self, other: &[SimulatedRecord]) -> usize {
         self.records.iter().zip(other).take_while(|(own, other)| own == other).count()
     }

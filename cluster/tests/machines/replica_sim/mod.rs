@@ -25,7 +25,6 @@ use world::ReplicaSimulation;
 
 const SEEDS: u64 = 200;
 
-/// Runs seeds with a bug in the driver or the controller.
 fn run<R: ReplicaRules>(bug: Bug) -> impl Fn(u64, bool) -> Outcome {
     move |seed, is_traced| {
         let mut world = ReplicaSimulation::<R>::new(seed, bug, is_traced);

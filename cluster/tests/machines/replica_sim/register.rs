@@ -69,7 +69,6 @@ impl SimulatedController {
         self.machine.image().partition(TOPIC, INDEX).expect("the partition is there")
     }
 
-    /// Returns whether a broker is registered and not fenced.
     pub fn is_live(&self, id: NodeId) -> bool {
         self.machine.image().is_live(id)
     }
@@ -185,7 +184,6 @@ impl SimulatedController {
     }
 }
 
-/// Returns the id of a broker's only data directory.
 pub fn directory_of(id: NodeId) -> Uuid {
     Uuid::from_u128(1000 + id.0 as u128)
 }

@@ -63,7 +63,6 @@ pub(super) struct InitialRebalance {
 pub struct ClassicGroup {
     pub(super) id: Text,
     pub(super) state: ClassicGroupState,
-    /// When it entered its state.
     pub(super) since: Timestamp,
     pub(super) protocol_type: Option<Text>,
     pub(super) protocol: Option<Text>,
@@ -153,7 +152,6 @@ impl ClassicGroup {
         self.state
     }
 
-    /// When it entered its state.
     pub fn since(&self) -> Timestamp {
         self.since
     }
@@ -230,7 +228,6 @@ impl ClassicGroup {
         self.next_due_at = Some(self.next_due_at.map_or(at, |known| known.min(at)));
     }
 
-    /// Restarts a member's session timeout.
     pub(super) fn extend_session(&mut self, now: ClockReading, id: &Text) {
         if let Some(member) = self.members.get_mut(id) {
             let at = now.instant.plus(member.session_timeout);
@@ -305,7 +302,6 @@ impl ClassicGroup {
         self.protocol_support.supporters(protocol) == self.members.len()
     }
 
-    /// Whether the group's record would fit with assignments of this size.
     pub(super) fn fits(&self, assigned_bytes: usize, settings: &GroupSettings) -> bool {
         self.protocol_support.bytes() + assigned_bytes <= settings.max_group_bytes
     }
@@ -399,10 +395,6 @@ impl ClassicGroup {
         }
     }
 
-    /// Checks the invariants.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
     pub fn check_invariants(&self) {
         match self.state {
             ClassicGroupState::Empty => {

@@ -152,7 +152,6 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Adds a new member and starts a rebalance.
     fn add(&mut self, join: &JoinGroupContext<'_>, id: Text, outputs: &mut ClassicGroupOutputs) {
         if self.members.is_empty() {
             self.protocol_type = Some(join.request.protocol_type.detach());

@@ -136,9 +136,6 @@ impl ClassicGroup {
     }
 
     /// Checks that the sender may commit offsets, and extends its session.
-    ///
-    /// # Errors
-    /// The error for the client.
     pub fn admit_commit(
         &mut self,
         now: ClockReading,

@@ -14,9 +14,7 @@ use super::record::{EXPRESSION, GROUP, TOPICS, record_builder};
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
 
-/// The member type of the classic protocol in descriptions.
 const CLASSIC: i8 = 0;
-/// The member type of the consumer protocol in descriptions.
 const CONSUMER: i8 = 1;
 
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {

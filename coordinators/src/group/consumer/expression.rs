@@ -11,7 +11,6 @@ use std::str::Chars;
 
 use milena_cluster::pattern::{Alphabet, NamePattern, PatternError, StepBudget};
 
-/// The highest repetition count.
 const MAX_REPEAT: u32 = 1000;
 const UNCLOSED_BRACE: &str = "missing closing }";
 const CLASSES: [&str; 14] = [
@@ -20,9 +19,6 @@ const CLASSES: [&str; 14] = [
 ];
 
 /// Compiles an expression that matches whole topic names.
-///
-/// # Errors
-/// The reason if it is invalid or exceeds the budget.
 pub(super) fn compile(
     expression: &str,
     budget: &mut StepBudget,

@@ -36,7 +36,6 @@ impl ConsumerGroupState {
     }
 }
 
-/// The topics that match a regular expression.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResolvedExpression {
     pub topics: BTreeSet<Text>,
@@ -84,7 +83,6 @@ pub struct ConsumerGroup<R: ConsumerGroupRules = Kip848Rules> {
 }
 
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {
-    /// A group without any state.
     pub fn new(id: Text) -> Self {
         Self {
             id,
@@ -172,7 +170,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.owners.get(&topic)?.get(&partition)
     }
 
-    /// Checks that the group is consistent, and panics if it is not.
     pub fn check_invariants(&self) {
         let mut owned = 0;
         for (id, member) in &self.members {

@@ -480,7 +480,6 @@ pub(super) struct RequestingMember {
     pub replaced: Option<Text>,
 }
 
-/// What a member reports about its own state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MemberReport<'a> {
     /// The epoch that it knows; none if its protocol has none in the request.

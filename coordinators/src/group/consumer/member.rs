@@ -56,7 +56,6 @@ pub struct ConsumerGroupMember {
 }
 
 impl ConsumerGroupMember {
-    /// A member without any metadata.
     pub fn new(id: Text) -> Self {
         Self { id, rebalance_timeout_ms: -1, previous_epoch: -1, ..Self::default() }
     }
@@ -79,7 +78,6 @@ impl ConsumerGroupMember {
         Duration::from_millis(u64::try_from(self.rebalance_timeout_ms).unwrap_or(0))
     }
 
-    /// Whether it has reached an assignment epoch and has all its partitions there.
     pub fn is_reconciled_to(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }

@@ -253,7 +253,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.targets.get(of)
     }
 
-    /// The assignor that most members prefer.
     pub fn assignor(&self, settings: &ConsumerGroupSettings) -> AssignorKind {
         preferred(&self.members.iter().collect_btree(), settings)
     }

@@ -54,7 +54,6 @@ impl SubscriptionCounts {
         self.names.contains_key(name)
     }
 
-    /// Whether all members of the classic protocol support this protocol.
     pub(super) fn is_common(&self, protocol: &str) -> bool {
         self.protocols.get(protocol).copied().unwrap_or(0) == self.classic
     }

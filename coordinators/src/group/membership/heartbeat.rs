@@ -11,7 +11,6 @@ pub fn invalid_request(message: &str) -> Result<(), GroupError> {
     Err(GroupError::new(ErrorCode::INVALID_REQUEST, message))
 }
 
-/// Rejects a field that is present but blank.
 pub fn check_not_blank(field: &str, value: Option<&Text>) -> Result<(), GroupError> {
     if value.is_some_and(|value| value.trim().is_empty()) {
         return invalid_request(&format!("{field} can't be empty."));

@@ -53,7 +53,6 @@ impl AssignmentPacer {
         if assignment_epoch == 0 { MonotonicTime(0) } else { self.next_at }
     }
 
-    /// Allows the next assignment at once.
     pub fn hurry(&mut self) {
         self.next_at = MonotonicTime(0);
     }

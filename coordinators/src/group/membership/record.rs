@@ -17,7 +17,6 @@ use crate::group::assignor::PartitionsByTopic;
 
 const VERSION: i16 = 0;
 
-/// A protocol's numbers for the record types that all protocols have.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordTypes {
     pub group: i16,
@@ -51,7 +50,6 @@ impl RecordBuilder {
         self.put(self.types.member, Some(member_id), value);
     }
 
-    /// Records for which group epoch, and when, the target assignment was computed.
     pub fn assignment(&mut self, assignment_epoch: i32, assignment_timestamp: Timestamp) {
         let value = AssignmentValue { assignment_epoch, assignment_timestamp };
         self.put(self.types.assignment, None, &value);

@@ -7,7 +7,6 @@ use milena_protocol::error_code::ErrorCode;
 
 use crate::group::decision::GroupError;
 
-/// The member ids of a group's static members, by instance id.
 #[derive(Clone, Debug, Default)]
 pub struct StaticMembers(BTreeMap<Text, Text>);
 
@@ -52,7 +51,6 @@ impl StaticMembers {
     }
 }
 
-/// The error for a member that joins with the instance id of `owner`, which has not left.
 pub fn unreleased_instance(member_id: &str, instance_id: &str, owner: &str) -> GroupError {
     let message = format!(
         "Static member {member_id} with instance id {instance_id} cannot join the group because \

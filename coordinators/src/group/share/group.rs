@@ -61,7 +61,6 @@ pub struct ShareGroup {
 }
 
 impl ShareGroup {
-    /// A group without any state.
     pub fn new(id: Text) -> Self {
         Self {
             id,
@@ -135,7 +134,6 @@ impl ShareGroup {
         self.members.values().any(|member| member.topics.contains(topic))
     }
 
-    /// Checks that the group is consistent, and panics if it is not.
     pub fn check_invariants(&self) {
         for (id, member) in &self.members {
             assert_eq!(*id, member.id, "a member is stored under another id");

@@ -25,7 +25,6 @@ pub struct ShareGroupMember {
 }
 
 impl ShareGroupMember {
-    /// A member without any metadata.
     pub fn new(id: Text) -> Self {
         Self { id, previous_epoch: -1, ..Self::default() }
     }

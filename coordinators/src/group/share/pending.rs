@@ -21,7 +21,6 @@ pub(super) const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The initial backoff after partition states could not be created.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
-/// A change of partition states that is in progress.
 #[derive(Clone, Debug)]
 pub(super) struct PendingStates {
     pub purpose: StatesPurpose,

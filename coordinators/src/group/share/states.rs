@@ -26,7 +26,6 @@ pub type StatesByTopic = BTreeMap<Uuid, TopicStates>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionStates {
-    /// Partitions whose state is being created.
     pub initializing: StatesByTopic,
     /// Partitions that have a state.
     pub initialized: StatesByTopic,

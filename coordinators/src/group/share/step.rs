@@ -8,7 +8,6 @@ use crate::group::states_change::ShareStatesEffect;
 /// The output of one step of a share group. Its records are replayed before the next step.
 #[derive(Debug, Default)]
 pub struct ShareGroupStep {
-    /// Records to append as one atomic batch.
     pub records: Vec<CoordinatorRecord>,
     /// Responses to send once they are committed. A request may get its response in a later step.
     pub responses: Vec<(RequestTicket, Reply)>,

@@ -58,7 +58,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         GroupDraft { group, records: record_builder(&self.id) }
     }
 
-    /// Keeps the draft's volatile state and returns its records.
     pub(super) fn conclude(&mut self, draft: GroupDraft<R>) -> Vec<CoordinatorRecord> {
         let before = std::mem::replace(&mut self.volatile_state, draft.group.volatile_state);
         if !draft.records.list.is_empty() {

@@ -32,7 +32,6 @@ pub(super) fn topics(topics: &[(&str, i32)]) -> MetadataImage {
     image
 }
 
-/// Creates a topic, or adds partitions to it.
 pub(super) fn create(image: &mut MetadataImage, name: &str, count: i32) {
     let known = image.topic(name).map(|topic| (topic.id(), topic.partition_count()));
     let id = Uuid::from_u128(1 + image.topics().count() as u128);

@@ -43,7 +43,6 @@ impl StreamsGroupState {
 
 #[derive(Clone, Debug, Default)]
 pub(super) enum DescribedTopology {
-    /// It has not been requested.
     #[default]
     Unknown,
     /// It was requested from a member, and is not requested from another until this time.
@@ -94,7 +93,6 @@ pub struct StreamsGroup<R: StreamsGroupRules = Kip1071Rules> {
 }
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
-    /// A group without any state.
     pub fn new(id: Text) -> Self {
         Self {
             id,
@@ -169,7 +167,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         !self.members.is_empty() && sources.any(|source| **source == *topic)
     }
 
-    /// Checks that the group is consistent, and panics if it is not.
     pub fn check_invariants(&self) {
         let mut active = BTreeSet::new();
         let mut in_process = BTreeSet::new();

@@ -31,7 +31,6 @@ pub struct StreamsGroupMember {
     pub topology_epoch: i32,
     /// Identifies the process, which may have several members.
     pub process_id: Text,
-    /// The endpoint at which it serves interactive queries.
     pub user_endpoint: Option<UserEndpoint>,
     /// Tags for rack-aware assignment.
     pub client_tags: BTreeMap<Text, Text>,
@@ -45,7 +44,6 @@ pub struct StreamsGroupMember {
 }
 
 impl StreamsGroupMember {
-    /// A member without any metadata.
     pub fn new(id: Text) -> Self {
         Self { id, rebalance_timeout_ms: -1, previous_epoch: -1, ..Self::default() }
     }
@@ -67,7 +65,6 @@ impl StreamsGroupMember {
         Duration::from_millis(u64::try_from(self.rebalance_timeout_ms).unwrap_or(0))
     }
 
-    /// Whether it has reached an assignment epoch and has all its tasks there.
     pub fn is_reconciled_to(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }

@@ -175,7 +175,6 @@ pub(super) fn read_target(value: &StreamsGroupTargetAssignmentMemberValue) -> Ta
     tasks
 }
 
-/// Updates a member's epochs and tasks from a record.
 pub(super) fn place_member(
     member: &mut StreamsGroupMember,
     value: &StreamsGroupCurrentMemberAssignmentValue,

@@ -7,7 +7,6 @@ use super::member::StreamsGroupMember;
 use super::partition_counts::TopologyProblem;
 use super::rules::StreamsGroupRules;
 
-/// A condition with its number in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatusCode {
     /// The member runs an older topology than the group.
@@ -15,14 +14,11 @@ pub enum StatusCode {
     /// Topics that the application reads do not exist.
     MissingSourceTopics = 1,
     IncorrectlyPartitionedTopics = 2,
-    /// Topics of the application are being created.
     MissingInternalTopics = 3,
     ShutdownApplication = 4,
-    /// The group waits for more members.
     AssignmentDelayed = 5,
 }
 
-/// The conditions to report to a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupStatus {
     pub list: Vec<(StatusCode, String)>,

@@ -7,7 +7,6 @@ use super::*;
 
 const SEEDS: u64 = 2000;
 
-/// A rule of the migration that the driver breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     CopiesAtEveryLoad,

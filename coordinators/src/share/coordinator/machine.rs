@@ -229,7 +229,6 @@ fn read(key: &SharePartitionKey, stored: &StoredState, leader_epoch: LeaderEpoch
     Ok((fence, ShareState { leader_epoch, ..state.clone() }))
 }
 
-/// Returns the placeholder for a share partition without a state.
 fn absent() -> ShareState {
     ShareState {
         state_epoch: 0,

@@ -26,7 +26,6 @@ pub struct ShareSnapshot {
     pub state: ShareState,
 }
 
-/// The decoded content of a share partition's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareStateEvent {
     Snapshot(ShareSnapshot),

@@ -19,7 +19,6 @@ use crate::share::state::{
 
 pub trait ShareStateApi: Request + Send + Sync + 'static {
     type Input: Clone + Send + Sync + 'static;
-    /// The successful result for one share partition.
     type Reply: Send + 'static;
 
     fn to_operation(ask: Self::Input) -> ShareStateOperation;

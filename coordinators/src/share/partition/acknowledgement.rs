@@ -9,7 +9,6 @@ use super::ranges::count;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcknowledgeType {
-    /// There is no record at this offset.
     Gap = 0,
     Accept = 1,
     /// It should be delivered again.
@@ -33,7 +32,6 @@ impl AcknowledgeType {
     }
 }
 
-/// One acknowledgement type for a range of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acknowledgement {
     pub span: Range<Offset>,

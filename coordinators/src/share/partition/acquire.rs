@@ -14,7 +14,6 @@ use super::rules::ShareRules;
 /// delivered in parts, which bounds the number of ranges.
 const MAX_BATCH_RECORDS: i64 = 10_000;
 
-/// The records that a member has acquired so far.
 #[derive(Default)]
 struct AcquiredRecords {
     ranges: Vec<AcquiredRange>,
@@ -100,7 +99,6 @@ impl<R: ShareRules> SharePartition<R> {
         start..end.min(upper)
     }
 
-    /// Whether new records may be delivered.
     pub(super) fn has_room(&self) -> bool {
         let (totals, limit) = (self.ranges.totals(), self.settings.max_record_locks);
         // Records that await their dead letter must not accumulate without bound.

@@ -95,7 +95,6 @@ pub struct Acquisition {
 pub enum AcquireMode {
     /// Whole batches, so the last one may exceed the limit.
     BatchOptimized,
-    /// Never more than the limit.
     RecordLimit,
 }
 

@@ -41,7 +41,6 @@ pub enum DeadLetterCause {
 }
 
 impl DeadLetterCause {
-    /// Returns Apache Kafka's message for the cause.
     pub const fn text(self) -> &'static str {
         match self {
             Self::Rejected => "Offset rejected by client.",

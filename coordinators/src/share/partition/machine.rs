@@ -89,7 +89,6 @@ impl<R: ShareRules> SharePartition<R> {
         begun
     }
 
-    /// Applies an input and appends the outputs for the driver.
     pub fn step(&mut self, now: MonotonicTime, input: ShareInput, outputs: &mut Vec<ShareOutput>) {
         let (available, had_room) = (self.ranges.totals().available, self.has_room());
         match input {

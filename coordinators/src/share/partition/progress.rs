@@ -15,7 +15,6 @@ pub(super) struct StoredProgress {
     /// Offsets whose state has to be stored.
     pub(super) unsaved: OffsetSpans,
     pub(super) write: Option<StateWrite>,
-    /// The number of writes so far.
     pub(super) writes: u64,
     /// No write starts before this time.
     pub(super) retry_at: Option<MonotonicTime>,
@@ -32,7 +31,6 @@ pub(super) struct StateWrite {
 }
 
 impl StoredProgress {
-    /// Starts from a stored start offset, with no pending changes.
     pub(super) fn new(start: Offset) -> Self {
         Self {
             start,

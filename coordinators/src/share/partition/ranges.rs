@@ -72,7 +72,6 @@ pub(super) struct RecordLock {
 }
 
 impl Delivery {
-    /// Records that have never been delivered.
     pub(super) const NEW: Self =
         Self { count: 0, phase: DeliveryPhase::Available, returned_by: None };
 
@@ -115,7 +114,6 @@ pub(super) struct DeliveryRanges {
     totals: RecordTotals,
 }
 
-/// The number of records in each unfinished phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RecordTotals {
     pub(super) available: i64,

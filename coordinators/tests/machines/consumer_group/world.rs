@@ -157,7 +157,6 @@ pub fn join(id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// Builds a heartbeat that reports owned partitions.
 pub fn owning(id: &str, epoch: i32, owned: &[(&str, &[i32])]) -> ConsumerGroupHeartbeatRequest {
     let each = |(name, partitions): &(&str, &[i32])| ConsumerGroupHeartbeatTopicPartitions {
         topic_id: topic_id(name),
@@ -177,7 +176,6 @@ pub fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<Vec<Assigne
     )
 }
 
-/// Builds an expected assignment of one topic's partitions.
 pub fn of(name: &str, partitions: &[i32]) -> Option<Vec<AssignedPartition>> {
     Some(partitions.iter().map(|index| (topic_id(name), *index)).collect())
 }

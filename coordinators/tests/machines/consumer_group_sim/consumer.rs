@@ -115,7 +115,6 @@ impl SimulatedConsumer {
         request
     }
 
-    /// Handles a lost response.
     pub fn misses(&mut self, now: u64) {
         self.says_all = true;
         self.next_at = now + TIMEOUT_MS;

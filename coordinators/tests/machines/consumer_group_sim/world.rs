@@ -25,7 +25,6 @@ use crate::consumer_group_sim::consumer::{
 };
 use crate::consumer_topics::Topics;
 
-/// The start time of a run.
 const BEGIN: u64 = 1_000;
 const BAD_STEPS: usize = 150;
 /// The longest silence of a consumer, which is longer than its session.

@@ -12,7 +12,6 @@ pub fn incarnation(name: &str, count: u128) -> Uuid {
     Uuid::from_u128(number + (count << 64))
 }
 
-/// Topics that are created, extended and deleted.
 pub struct Topics {
     pub image: MetadataImage,
     removed: u128,

@@ -172,7 +172,6 @@ impl MigrationSimulation {
         }
     }
 
-    /// Builds the next request of a consumer member.
     fn asks(&self, index: usize) -> ConsumerGroupHeartbeatRequest {
         let client = &self.clients[index];
         let id = client.joiner.id.as_str();

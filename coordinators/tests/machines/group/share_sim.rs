@@ -114,7 +114,6 @@ impl ShareGroupSimulation {
         self.check_healed()
     }
 
-    /// Causes a random fault or change.
     fn change(&mut self) {
         let at = self.rng.below(self.consumers.len().max(1) as u64) as usize;
         let count = 1 + self.rng.below(6) as i32;
@@ -185,7 +184,6 @@ impl ShareGroupSimulation {
         }
     }
 
-    /// Collects the state changes that the coordinator requests.
     fn collect(&mut self) {
         for effect in std::mem::take(&mut self.world.effects) {
             let takes = if self.goes_wrong(100) { 15_000 } else { 200 };

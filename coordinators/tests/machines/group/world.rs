@@ -96,7 +96,6 @@ impl CoordinatorFixture {
         self.bug = bug;
     }
 
-    /// Returns the milliseconds since the start of the test.
     pub fn elapsed_ms(&self) -> u64 {
         self.now_ms - BEGIN_MS
     }
@@ -145,7 +144,6 @@ impl CoordinatorFixture {
         self.coordinator.check_invariants();
     }
 
-    /// Sends a request without waiting for the response.
     pub fn send(&mut self, request: GroupRequest) -> RequestTicket {
         let ticket = RequestTicket(self.next);
         self.next += 1;
@@ -172,7 +170,6 @@ impl CoordinatorFixture {
         self.respond(ticket)
     }
 
-    /// Lets time pass while appends fail.
     pub fn pass_with_failing_appends(&mut self, ms: u64) {
         self.appends_fail = true;
         self.pass(ms);
@@ -235,7 +232,6 @@ impl CoordinatorFixture {
         self.coordinator.replay_marker(producer, is_commit);
     }
 
-    /// Returns the number of records in the log.
     pub fn written(&self) -> usize {
         self.log.len()
     }

@@ -18,7 +18,6 @@ pub struct DeadLetterTracker {
 }
 
 impl DeadLetterTracker {
-    /// Handles the machine's request to write dead letters.
     pub fn begin(
         &mut self,
         letters: Vec<DeadLetters>,

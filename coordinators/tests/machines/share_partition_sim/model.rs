@@ -25,7 +25,6 @@ pub enum Phase {
     GivenUp {
         is_written: bool,
     },
-    /// Its dead letter has to be written.
     Archiving,
     Finished,
 }
@@ -50,7 +49,6 @@ impl Model {
         Self { entries: Vec::new(), settings }
     }
 
-    /// Extends the model with new records up to `end`.
     pub fn grow(&mut self, end: i64) {
         self.entries.resize(self.entries.len().max(end as usize), NEW);
     }

@@ -133,7 +133,6 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         *self.report.met.entry(what).or_default() += 1;
     }
 
-    /// Performs one random event.
     fn chance(&mut self) -> Result<(), String> {
         let member = self.rng.below(MEMBERS as u64) as usize;
         match self.rng.below(100) {

@@ -42,7 +42,6 @@ pub enum DriverBug {
     ForgetsTheLastRecord,
 }
 
-/// The expected state of a share partition, with one entry for each offset.
 #[derive(Clone, Debug)]
 struct Expected {
     state_epoch: i32,

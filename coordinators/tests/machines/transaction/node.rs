@@ -26,19 +26,16 @@ use milena_protocol::ids::{
 use milena_protocol::partition::TopicPartition;
 
 pub const ID: &str = "txn-1";
-/// The first producer id that the node assigns.
 pub const FIRST: i64 = 4000;
 /// The wall-clock time at which a test starts.
 pub const BEGIN: u64 = 1_700_000_000_000;
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 pub const TIMEOUT_MS: i32 = 60_000;
 
-/// A coordinator with its log and its pending outputs.
 pub struct TransactionFixture {
     pub machine: TransactionCoordinator,
     pub log: Vec<CoordinatorRecord>,
     pub settings: TransactionSettings,
-    /// Milliseconds since the start of the test.
     pub now: u64,
     pub epoch: i32,
     pub is_read_only: bool,
@@ -150,7 +147,6 @@ impl TransactionFixture {
         ticket
     }
 
-    /// Sets the next unused producer id.
     pub fn first_producer_id(&mut self, id: i64) {
         self.producer_ids = id;
     }
@@ -215,7 +211,6 @@ impl TransactionFixture {
         assert_eq!(self.immediate_response(5, add(producer, &[partition])), Err(ErrorCode::NONE));
     }
 
-    /// Reports all requested markers as written.
     pub fn write_markers(&mut self) {
         for markers in std::mem::take(&mut self.markers) {
             self.report(&markers, MarkerOutcome::Written);

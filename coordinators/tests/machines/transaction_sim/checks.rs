@@ -114,7 +114,6 @@ struct TransactionFate {
     marked: Option<bool>,
 }
 
-/// Checks the outcome of the written records.
 #[derive(Clone, Debug, Default)]
 pub struct FateCheck {
     fates: BTreeMap<TransactionUid, TransactionFate>,
@@ -148,14 +147,12 @@ impl FateCheck {
         fate.check(uid)
     }
 
-    /// Notes the outcome that was reported to the producer.
     pub fn reported(&mut self, uid: TransactionUid, is_commit: bool) -> Result<(), Violation> {
         let fate = self.fates.entry(uid).or_default();
         fate.reported = Some(is_commit);
         fate.check(uid)
     }
 
-    /// Notes that a producer received an epoch.
     pub fn given(&mut self, producer: ProducerIdentity, to: usize) -> Result<(), Violation> {
         let holder = *self.holders.entry(producer).or_insert(to);
         ensure(holder == to, || format!("{producer:?} is given to {holder} and to {to}"))

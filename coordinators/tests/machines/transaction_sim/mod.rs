@@ -26,7 +26,6 @@ fn run<R: TransactionRules>(bug: PartitionBug) -> impl Fn(u64, bool) -> Outcome 
     }
 }
 
-/// Runs seeds without a bug.
 fn run_correct() -> impl Fn(u64, bool) -> Outcome {
     run::<KafkaTransactionRules>(PartitionBug::None)
 }

@@ -9,7 +9,6 @@ use milena_protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
 
 use crate::transaction_sim::bugs::PartitionBug;
 
-/// Identifies one transaction of one producer in the simulation.
 pub type TransactionUid = u64;
 
 #[derive(Clone, Debug)]

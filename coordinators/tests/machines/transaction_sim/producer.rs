@@ -14,7 +14,6 @@ pub enum ProducerAction {
     Add(i32),
     Write(i32),
     End(bool),
-    /// Does nothing more.
     Rest,
 }
 
@@ -51,7 +50,6 @@ impl SimulatedProducer {
         }
     }
 
-    /// Starts a transaction, unless it was the last.
     pub fn begin(&mut self, rng: &mut Rng, uid: TransactionUid, partition_count: usize) {
         if self.is_last {
             self.act = ProducerAction::Rest;

@@ -16,7 +16,6 @@ use stateright::{Model, Property};
 
 use crate::check::DesignModel;
 
-/// The maximum number of voters.
 const CAPACITY: usize = 7;
 
 const AGREEMENT: &str = "no two voters decide differently";
@@ -90,11 +89,8 @@ struct RoundMessages {
 /// The messages that a voter receives, counted by value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageTally {
-    /// The number of messages with value 0.
     pub zeros: u8,
-    /// The number of messages with value 1.
     pub ones: u8,
-    /// The number of messages without a value.
     pub nothing: u8,
 }
 
@@ -103,7 +99,6 @@ impl MessageTally {
         if value { self.ones } else { self.zeros }
     }
 
-    /// Returns the more frequent of the two values.
     fn majority_value(&self) -> Option<bool> {
         (self.ones + self.zeros > 0).then_some(self.ones > self.zeros)
     }
@@ -160,7 +155,6 @@ impl ConsensusModel {
         state
     }
 
-    /// Returns the number of messages that a voter waits for.
     pub fn required_messages(&self) -> u8 {
         self.scope.voters - self.scope.faults
     }

@@ -29,9 +29,6 @@ pub struct RoundStatistics {
 
 /// Measures the rounds until all voters have decided. Half of them start with each value. Just
 /// under half may stop, but none does.
-///
-/// # Panics
-/// If a run does not terminate.
 pub fn mean_rounds(
     voters: u8,
     coin: CoinKind,

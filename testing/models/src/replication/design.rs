@@ -56,7 +56,6 @@ pub enum ReplicationMessage {
         /// Whether the follower has recorded that its log is a prefix of this leader's.
         has_followed: bool,
     },
-    /// A leader proposes a new ISR.
     Alter {
         from: u8,
         leader_epoch: u8,
@@ -71,7 +70,6 @@ pub enum ReplicationMessage {
 
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicationScope {
-    /// The number of replicas: two or three.
     pub replicas: u8,
     /// `min.insync.replicas`.
     pub min_insync: u8,

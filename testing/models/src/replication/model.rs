@@ -74,7 +74,6 @@ pub enum ReplicationAction {
     Replicate(u8, bool),
     /// A leader proposes that a follower leaves or joins the ISR.
     Propose(u8, u8),
-    /// The controller receives a proposal.
     Alter(ReplicationMessage),
     /// A broker learns the current decisions of the controller.
     Learn(u8),

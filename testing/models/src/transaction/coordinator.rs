@@ -23,7 +23,6 @@ pub(super) struct TransactionMetadata {
     pub(super) is_fenced: bool,
 }
 
-/// The coordinator's state, in its log and in memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct TransactionCoordinator {
     /// The leader epoch of its partition of `__transaction_state`.

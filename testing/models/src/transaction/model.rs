@@ -34,7 +34,6 @@ const SOME_TAKE_OVER: &str = "the second producer commits";
 pub struct TransactionScope {
     /// The number of successive producers with the transactional id: one or two.
     pub producers: u8,
-    /// The number of transactions per producer.
     pub transactions: u8,
     pub crashes: u8,
 }
@@ -80,7 +79,6 @@ pub enum TransactionAction {
     Receive(TransactionMessage),
     /// A partition appends a record that the coordinator has verified.
     Clear(TransactionMessage, TransactionMessage),
-    /// The record that the coordinator has appended is committed.
     Commit,
     /// The coordinator aborts a transaction that was open for too long.
     TimeOut,

@@ -307,7 +307,6 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// Fails over to another controller with the same log.
     pub(super) fn fail_over(&mut self) -> CheckResult {
         let image = self.image().clone();
         self.controller_epoch.0 += 1;
@@ -376,7 +375,6 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         self.replay(DecisionKind::Other, decision.records, &[], false)
     }
 
-    /// Starts, changes or cancels a reassignment.
     pub(super) fn reassign(&mut self) -> CheckResult {
         let gives_up = self.rng.chance(400);
         let moving: Vec<(Text, PartitionKey)> = self

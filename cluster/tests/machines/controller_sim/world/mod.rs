@@ -133,7 +133,6 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// Performs a random action.
     fn happen(&mut self) -> CheckResult {
         let plan = &self.plan;
         let weights: [(u64, SimulationAction<B>); 19] = [

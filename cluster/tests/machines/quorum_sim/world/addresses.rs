@@ -7,7 +7,6 @@ use super::World;
 use crate::quorum_sim::disk::Disk;
 
 impl<R: QuorumRules> World<R> {
-    /// Adds changes of addresses to the faults of this run.
     pub fn with_changing_addresses(mut self) -> Self {
         self.has_changing_addresses = true;
         self

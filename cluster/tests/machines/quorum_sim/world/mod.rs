@@ -42,7 +42,6 @@ struct Node<R> {
     me: Voter,
     base: QuorumMembership,
     bootstrap_count: usize,
-    /// The number of starts so far.
     starts: u64,
     /// The end of what it has applied since its start.
     applied: Offset,
@@ -51,7 +50,6 @@ struct Node<R> {
     ticks: u32,
 }
 
-/// A request that a node is handling.
 struct Call {
     /// The node that sent it; none for a client.
     requester: Option<NodeId>,
@@ -125,7 +123,6 @@ impl<R: QuorumRules> World<R> {
         Self::of(seed, rng, plan, bug, is_traced)
     }
 
-    /// Creates a simulation that is driven only by a script.
     pub fn scripted(seed: u64, voters: usize) -> Self {
         Self::planned(seed, QuorumFaultPlan::scripted(voters))
     }

@@ -40,7 +40,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         }
     }
 
-    /// Truncates the log of a stopped broker.
     pub fn cut_log(&mut self, id: NodeId, kept: usize) {
         self.met("damaged");
         self.note(|_| format!("{id} keeps {kept} records"));

@@ -112,7 +112,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.carry_out(id, outputs, &[])
     }
 
-    /// Passes an input to a follower and executes the outputs.
     fn follower(
         &mut self,
         id: NodeId,

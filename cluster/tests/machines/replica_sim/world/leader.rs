@@ -67,7 +67,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.execute(id, outputs)
     }
 
-    /// Passes an input to a leader and executes the outputs.
     pub(super) fn lead(&mut self, id: NodeId, input: LeaderInput) -> Result<(), Violation> {
         let now = MonotonicTime(self.now);
         let Some(process) = &mut self.broker(id).process else { return Ok(()) };

@@ -227,7 +227,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.check_end()
     }
 
-    /// Handles an event and checks the invariants.
     fn go_on(&mut self, event: ReplicaEvent) -> Result<(), Violation> {
         self.report.steps += 1;
         self.note(|_| format!("{event:?}"));

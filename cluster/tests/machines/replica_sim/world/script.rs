@@ -34,7 +34,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         Ok(())
     }
 
-    /// Runs for this many milliseconds.
     pub fn wait(&mut self, millis: u64) -> Result<(), Violation> {
         let end = self.now + millis;
         self.until(|world| world.now >= end)
@@ -84,7 +83,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         &mut self.broker(id).disk
     }
 
-    /// Returns whether a broker serves as the leader.
     pub fn is_leading(&self, id: NodeId) -> bool {
         let process = self.brokers[&id].process.as_ref();
         process.is_some_and(|it| matches!(it.role, PartitionRole::Leader { .. }))

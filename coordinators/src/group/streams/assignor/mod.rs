@@ -18,11 +18,9 @@ pub(super) struct TaskSpec<'a> {
     pub members: BTreeMap<&'a Text, (&'a Text, Option<&'a TargetTasks>)>,
     /// All tasks, each with whether it is stateful.
     pub tasks: Vec<(TaskId, bool)>,
-    /// The number of standby replicas for each stateful task.
     pub standbys: usize,
 }
 
-/// Members by the number of their tasks.
 #[derive(Debug)]
 struct Loads<'a> {
     by_load: BTreeSet<(usize, &'a Text)>,

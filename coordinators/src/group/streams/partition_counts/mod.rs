@@ -41,7 +41,6 @@ pub(super) enum TopologyProblem {
     MissingInternalTopics(Vec<InternalTopicSpec>),
 }
 
-/// A topology resolved against the existing topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResolvedTopology {
     /// The number of partitions of internal topics, as far as it could be decided.

@@ -139,7 +139,6 @@ impl ReleasedApplication {
         Some(found)
     }
 
-    /// Builds the topology as members send it.
     pub fn topology(&self) -> StreamsGroupHeartbeatTopology {
         let topic = |name: &str, count: i32| StreamsGroupHeartbeatTopicInfo {
             name: name.into(),

@@ -11,7 +11,6 @@ impl StreamsGroupRules for ForgetsOwners {
     }
 }
 
-/// A process gets a task twice.
 pub enum ForgetsProcesses {}
 
 impl StreamsGroupRules for ForgetsProcesses {

@@ -25,7 +25,6 @@ use super::thread::{REBALANCE_MS, StreamsThread, TIMEOUT_MS, ThreadReaction};
 use crate::consumer_topics::Topics;
 use crate::group::world::GROUP;
 
-/// The start time of a run.
 const BEGIN_MS: u64 = 1_000;
 const BAD_STEPS: usize = 160;
 /// For how many more steps messages are lost after all other faults have stopped.
@@ -161,7 +160,6 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         self.is_bad && self.rng.chance(per_mille)
     }
 
-    /// Causes a random fault or change.
     fn change(&mut self) -> Result<(), String> {
         let at = self.rng.below(self.threads.len().max(1) as u64) as usize;
         match self.rng.below(80) {

@@ -20,7 +20,6 @@ use crate::group::world::GROUP;
 pub const TIMEOUT_MS: u64 = 3_000;
 /// How long a member may take to give up tasks.
 pub const REBALANCE_MS: i32 = 6_000;
-/// The backoff after a rejected request.
 const BACKOFF_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +92,6 @@ impl StreamsThread {
         }
     }
 
-    /// Returns the time of the thread's next action.
     pub fn acts_at(&self) -> u64 {
         let beats_at = self.incoming.as_ref().map_or(self.next_at, |(at, _)| *at);
         self.moves_at.map_or(beats_at, |at| at.min(beats_at))

@@ -50,7 +50,6 @@ enum TransactionEvent {
         attempt: u64,
         requested: DeferrableRequest,
     },
-    /// A response reaches a producer.
     Reply {
         client: usize,
         attempt: u64,
@@ -78,7 +77,6 @@ enum TransactionEvent {
     Go {
         client: usize,
     },
-    /// A marker reaches a partition.
     Mark {
         markers: TransactionMarkers,
         has_response: bool,
@@ -254,7 +252,6 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         self.later(after, TransactionEvent::Go { client: self.clients.len() - 1 });
     }
 
-    /// Runs until everything has ended.
     pub fn run(&mut self) -> Result<(), Violation> {
         loop {
             let next = self.events.first_key_value().map_or(u64::MAX, |((time, _), _)| *time);
