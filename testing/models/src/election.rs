@@ -43,7 +43,7 @@ const SOME_CHANGE: &str = "a change of voters commits";
 /// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionDesign {
-    Permission,
+    Correct,
     /// A voter votes for a candidate whose log lacks records that its own has.
     StaleLogVote,
     /// Half of the voters are a majority.
@@ -509,7 +509,7 @@ impl DesignModel for ElectionModel {
 
     fn refuted_by(&self) -> Option<&'static str> {
         match self.design {
-            ElectionDesign::Permission => None,
+            ElectionDesign::Correct => None,
             ElectionDesign::HalfMajority | ElectionDesign::VoteNotPersisted => Some(ONE_LEADER),
             ElectionDesign::StaleLogVote
             | ElectionDesign::UnsyncedCounts

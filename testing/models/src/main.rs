@@ -14,7 +14,7 @@ struct Arguments {
     /// Limit the correct designs to the small scope that `cargo test` uses.
     #[arg(long)]
     small: bool,
-    /// Explore only models whose name, design and scope contain this text, such as "Right: 3
+    /// Explore only models whose name, design and scope contain this text, such as "Correct: 3
     /// voters".
     #[arg(long, value_name = "TEXT", default_value = "")]
     only: String,

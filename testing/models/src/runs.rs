@@ -65,8 +65,7 @@ pub fn elections(size: ExplorationSize) -> Vec<ElectionModel> {
     let three =
         ElectionScope { voters: 3, others: 0, epochs: 2, records: 0, crashes: 0, changes: 0 };
     let changing = ElectionScope { epochs: 1, crashes: 1, changes: 1, ..three };
-    let right =
-        |scope, opening| ElectionModel { design: ElectionDesign::Permission, scope, opening };
+    let right = |scope, opening| ElectionModel { design: ElectionDesign::Correct, scope, opening };
     let mut runs = vec![right(changing, Vec::new())];
     if size != ExplorationSize::Quick {
         runs.push(right(three, Vec::new()));
@@ -156,7 +155,7 @@ fn two_changes_at_once() -> Vec<ElectionAction> {
 
 pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
     let right = |scope| ReplicationModel {
-        design: replication::ReplicationDesign::Permission,
+        design: replication::ReplicationDesign::Correct,
         scope,
         opening: Vec::new(),
     };
@@ -173,7 +172,7 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
         }),
         leader_killed(one_damaged_log()),
         leader_killed(replication::ReplicationScope { min_insync: 2, ..one_damaged_log() }),
-        diverged(replication::ReplicationDesign::Permission),
+        diverged(replication::ReplicationDesign::Correct),
     ];
     if size != ExplorationSize::Quick {
         runs.extend([
@@ -249,7 +248,7 @@ fn leader_killed(scope: replication::ReplicationScope) -> ReplicationModel {
     use replication::ReplicationAction::{Append, Fetch, Kill, Replicate};
     let opening =
         vec![Append(0), Fetch(1), Replicate(1, true), Fetch(1), Replicate(1, true), Kill(0)];
-    ReplicationModel { design: replication::ReplicationDesign::Permission, scope, opening }
+    ReplicationModel { design: replication::ReplicationDesign::Correct, scope, opening }
 }
 
 /// Returns a scope large enough for the last in-sync replica to lose its log and hand over
@@ -316,7 +315,7 @@ fn truncated_and_back() -> Vec<replication::ReplicationAction> {
 
 pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
     let right = |(producers, transactions, crashes)| TransactionModel {
-        design: transaction::TransactionDesign::Permission,
+        design: transaction::TransactionDesign::Correct,
         scope: transaction::TransactionScope { producers, transactions, crashes },
     };
     let scopes: &[_] = match size {
@@ -376,7 +375,7 @@ pub fn wrong_restarts() -> Vec<RestartModel> {
 pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
     let rounds = if size == ExplorationSize::Large { 3 } else { 2 };
     let right = |coin| ConsensusModel {
-        design: consensus::ConsensusDesign::Permission,
+        design: consensus::ConsensusDesign::Correct,
         coin,
         scope: consensus::ConsensusScope { rounds, ..three_voters() },
     };

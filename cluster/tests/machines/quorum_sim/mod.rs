@@ -86,8 +86,8 @@ fn found<R: QuorumRules>(name: &str, bug: DriverBug) -> bool {
     simulation::finds("QUORUM", name, run::<R>(bug))
 }
 
-fn scripted(name: &str, metric: impl Fn(u64) -> Result<(), String>) -> bool {
-    script::finds("QUORUM", name, metric)
+fn scripted(name: &str, scenario: impl Fn(u64) -> Result<(), String>) -> bool {
+    script::finds("QUORUM", name, scenario)
 }
 
 #[test]

@@ -104,8 +104,8 @@ fn found_damaged<R: ReplicaRules>(name: &str, bug: Bug) -> bool {
     simulation::finds("REPLICA", name, run_damaged::<R>(bug))
 }
 
-fn scripted(name: &str, metric: impl Fn(u64) -> Result<(), String>) -> bool {
-    script::finds("REPLICA", name, metric)
+fn scripted(name: &str, scenario: impl Fn(u64) -> Result<(), String>) -> bool {
+    script::finds("REPLICA", name, scenario)
 }
 
 #[test]
@@ -193,8 +193,9 @@ fn a_late_fetch_of_an_earlier_incarnation_acknowledges_nothing() {
 #[test]
 fn the_last_replica_standing_waits_for_a_complete_one() {
     for seed in 0..20 {
-        let metric = || figures::last_replica_standing::<KafkaReplicaRules>(seed, true, Bug::None);
-        assert_eq!(quietly(metric), Ok(()), "seed {seed}");
+        let scenario =
+            || figures::last_replica_standing::<KafkaReplicaRules>(seed, true, Bug::None);
+        assert_eq!(quietly(scenario), Ok(()), "seed {seed}");
     }
 }
 

@@ -33,13 +33,13 @@ fn ordered(batches: &[StateBatch]) -> Vec<StateBatch> {
 /// Merges two lists that are in order and have no overlap of their own.
 fn merge_ordered(left: &[StateBatch], right: &[StateBatch]) -> Vec<StateBatch> {
     let mut merged = Vec::with_capacity(left.len() + right.len());
-    let (mut lefts, mut permissions) = (left.iter().copied(), right.iter().copied());
-    let (mut left, mut right) = (lefts.next(), permissions.next());
+    let (mut lefts, mut rights) = (left.iter().copied(), right.iter().copied());
+    let (mut left, mut right) = (lefts.next(), rights.next());
     loop {
         // `left` is the batch that begins first.
         if begins_before(right, left) {
             std::mem::swap(&mut left, &mut right);
-            std::mem::swap(&mut lefts, &mut permissions);
+            std::mem::swap(&mut lefts, &mut rights);
         }
         let Some(batch) = left else { return merged };
         match right {
@@ -47,7 +47,7 @@ fn merge_ordered(left: &[StateBatch], right: &[StateBatch]) -> Vec<StateBatch> {
                 let last = batch.last.min(other.last);
                 push(&mut merged, StateBatch { last, ..newer(batch, other) });
                 left = after(batch, last).or_else(|| lefts.next());
-                right = after(other, last).or_else(|| permissions.next());
+                right = after(other, last).or_else(|| rights.next());
             }
             Some(other) if other.first <= batch.last => {
                 let last = other.first.plus(-1);

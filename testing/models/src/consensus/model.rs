@@ -28,7 +28,7 @@ const SOME_LATER: &str = "two voters decide in different rounds";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsensusDesign {
     /// The rules of Ben-Or.
-    Permission,
+    Correct,
     /// A single proposal is enough to decide.
     OneProposalDecides,
     /// A voter that cannot decide flips a coin, even if it received a proposal.
@@ -342,7 +342,7 @@ impl DesignModel for ConsensusModel {
 
     fn refuted_by(&self) -> Option<&'static str> {
         match self.design {
-            ConsensusDesign::Permission => None,
+            ConsensusDesign::Correct => None,
             ConsensusDesign::OneProposalDecides | ConsensusDesign::ProposalIgnored => {
                 Some(AGREEMENT)
             }

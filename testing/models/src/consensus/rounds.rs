@@ -36,7 +36,7 @@ pub fn mean_rounds(
     runs: u64,
 ) -> RoundStatistics {
     let scope = ConsensusScope { voters, faults: voters.div_ceil(2) - 1, rounds: ENDLESS };
-    let model = ConsensusModel { design: ConsensusDesign::Permission, coin, scope };
+    let model = ConsensusModel { design: ConsensusDesign::Correct, coin, scope };
     let mut dice = Rng::from_state(u64::from(voters));
     let rounds: Vec<usize> = (0..runs).map(|_| run(&model, schedule, &mut dice)).collect();
     let longest = rounds.iter().copied().max().unwrap_or(0);

@@ -3,7 +3,7 @@
 /// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationDesign {
-    Permission,
+    Correct,
     /// A follower truncates its log to its high watermark instead of where the epochs diverge.
     TruncateToHighWatermark,
     /// A follower joins the ISR before it has all records from before the leader's epoch.

@@ -525,6 +525,6 @@ impl DesignModel for ReplicationModel {
 
     fn refuted_by(&self) -> Option<&'static str> {
         let property = if self.scope.compares_logs { COMPARED } else { KEPT };
-        (self.design != ReplicationDesign::Permission).then_some(property)
+        (self.design != ReplicationDesign::Correct).then_some(property)
     }
 }

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionDesign {
     /// The rules of version 2.
-    Permission,
+    Correct,
     /// A producer that replaces another one gets the same epoch.
     NoBumpOnFence,
     /// The next transaction keeps the epoch, as in version 1.

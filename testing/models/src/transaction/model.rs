@@ -322,7 +322,7 @@ impl DesignModel for TransactionModel {
 
     fn refuted_by(&self) -> Option<&'static str> {
         match self.design {
-            TransactionDesign::Permission => None,
+            TransactionDesign::Correct => None,
             TransactionDesign::NoBumpOnFence | TransactionDesign::NoBumpOnEnd => Some(APART),
             TransactionDesign::MarkersBeforeDecision => Some(ATOMIC),
             TransactionDesign::NoVerification | TransactionDesign::MarkersNotResumed => {
