@@ -4,14 +4,16 @@ use std::fmt::Debug;
 use std::hash::Hash;
 
 use crate::check::{DesignModel, ExplorationReport, check};
-use crate::consensus::{self, CoinKind, ConsensusModel};
+use crate::consensus::{CoinKind, ConsensusDesign, ConsensusModel, ConsensusScope};
 use crate::election::{
     ElectionAction, ElectionDesign, ElectionModel, ElectionScope, QuorumMessage,
 };
-use crate::replication::{self, ReplicationModel};
+use crate::replication::{
+    ReplicationAction, ReplicationDesign, ReplicationMessage, ReplicationModel, ReplicationScope,
+};
 use crate::restart::{RestartDesign, RestartModel, RestartScope};
 use crate::tier::{TierDesign, TierModel, TierScope};
-use crate::transaction::{self, TransactionModel};
+use crate::transaction::{TransactionDesign, TransactionModel, TransactionScope};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExplorationSize {
@@ -31,20 +33,17 @@ pub fn run(
     only: &str,
     mut each: impl FnMut(ExplorationReport),
 ) {
-    let (right, wrong) = (elections(size), wrong_elections());
-    explore(right.into_iter().chain(wrong), threads, only, &mut each);
-    let (right, wrong) = (replications(size), wrong_replications());
-    explore(right.into_iter().chain(wrong), threads, only, &mut each);
-    explore(restarts(size).into_iter().chain(wrong_restarts()), threads, only, &mut each);
-    let (right, wrong) = (consensuses(size), wrong_consensuses());
-    explore(right.into_iter().chain(wrong), threads, only, &mut each);
-    let (right, wrong) = (transactions(size), wrong_transactions());
-    explore(right.into_iter().chain(wrong), threads, only, &mut each);
-    explore(tiers(size).into_iter().chain(wrong_tiers()), threads, only, &mut each);
+    explore(elections(size), wrong_elections(), threads, only, &mut each);
+    explore(replications(size), wrong_replications(), threads, only, &mut each);
+    explore(restarts(size), wrong_restarts(), threads, only, &mut each);
+    explore(consensuses(size), wrong_consensuses(), threads, only, &mut each);
+    explore(transactions(size), wrong_transactions(), threads, only, &mut each);
+    explore(tiers(size), wrong_tiers(), threads, only, &mut each);
 }
 
 fn explore<M>(
-    models: impl Iterator<Item = M>,
+    correct: Vec<M>,
+    faulty: Vec<M>,
     threads: usize,
     only: &str,
     each: &mut impl FnMut(ExplorationReport),
@@ -53,7 +52,7 @@ fn explore<M>(
     M::State: Clone + Debug + Hash + PartialEq + Send + Sync,
     M::Action: Clone + Debug + PartialEq,
 {
-    for model in models {
+    for model in correct.into_iter().chain(faulty) {
         let name = format!("{}, {}: {}", M::MODEL, model.design(), model.scope());
         if name.contains(only) {
             each(check(model, threads));
@@ -154,37 +153,28 @@ fn two_changes_at_once() -> Vec<ElectionAction> {
 }
 
 pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
-    let right = |scope| ReplicationModel {
-        design: replication::ReplicationDesign::Correct,
-        scope,
-        opening: Vec::new(),
-    };
+    let right =
+        |scope| ReplicationModel { design: ReplicationDesign::Correct, scope, opening: Vec::new() };
     let two = two_replicas();
-    let durable = replication::ReplicationScope { min_insync: 1, is_durable: true, ..two };
-    let three = replication::ReplicationScope { replicas: 3, records: 1, ..two };
+    let durable = ReplicationScope { min_insync: 1, is_durable: true, ..two };
+    let three = ReplicationScope { replicas: 3, records: 1, ..two };
     let mut runs = vec![
-        right(replication::ReplicationScope {
-            min_insync: 1,
-            epochs: 2,
-            changes: 3,
-            crashes: 0,
-            ..two
-        }),
+        right(ReplicationScope { min_insync: 1, epochs: 2, changes: 3, crashes: 0, ..two }),
         leader_killed(one_damaged_log()),
-        leader_killed(replication::ReplicationScope { min_insync: 2, ..one_damaged_log() }),
-        diverged(replication::ReplicationDesign::Correct),
+        leader_killed(ReplicationScope { min_insync: 2, ..one_damaged_log() }),
+        diverged(ReplicationDesign::Correct),
     ];
     if size != ExplorationSize::Quick {
         runs.extend([
             right(two),
-            right(replication::ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
-            right(replication::ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
+            right(ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
+            right(ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
         ]);
     }
     if size == ExplorationSize::Large {
         runs.extend([
-            right(replication::ReplicationScope { changes: 5, ..two }),
-            right(replication::ReplicationScope { epochs: 3, changes: 3, crashes: 2, ..durable }),
+            right(ReplicationScope { changes: 5, ..two }),
+            right(ReplicationScope { epochs: 3, changes: 3, crashes: 2, ..durable }),
             right(compared_logs()),
         ]);
     }
@@ -193,7 +183,6 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
 
 /// Returns the faulty replication models, each with a scope that exposes the fault.
 pub fn wrong_replications() -> Vec<ReplicationModel> {
-    use replication::{ReplicationDesign, ReplicationScope};
     let two = ReplicationScope { records: 1, ..two_replicas() };
     let single = ReplicationScope { min_insync: 1, crashes: 0, ..two };
     let wrong = |design, scope| ReplicationModel { design, scope, opening: Vec::new() };
@@ -228,8 +217,8 @@ pub fn wrong_replications() -> Vec<ReplicationModel> {
     ]
 }
 
-fn two_replicas() -> replication::ReplicationScope {
-    replication::ReplicationScope {
+fn two_replicas() -> ReplicationScope {
+    ReplicationScope {
         replicas: 2,
         min_insync: 2,
         records: 2,
@@ -244,28 +233,22 @@ fn two_replicas() -> replication::ReplicationScope {
 
 /// Returns the correct model, starting from the state in which both replicas have acknowledged a
 /// record and the leader is killed.
-fn leader_killed(scope: replication::ReplicationScope) -> ReplicationModel {
-    use replication::ReplicationAction::{Append, Fetch, Kill, Replicate};
+fn leader_killed(scope: ReplicationScope) -> ReplicationModel {
+    use ReplicationAction::{Append, Fetch, Kill, Replicate};
     let opening =
         vec![Append(0), Fetch(1), Replicate(1, true), Fetch(1), Replicate(1, true), Kill(0)];
-    ReplicationModel { design: replication::ReplicationDesign::Correct, scope, opening }
+    ReplicationModel { design: ReplicationDesign::Correct, scope, opening }
 }
 
 /// Returns a scope large enough for the last in-sync replica to lose its log and hand over
 /// leadership.
-fn one_damaged_log() -> replication::ReplicationScope {
-    replication::ReplicationScope {
-        min_insync: 1,
-        records: 1,
-        changes: 5,
-        damages: 1,
-        ..two_replicas()
-    }
+fn one_damaged_log() -> ReplicationScope {
+    ReplicationScope { min_insync: 1, records: 1, changes: 5, damages: 1, ..two_replicas() }
 }
 
 /// Returns a scope large enough for a leader to commit a record that a former leader has replaced.
-fn compared_logs() -> replication::ReplicationScope {
-    replication::ReplicationScope {
+fn compared_logs() -> ReplicationScope {
+    ReplicationScope {
         replicas: 3,
         min_insync: 1,
         changes: 3,
@@ -277,8 +260,8 @@ fn compared_logs() -> replication::ReplicationScope {
 
 /// Returns a model that starts from the state in which replicas 0 and 1 have each led, and have
 /// each written a record that no other replica has.
-fn diverged(design: replication::ReplicationDesign) -> ReplicationModel {
-    use replication::ReplicationAction::{Append, Elect, Learn};
+fn diverged(design: ReplicationDesign) -> ReplicationModel {
+    use ReplicationAction::{Append, Elect, Learn};
     let opening = vec![Append(0), Elect(1), Learn(1), Append(1)];
     ReplicationModel { design, scope: compared_logs(), opening }
 }
@@ -286,8 +269,7 @@ fn diverged(design: replication::ReplicationDesign) -> ReplicationModel {
 /// Replica 1 fetches a record from leader 0. Then replica 2, which does not have it, leads epoch 2,
 /// and replica 0 truncates it. Replica 0 leads again in epoch 3, while replica 1 still follows
 /// epoch 1.
-fn truncated_and_back() -> Vec<replication::ReplicationAction> {
-    use replication::{ReplicationAction, ReplicationMessage};
+fn truncated_and_back() -> Vec<ReplicationAction> {
     let join = ReplicationMessage::Alter {
         from: 2,
         leader_epoch: 2,
@@ -315,8 +297,8 @@ fn truncated_and_back() -> Vec<replication::ReplicationAction> {
 
 pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
     let right = |(producers, transactions, crashes)| TransactionModel {
-        design: transaction::TransactionDesign::Correct,
-        scope: transaction::TransactionScope { producers, transactions, crashes },
+        design: TransactionDesign::Correct,
+        scope: TransactionScope { producers, transactions, crashes },
     };
     let scopes: &[_] = match size {
         ExplorationSize::Quick => &[(1, 1, 1)],
@@ -328,7 +310,6 @@ pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
 
 /// Returns the faulty transaction models, each with a scope that exposes the fault.
 pub fn wrong_transactions() -> Vec<TransactionModel> {
-    use transaction::{TransactionDesign, TransactionScope};
     let wrong = |design, (producers, transactions, crashes)| TransactionModel {
         design,
         scope: TransactionScope { producers, transactions, crashes },
@@ -375,15 +356,14 @@ pub fn wrong_restarts() -> Vec<RestartModel> {
 pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
     let rounds = if size == ExplorationSize::Large { 3 } else { 2 };
     let right = |coin| ConsensusModel {
-        design: consensus::ConsensusDesign::Correct,
+        design: ConsensusDesign::Correct,
         coin,
-        scope: consensus::ConsensusScope { rounds, ..three_voters() },
+        scope: ConsensusScope { rounds, ..three_voters() },
     };
     vec![right(CoinKind::Local), right(CoinKind::Common)]
 }
 
 pub fn wrong_consensuses() -> Vec<ConsensusModel> {
-    use consensus::ConsensusDesign;
     let wrong = |design| ConsensusModel { design, coin: CoinKind::Local, scope: three_voters() };
     [
         ConsensusDesign::OneProposalDecides,
@@ -394,8 +374,8 @@ pub fn wrong_consensuses() -> Vec<ConsensusModel> {
     .to_vec()
 }
 
-fn three_voters() -> consensus::ConsensusScope {
-    consensus::ConsensusScope { voters: 3, faults: 1, rounds: 2 }
+fn three_voters() -> ConsensusScope {
+    ConsensusScope { voters: 3, faults: 1, rounds: 2 }
 }
 
 pub fn tiers(size: ExplorationSize) -> Vec<TierModel> {
