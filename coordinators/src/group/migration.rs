@@ -12,7 +12,7 @@ use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatReques
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::consumer::{ConsumerGroupRecord, GroupError, NeutralGroup};
+use super::consumer::{GroupError, NeutralGroup};
 use super::coordinator::{GroupCoordinator, GroupOutputs};
 use super::registry::HostedGroup;
 use super::{classic, consumer, record};
@@ -62,7 +62,7 @@ impl GroupCoordinator {
             let topics = &self.topics;
             let made =
                 <consumer::ConsumerGroup>::from_classic(id, &neutral, now, topics, settings)?;
-            replay(&mut group, &made);
+            group.apply(&made);
             group.loaded(now, settings);
             records.extend(made);
         }
@@ -159,11 +159,6 @@ impl GroupCoordinator {
 /// The group does not fit a record.
 #[derive(Debug)]
 struct TooLarge;
-
-fn replay(group: &mut consumer::ConsumerGroup, records: &[CoordinatorRecord]) {
-    let contents = records.iter().map(|it| ConsumerGroupRecord::read(&it.key, it.value.as_deref()));
-    contents.flatten().for_each(|content| group.replay(&content));
-}
 
 fn append(records: Vec<CoordinatorRecord>, on_failure: OnFailure, outputs: &mut GroupOutputs) {
     if !records.is_empty() {

@@ -143,10 +143,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     where
         R: Clone,
     {
-        let gone = |record: &CoordinatorRecord| match ConsumerGroupRecord::read(
-            &record.key,
-            record.value.as_deref(),
-        )? {
+        let gone = |record: &CoordinatorRecord| match ConsumerGroupRecord::read(&record.key, None)?
+        {
             ConsumerGroupRecord::Member(key, None) => Some(key.member_id),
             _ => None,
         };
@@ -158,9 +156,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return None;
         }
         let mut after = self.clone();
-        let contents =
-            records.iter().map(|it| ConsumerGroupRecord::read(&it.key, it.value.as_deref()));
-        contents.flatten().for_each(|content| after.replay(&content));
+        after.apply(records);
         after.wants_downgrade(settings).then(|| after.to_classic(topics))
     }
 

@@ -8,19 +8,18 @@ use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::consumer_group::{
-    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentTopicPartitions,
-    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataClassic,
-    ConsumerGroupMemberMetadataClassicProtocol, ConsumerGroupMemberMetadataKey,
-    ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue,
-    ConsumerGroupPartitionMetadataKey, ConsumerGroupRegularExpressionKey,
-    ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey,
+    ConsumerGroupCurrentMemberAssignmentTopicPartitions, ConsumerGroupCurrentMemberAssignmentValue,
+    ConsumerGroupMemberMetadataClassic, ConsumerGroupMemberMetadataClassicProtocol,
+    ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue,
+    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue,
     ConsumerGroupTargetAssignmentMemberTopicPartition, ConsumerGroupTargetAssignmentMemberValue,
-    ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue,
 };
 
 use super::member::{ClassicMember, ClassicProtocol, ConsumerGroupMember, OwnedPartitions};
 use crate::group::assignor::PartitionsByTopic;
-use crate::group::membership::{MemberState, RecordBuilder, RecordTypes, to_millis};
+use crate::group::membership::{
+    AssignmentValue, GroupKey, MemberKey, MemberState, RecordBuilder, RecordTypes, to_millis,
+};
 
 pub(super) const GROUP: i16 = 3;
 pub(super) const TOPICS: i16 = 4;
@@ -37,23 +36,14 @@ const STABLE: i8 = 0;
 #[derive(Clone, Debug, PartialEq)]
 pub enum ConsumerGroupRecord {
     /// The group epoch, and the hash over the subscribed topics.
-    Group(ConsumerGroupMetadataKey, Option<ConsumerGroupMetadataValue>),
+    Group(GroupKey, Option<ConsumerGroupMetadataValue>),
     /// The subscribed topics, which earlier releases wrote; only whether the record exists matters.
-    Topics(ConsumerGroupPartitionMetadataKey, bool),
-    Member(ConsumerGroupMemberMetadataKey, Option<ConsumerGroupMemberMetadataValue>),
+    Topics(GroupKey, bool),
+    Member(MemberKey, Option<ConsumerGroupMemberMetadataValue>),
     /// The group epoch for which the target assignment was computed.
-    Assignment(
-        ConsumerGroupTargetAssignmentMetadataKey,
-        Option<ConsumerGroupTargetAssignmentMetadataValue>,
-    ),
-    Target(
-        ConsumerGroupTargetAssignmentMemberKey,
-        Option<ConsumerGroupTargetAssignmentMemberValue>,
-    ),
-    Current(
-        ConsumerGroupCurrentMemberAssignmentKey,
-        Option<ConsumerGroupCurrentMemberAssignmentValue>,
-    ),
+    Assignment(GroupKey, Option<AssignmentValue>),
+    Target(MemberKey, Option<ConsumerGroupTargetAssignmentMemberValue>),
+    Current(MemberKey, Option<ConsumerGroupCurrentMemberAssignmentValue>),
     Expression(ConsumerGroupRegularExpressionKey, Option<ConsumerGroupRegularExpressionValue>),
 }
 
@@ -75,12 +65,8 @@ impl ConsumerGroupRecord {
 
     pub fn group_id(&self) -> &Text {
         match self {
-            Self::Group(key, _) => &key.group_id,
-            Self::Topics(key, _) => &key.group_id,
-            Self::Member(key, _) => &key.group_id,
-            Self::Assignment(key, _) => &key.group_id,
-            Self::Target(key, _) => &key.group_id,
-            Self::Current(key, _) => &key.group_id,
+            Self::Group(key, _) | Self::Assignment(key, _) | Self::Topics(key, _) => &key.group_id,
+            Self::Member(key, _) | Self::Target(key, _) | Self::Current(key, _) => &key.group_id,
             Self::Expression(key, _) => &key.group_id,
         }
     }

@@ -1,5 +1,6 @@
 //! Applies records to a group. Its logged state changes nowhere else.
 
+use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 
@@ -68,6 +69,12 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 self.expressions.remove(&key.regular_expression);
             }
         }
+    }
+
+    /// Decodes and replays records. Those of other protocols are ignored.
+    pub(crate) fn apply(&mut self, records: &[CoordinatorRecord]) {
+        let read = |it: &CoordinatorRecord| ConsumerGroupRecord::read(&it.key, it.value.as_deref());
+        records.iter().filter_map(read).for_each(|content| self.replay(&content));
     }
 
     fn member_to_change(&mut self, id: &Text) -> &mut ConsumerGroupMember {

@@ -27,7 +27,9 @@ pub use heartbeat::{
 pub use member::{LENGTH_BYTES, MemberState};
 pub use pace::{AssignmentPacer, to_millis};
 pub use protocol::{GroupProtocol, MetadataSize, unknown_member};
-pub use record::{RecordBuilder, RecordTypes, partitions_by_topic};
+pub use record::{
+    AssignmentValue, GroupKey, MemberKey, RecordBuilder, RecordTypes, partitions_by_topic,
+};
 pub use settings::MembershipSettings;
 pub use static_members::{StaticMembers, unreleased_instance};
 pub use timers::MemberTimers;

@@ -2,11 +2,11 @@
 //!
 //! The protocols differ in their record type numbers and most values. Their keys have the same two
 //! layouts, a group id with or without a second string, and the value with the assignment epoch has
-//! one. The consumer group's messages therefore encode those for all of them.
+//! one. The consumer group's messages therefore stand for those in all of them.
 
 use milena_cluster::coordinator::{CoordinatorRecord, record};
 use milena_protocol::codec::Text;
-use milena_protocol::coordinator_record::consumer_group::{
+pub use milena_protocol::coordinator_record::consumer_group::{
     ConsumerGroupMemberMetadataKey as MemberKey, ConsumerGroupMetadataKey as GroupKey,
     ConsumerGroupTargetAssignmentMetadataValue as AssignmentValue,
 };

@@ -5,18 +5,14 @@ use std::collections::BTreeSet;
 use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::share_group::{
-    ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentTopicPartitions,
-    ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataKey,
-    ShareGroupMemberMetadataValue, ShareGroupMetadataKey, ShareGroupMetadataValue,
-    ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue,
-    ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberTopicPartition,
-    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataKey,
-    ShareGroupTargetAssignmentMetadataValue,
+    ShareGroupCurrentMemberAssignmentTopicPartitions, ShareGroupCurrentMemberAssignmentValue,
+    ShareGroupMemberMetadataValue, ShareGroupMetadataValue, ShareGroupStatePartitionMetadataValue,
+    ShareGroupTargetAssignmentMemberTopicPartition, ShareGroupTargetAssignmentMemberValue,
 };
 
 use super::member::ShareGroupMember;
 use crate::group::assignor::PartitionsByTopic;
-use crate::group::membership::{RecordBuilder, RecordTypes};
+use crate::group::membership::{AssignmentValue, GroupKey, MemberKey, RecordBuilder, RecordTypes};
 
 const MEMBER: i16 = 10;
 pub(super) const GROUP: i16 = 11;
@@ -31,17 +27,14 @@ const STABLE: i8 = 0;
 /// A record of a share group; without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareGroupRecord {
-    Member(ShareGroupMemberMetadataKey, Option<ShareGroupMemberMetadataValue>),
+    Member(MemberKey, Option<ShareGroupMemberMetadataValue>),
     /// The group epoch, and the hash over the subscribed topics.
-    Group(ShareGroupMetadataKey, Option<ShareGroupMetadataValue>),
+    Group(GroupKey, Option<ShareGroupMetadataValue>),
     /// The group epoch for which the target assignment was computed.
-    Assignment(
-        ShareGroupTargetAssignmentMetadataKey,
-        Option<ShareGroupTargetAssignmentMetadataValue>,
-    ),
-    Target(ShareGroupTargetAssignmentMemberKey, Option<ShareGroupTargetAssignmentMemberValue>),
-    Current(ShareGroupCurrentMemberAssignmentKey, Option<ShareGroupCurrentMemberAssignmentValue>),
-    States(ShareGroupStatePartitionMetadataKey, Option<ShareGroupStatePartitionMetadataValue>),
+    Assignment(GroupKey, Option<AssignmentValue>),
+    Target(MemberKey, Option<ShareGroupTargetAssignmentMemberValue>),
+    Current(MemberKey, Option<ShareGroupCurrentMemberAssignmentValue>),
+    States(GroupKey, Option<ShareGroupStatePartitionMetadataValue>),
 }
 
 impl ShareGroupRecord {
@@ -61,12 +54,8 @@ impl ShareGroupRecord {
 
     pub fn group_id(&self) -> &Text {
         match self {
-            Self::Member(key, _) => &key.group_id,
-            Self::Group(key, _) => &key.group_id,
-            Self::Assignment(key, _) => &key.group_id,
-            Self::Target(key, _) => &key.group_id,
-            Self::Current(key, _) => &key.group_id,
-            Self::States(key, _) => &key.group_id,
+            Self::Group(key, _) | Self::Assignment(key, _) | Self::States(key, _) => &key.group_id,
+            Self::Member(key, _) | Self::Target(key, _) | Self::Current(key, _) => &key.group_id,
         }
     }
 }

@@ -72,10 +72,10 @@ impl ShareGroup {
         }
     }
 
-    pub(super) fn apply(&mut self, records: &[CoordinatorRecord]) {
-        let contents =
-            records.iter().map(|it| ShareGroupRecord::read(&it.key, it.value.as_deref()));
-        contents.flatten().for_each(|content| self.replay(&content));
+    /// Decodes and replays records. Those of other protocols are ignored.
+    pub(crate) fn apply(&mut self, records: &[CoordinatorRecord]) {
+        let read = |it: &CoordinatorRecord| ShareGroupRecord::read(&it.key, it.value.as_deref());
+        records.iter().filter_map(read).for_each(|content| self.replay(&content));
     }
 
     fn member_to_change(&mut self, id: &Text) -> &mut ShareGroupMember {

@@ -109,7 +109,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
     pub(super) fn write(&mut self, build: impl FnOnce(&mut RecordBuilder)) {
         let start = self.records.list.len();
         build(&mut self.records);
-        self.records.list.iter().skip(start).for_each(|record| self.group.apply(record));
+        self.group.apply(&self.records.list[start..]);
     }
 
     /// Records that a member joins. If it is the first one, the group waits for others.

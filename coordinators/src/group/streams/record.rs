@@ -6,19 +6,19 @@ use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::streams_group::{
-    StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentTaskIds,
-    StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataEndpoint,
-    StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataKeyValue,
-    StreamsGroupMemberMetadataValue, StreamsGroupMetadataKey, StreamsGroupMetadataValue,
-    StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberTaskIds,
-    StreamsGroupTargetAssignmentMemberValue, StreamsGroupTargetAssignmentMetadataKey,
-    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyKey, StreamsGroupTopologyValue,
+    StreamsGroupCurrentMemberAssignmentTaskIds, StreamsGroupCurrentMemberAssignmentValue,
+    StreamsGroupMemberMetadataEndpoint, StreamsGroupMemberMetadataKeyValue,
+    StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue,
+    StreamsGroupTargetAssignmentMemberTaskIds, StreamsGroupTargetAssignmentMemberValue,
+    StreamsGroupTopologyValue,
 };
 use milena_protocol::ids::PartitionIndex;
 
 use super::member::{StreamsGroupMember, UserEndpoint};
 use super::task::{HeldTasks, TargetTasks, TaskId, TaskRole, by_subtopology};
-use crate::group::membership::{MemberState, RecordBuilder, RecordTypes};
+use crate::group::membership::{
+    AssignmentValue, GroupKey, MemberKey, MemberState, RecordBuilder, RecordTypes,
+};
 
 pub(super) const GROUP: i16 = 17;
 const MEMBER: i16 = 19;
@@ -34,19 +34,13 @@ const STABLE: i8 = 1;
 #[derive(Clone, Debug, PartialEq)]
 pub enum StreamsGroupRecord {
     /// The group epoch, and what the last assignment depends on.
-    Group(StreamsGroupMetadataKey, Option<StreamsGroupMetadataValue>),
-    Member(StreamsGroupMemberMetadataKey, Option<Box<StreamsGroupMemberMetadataValue>>),
+    Group(GroupKey, Option<StreamsGroupMetadataValue>),
+    Member(MemberKey, Option<Box<StreamsGroupMemberMetadataValue>>),
     /// The group epoch for which the target assignment was computed.
-    Assignment(
-        StreamsGroupTargetAssignmentMetadataKey,
-        Option<StreamsGroupTargetAssignmentMetadataValue>,
-    ),
-    Target(StreamsGroupTargetAssignmentMemberKey, Option<StreamsGroupTargetAssignmentMemberValue>),
-    Current(
-        StreamsGroupCurrentMemberAssignmentKey,
-        Option<Box<StreamsGroupCurrentMemberAssignmentValue>>,
-    ),
-    Topology(StreamsGroupTopologyKey, Option<StreamsGroupTopologyValue>),
+    Assignment(GroupKey, Option<AssignmentValue>),
+    Target(MemberKey, Option<StreamsGroupTargetAssignmentMemberValue>),
+    Current(MemberKey, Option<Box<StreamsGroupCurrentMemberAssignmentValue>>),
+    Topology(GroupKey, Option<StreamsGroupTopologyValue>),
 }
 
 impl StreamsGroupRecord {
@@ -66,12 +60,10 @@ impl StreamsGroupRecord {
 
     pub fn group_id(&self) -> &Text {
         match self {
-            Self::Group(key, _) => &key.group_id,
-            Self::Member(key, _) => &key.group_id,
-            Self::Assignment(key, _) => &key.group_id,
-            Self::Target(key, _) => &key.group_id,
-            Self::Current(key, _) => &key.group_id,
-            Self::Topology(key, _) => &key.group_id,
+            Self::Group(key, _) | Self::Assignment(key, _) | Self::Topology(key, _) => {
+                &key.group_id
+            }
+            Self::Member(key, _) | Self::Target(key, _) | Self::Current(key, _) => &key.group_id,
         }
     }
 }

@@ -73,10 +73,10 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         }
     }
 
-    pub(super) fn apply(&mut self, record: &CoordinatorRecord) {
-        if let Some(content) = StreamsGroupRecord::read(&record.key, record.value.as_deref()) {
-            self.replay(&content);
-        }
+    /// Decodes and replays records. Those of other protocols are ignored.
+    pub(crate) fn apply(&mut self, records: &[CoordinatorRecord]) {
+        let read = |it: &CoordinatorRecord| StreamsGroupRecord::read(&it.key, it.value.as_deref());
+        records.iter().filter_map(read).for_each(|content| self.replay(&content));
     }
 
     fn member_to_change(&mut self, id: &Text) -> &mut StreamsGroupMember {

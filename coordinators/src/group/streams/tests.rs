@@ -124,7 +124,7 @@ impl World {
     }
 
     fn append(&mut self, records: &[CoordinatorRecord]) {
-        records.iter().for_each(|record| self.group.apply(record));
+        self.group.apply(records);
         self.group.check_invariants();
     }
 
