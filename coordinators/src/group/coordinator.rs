@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_cluster::coordinator::{
-    AtomicAppend, CoordinatorMachine, CoordinatorOutput, OnFailure, ProducerIdentity,
-    ReplayedRecord, RequestTicket,
+    AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
+    ProducerIdentity, ReplayedRecord, RequestTicket,
 };
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -20,6 +20,9 @@ use milena_protocol::coordinator_record::offset::GroupMetadataValue;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
+use super::consumer::{ConsumerGroup, ConsumerGroupSettings};
+use super::decision::GroupError;
+use super::membership::GroupProtocol;
 use super::offsets::GroupOffsets;
 use super::record::{self, ClassicGroupRecord};
 use super::registry::{GroupRegistry, HostedGroup};
@@ -73,12 +76,35 @@ impl GroupCoordinator {
     pub(super) fn with_consumer<T>(
         &mut self,
         id: &str,
-        change: impl FnOnce(&mut consumer::ConsumerGroup) -> T,
+        change: impl FnOnce(&mut ConsumerGroup, &MetadataImage, &ConsumerGroupSettings) -> T,
     ) -> Option<T> {
-        self.groups.change(id, |group| match group {
-            HostedGroup::Consumer(group) => Some(change(group)),
-            _ => None,
+        self.groups.change(id, |group| {
+            let HostedGroup::Consumer(group) = group else { return None };
+            Some(change(group, &self.topics, &self.settings.of_consumer_group(id, &self.topics)))
         })?
+    }
+
+    /// The error for a request of `protocol` that names no group of that protocol.
+    pub(super) fn not_found(&self, id: &Text, protocol: GroupProtocol) -> GroupError {
+        let message = if self.groups.get(id).is_some() || self.offsets.has_any(id) {
+            format!("Group {id} is not a {} group.", protocol.name())
+        } else {
+            format!("Group {id} not found.")
+        };
+        GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+    }
+
+    /// The error code and message in the description of such a group.
+    pub(super) fn not_described(
+        &self,
+        id: &Text,
+        protocol: GroupProtocol,
+    ) -> (ErrorCode, Option<Text>) {
+        if id.is_empty() {
+            return (ErrorCode::INVALID_GROUP_ID, None);
+        }
+        let GroupError { code, message } = self.not_found(id, protocol);
+        (code, Some(message.into()))
     }
 
     fn join(
@@ -98,34 +124,21 @@ impl GroupCoordinator {
         }
         let mut named = BTreeSet::new();
         request.protocols.retain(|protocol| named.insert(protocol.name.clone()));
-        match self.groups.get(&group_id) {
-            Some(HostedGroup::Classic(_) | HostedGroup::Share(_)) => {}
-            // An empty group can change its protocol.
-            Some(HostedGroup::Streams(group)) => {
-                let records = group.tombstones();
-                self.begin_classic(now, &group_id);
-                let (transaction, on_failure) = (None, OnFailure::Rebuild);
-                outputs.push(CoordinatorOutput::Append(AtomicAppend {
-                    records,
-                    transaction,
-                    on_failure,
-                }));
-            }
-            None => self.begin_classic(now, &group_id),
+        // An empty group can change its protocol, whatever the migration policy is.
+        let tombstones = match self.groups.get(&group_id) {
+            Some(HostedGroup::Classic(_) | HostedGroup::Share(_)) => None,
             Some(HostedGroup::Consumer(group)) if !group.is_deserted() => {
                 return self.join_consumers(now, ticket, caller, &request, outputs);
             }
-            Some(HostedGroup::Consumer(group)) => {
-                // An empty group can change its protocol, whatever the migration policy is.
-                let records = group.tombstones();
-                self.begin_classic(now, &group_id);
-                let (transaction, on_failure) = (None, OnFailure::Rebuild);
-                outputs.push(CoordinatorOutput::Append(AtomicAppend {
-                    records,
-                    transaction,
-                    on_failure,
-                }));
-            }
+            Some(HostedGroup::Consumer(group)) => Some(group.tombstones()),
+            Some(HostedGroup::Streams(group)) => Some(group.tombstones()),
+            None => Some(Vec::new()),
+        };
+        if let Some(tombstones) = tombstones {
+            let id = group_id.detach();
+            let group = classic::ClassicGroup::new(id.clone(), now.wall);
+            self.groups.insert(id, HostedGroup::Classic(group));
+            append(tombstones, OnFailure::Rebuild, outputs);
         }
         self.with_classic(&group_id, |group| {
             group.join(now, ticket, caller, request, &settings, outputs);
@@ -157,12 +170,6 @@ impl GroupCoordinator {
         }
     }
 
-    fn begin_classic(&mut self, now: ClockReading, id: &Text) {
-        let id = id.detach();
-        self.groups
-            .insert(id.clone(), HostedGroup::Classic(classic::ClassicGroup::new(id, now.wall)));
-    }
-
     fn sync(
         &mut self,
         now: ClockReading,
@@ -172,31 +179,27 @@ impl GroupCoordinator {
         outputs: &mut GroupOutputs,
     ) {
         let group_id = request.group_id.clone();
-        let rejected =
-            |error_code| Reply::Sync(SyncGroupResponse { error_code, ..Default::default() });
         let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
-        if caller.version >= NAMES_PROTOCOL && !names_protocol {
-            let why = rejected(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
-            outputs.push(CoordinatorOutput::Reply(ticket, why));
-            return;
-        }
-        if group_id.is_empty() {
-            let why = rejected(ErrorCode::INVALID_GROUP_ID);
-            outputs.push(CoordinatorOutput::Reply(ticket, why));
-            return;
-        }
-        if let Some(response) = self.sync_with_consumers(now, &request) {
-            outputs.push(CoordinatorOutput::Reply(ticket, Reply::Sync(response)));
-            return;
-        }
-        let settings = Arc::clone(&self.settings);
-        let done = self.with_classic(&group_id, |group| {
-            group.sync(now, ticket, request, &settings, outputs);
-        });
-        if done.is_none() {
-            let why = rejected(ErrorCode::UNKNOWN_MEMBER_ID);
-            outputs.push(CoordinatorOutput::Reply(ticket, why));
-        }
+        let rejected = |error_code| SyncGroupResponse { error_code, ..Default::default() };
+        let response = if caller.version >= NAMES_PROTOCOL && !names_protocol {
+            rejected(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
+        } else if group_id.is_empty() {
+            rejected(ErrorCode::INVALID_GROUP_ID)
+        } else if let Some(response) = self.with_consumer(&group_id, |group, topics, settings| {
+            group.sync_classic(now, &request, topics, settings)
+        }) {
+            response.unwrap_or_else(rejected)
+        } else {
+            let settings = Arc::clone(&self.settings);
+            let done = self.with_classic(&group_id, |group| {
+                group.sync(now, ticket, request, &settings, outputs);
+            });
+            if done.is_some() {
+                return;
+            }
+            rejected(ErrorCode::UNKNOWN_MEMBER_ID)
+        };
+        outputs.push(CoordinatorOutput::Reply(ticket, Reply::Sync(response)));
     }
 
     fn leave(
@@ -253,7 +256,7 @@ impl GroupCoordinator {
     }
 
     fn replay_consumer(&mut self, content: &consumer::ConsumerGroupRecord, is_tombstone: bool) {
-        let new = |id| HostedGroup::Consumer(consumer::ConsumerGroup::new(id));
+        let new = |id| HostedGroup::Consumer(ConsumerGroup::new(id));
         self.groups.replay(content.group_id(), is_tombstone, new, |group| {
             let HostedGroup::Consumer(group) = group else { return None };
             group.replay(content);
@@ -308,7 +311,11 @@ impl CoordinatorMachine for GroupCoordinator {
             GroupRequest::Heartbeat(request) => {
                 let id = &request.group_id;
                 let received = self.with_classic(id, |group| group.heartbeat(now, &request));
-                let received = received.or_else(|| self.heartbeat_among_consumers(now, &request));
+                let received = received.or_else(|| {
+                    self.with_consumer(id, |group, _, settings| {
+                        group.heartbeat_classic(now, &request, settings)
+                    })
+                });
                 let unknown = if id.is_empty() {
                     ErrorCode::INVALID_GROUP_ID
                 } else {
@@ -319,7 +326,8 @@ impl CoordinatorMachine for GroupCoordinator {
             }
             GroupRequest::Leave(request) => self.leave(now, &request, outputs),
             GroupRequest::ConsumerHeartbeat(caller, request) => {
-                return self.consumer_heartbeat(now, ticket, &caller, &request, outputs);
+                let response = self.consumer_heartbeat(now, &caller, &request, outputs);
+                Reply::ConsumerHeartbeat(response.unwrap_or_else(|rejected| rejected.to_response()))
             }
             GroupRequest::ConsumerDescribe(id) => {
                 Reply::ConsumerDescribe(self.describe_consumer(id))
@@ -350,7 +358,12 @@ impl CoordinatorMachine for GroupCoordinator {
             }
             GroupRequest::StreamsHeartbeat(caller, request) => {
                 let response = self.streams_heartbeat(now, &caller, &request, outputs);
-                Reply::StreamsHeartbeat(response)
+                Reply::StreamsHeartbeat(response.unwrap_or_else(|rejected| {
+                    streams::StreamsHeartbeatResult {
+                        response: rejected.to_streams_response(),
+                        missing_topics: Vec::new(),
+                    }
+                }))
             }
             GroupRequest::StreamsDescribe(id) => Reply::StreamsDescribe(self.describe_streams(id)),
             GroupRequest::StreamsTopology(request) => {
@@ -421,17 +434,17 @@ impl CoordinatorMachine for GroupCoordinator {
         self.expires_at = Some(now.instant.plus(self.settings.offsets_retention_check_interval));
         let ids: Vec<Text> = self.groups.iter().map(|(id, _)| id.clone()).collect();
         for id in ids {
-            let (settings, topics) = (Arc::clone(&self.settings), Arc::clone(&self.topics));
+            let (settings, topics) = (&self.settings, &self.topics);
             self.groups.change(&id, |group| match group {
                 HostedGroup::Classic(group) => group.loaded(now),
                 HostedGroup::Consumer(group) => {
-                    group.loaded(now, &settings.of_consumer_group(&id, &topics));
+                    group.loaded(now, &settings.of_consumer_group(&id, topics));
                 }
                 HostedGroup::Share(group) => {
-                    group.loaded(now, &settings.of_share_group(&id, &topics));
+                    group.loaded(now, &settings.of_share_group(&id, topics));
                 }
                 HostedGroup::Streams(group) => {
-                    group.loaded(now, &settings.of_streams_group(&id, &topics));
+                    group.loaded(now, &settings.of_streams_group(&id, topics));
                 }
             });
             self.downgrade_if_wanted(now, &id, outputs);
@@ -444,5 +457,17 @@ impl CoordinatorMachine for GroupCoordinator {
 
     fn check_invariants(&self) {
         self.groups.check_invariants();
+    }
+}
+
+/// Appends records outside of a transaction, unless there are none.
+pub(super) fn append(
+    records: Vec<CoordinatorRecord>,
+    on_failure: OnFailure,
+    outputs: &mut GroupOutputs,
+) {
+    if !records.is_empty() {
+        let append = AtomicAppend { records, transaction: None, on_failure };
+        outputs.push(CoordinatorOutput::Append(append));
     }
 }

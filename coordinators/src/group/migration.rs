@@ -6,14 +6,15 @@
 
 use std::sync::Arc;
 
-use milena_cluster::coordinator::{AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure};
+use milena_cluster::coordinator::{CoordinatorRecord, OnFailure};
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
 use super::consumer::{GroupError, NeutralGroup};
-use super::coordinator::{GroupCoordinator, GroupOutputs};
+use super::coordinator::{GroupCoordinator, GroupOutputs, append};
+use super::membership::GroupProtocol;
 use super::registry::HostedGroup;
 use super::{classic, consumer, record};
 
@@ -40,10 +41,7 @@ impl GroupCoordinator {
     ) -> Result<PendingConsumerGroup, GroupError> {
         let id = &request.group_id;
         if let Some(HostedGroup::Share(_) | HostedGroup::Streams(_)) = self.groups.get(id) {
-            return Err(GroupError {
-                code: ErrorCode::GROUP_ID_NOT_FOUND,
-                message: format!("Group {id} is not a consumer group."),
-            });
+            return Err(self.not_found(id, GroupProtocol::Consumer));
         }
         let mut group = consumer::ConsumerGroup::new(id.detach());
         let Some(HostedGroup::Classic(classic)) = self.groups.get(id) else {
@@ -159,13 +157,3 @@ impl GroupCoordinator {
 /// The group does not fit a record.
 #[derive(Debug)]
 struct TooLarge;
-
-fn append(records: Vec<CoordinatorRecord>, on_failure: OnFailure, outputs: &mut GroupOutputs) {
-    if !records.is_empty() {
-        outputs.push(CoordinatorOutput::Append(AtomicAppend {
-            records,
-            transaction: None,
-            on_failure,
-        }));
-    }
-}

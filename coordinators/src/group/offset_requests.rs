@@ -21,7 +21,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid}
 use milena_protocol::partition::TopicPartition;
 
 use super::classic::ClassicOffsetCommitter;
-use super::coordinator::{GroupCoordinator, GroupOutputs};
+use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::membership::OffsetCommitter;
 use super::offsets::StoredOffset;
 use super::record;
@@ -382,14 +382,7 @@ impl GroupCoordinator {
             OffsetDeleteResponseTopic { name: topic.name, partitions }
         });
         let topics = topics.collect();
-        if !records.is_empty() {
-            let on_failure = OnFailure::Reject;
-            outputs.push(CoordinatorOutput::Append(AtomicAppend {
-                records,
-                transaction: None,
-                on_failure,
-            }));
-        }
+        append(records, OnFailure::Reject, outputs);
         OffsetDeleteResponse { topics, ..Default::default() }
     }
 }

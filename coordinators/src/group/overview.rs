@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_cluster::coordinator::{
-    AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure, RequestTicket,
-};
+use milena_cluster::coordinator::{CoordinatorOutput, CoordinatorRecord, OnFailure, RequestTicket};
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::delete_groups::DeleteGroupsResult;
 use milena_protocol::api::describe_groups::DescribeGroupsGroup;
@@ -16,7 +14,7 @@ use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicPartition;
 
 use super::classic::ClassicGroupState;
-use super::coordinator::{GroupCoordinator, GroupOutputs};
+use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::offsets::StoredOffset;
 use super::record;
 use super::registry::HostedGroup;
@@ -222,8 +220,7 @@ impl GroupCoordinator {
 fn forget(mut records: Vec<CoordinatorRecord>, outputs: &mut GroupOutputs) {
     while !records.is_empty() {
         let rest = records.split_off(records.len().min(MAX_EXPIRED));
-        let (transaction, on_failure) = (None, OnFailure::Reject);
-        outputs.push(CoordinatorOutput::Append(AtomicAppend { records, transaction, on_failure }));
+        append(records, OnFailure::Reject, outputs);
         records = rest;
     }
 }

@@ -1,10 +1,6 @@
 //! Requests of share groups, and timeouts in them.
 
-use std::sync::Arc;
-
-use milena_cluster::coordinator::{
-    AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure, RequestTicket,
-};
+use milena_cluster::coordinator::{CoordinatorOutput, OnFailure, RequestTicket};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::alter_share_group_offsets::{
@@ -18,8 +14,9 @@ use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::coordinator::{GroupCoordinator, GroupOutputs};
+use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::decision::GroupError;
+use super::membership::GroupProtocol;
 use super::registry::HostedGroup;
 use super::request::{GroupRequestContext, Reply, SharePartitions};
 use super::share::{self, ShareGroup, ShareGroupSettings, ShareGroupStep};
@@ -137,14 +134,8 @@ impl GroupCoordinator {
         if let Some(HostedGroup::Share(group)) = self.groups.get(&id) {
             return group.describe(&self.topics);
         }
-        let is_named = !id.is_empty();
-        let rejected = self.is_no_share_group(&id);
-        ShareGroupDescribeGroup {
-            error_code: if is_named { rejected.code } else { ErrorCode::INVALID_GROUP_ID },
-            error_message: is_named.then(|| rejected.message.into()),
-            group_id: id,
-            ..Default::default()
-        }
+        let (error_code, error_message) = self.not_described(&id, GroupProtocol::Share);
+        ShareGroupDescribeGroup { error_code, error_message, group_id: id, ..Default::default() }
     }
 
     /// The partitions of a share group that have an offset; none if there is no such group.
@@ -160,13 +151,12 @@ impl GroupCoordinator {
 
     /// Removes deleted topics from share groups. The share coordinators delete their states.
     pub(super) fn forget_topics_of_share_groups(&mut self, outputs: &mut GroupOutputs) {
-        let topics = Arc::clone(&self.topics);
         let forget = |(_, group): (_, &HostedGroup)| match group {
-            HostedGroup::Share(group) => group.forget_gone_topics(&topics),
+            HostedGroup::Share(group) => group.forget_gone_topics(&self.topics),
             _ => Vec::new(),
         };
         let records = self.groups.iter().flat_map(forget).collect();
-        append(records, outputs);
+        append(records, OnFailure::Reject, outputs);
     }
 
     /// Finds or creates a share group. A group of another type is never converted, even if it is
@@ -183,18 +173,8 @@ impl GroupCoordinator {
                 self.groups.insert(id.clone(), HostedGroup::Share(ShareGroup::new(id)));
                 Ok(())
             }
-            _ => Err(self.is_no_share_group(id)),
+            _ => Err(self.not_found(id, GroupProtocol::Share)),
         }
-    }
-
-    fn is_no_share_group(&self, id: &Text) -> GroupError {
-        let is_known = self.groups.get(id).is_some() || self.offsets.has_any(id);
-        let message = if is_known {
-            format!("Group {id} is not a share group.")
-        } else {
-            format!("Group {id} not found.")
-        };
-        GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
     fn step_share(
@@ -204,14 +184,13 @@ impl GroupCoordinator {
         step: impl FnOnce(&mut ShareGroup, &MetadataImage, &ShareGroupSettings) -> ShareGroupStep,
     ) {
         let settings = self.settings.of_share_group(id, &self.topics);
-        let topics = Arc::clone(&self.topics);
         let taken = self.groups.change(id, |group| match group {
-            HostedGroup::Share(group) => Some(step(group, &topics, &settings)),
+            HostedGroup::Share(group) => Some(step(group, &self.topics, &settings)),
             _ => None,
         });
         let Some(Some(ShareGroupStep { records, responses, effect })) = taken else { return };
         let is_idle = records.is_empty();
-        append(records, outputs);
+        append(records, OnFailure::Reject, outputs);
         let responses = responses.into_iter();
         outputs
             .extend(responses.map(|(ticket, response)| CoordinatorOutput::Reply(ticket, response)));
@@ -221,12 +200,5 @@ impl GroupCoordinator {
             // The group may have been created for a request that it rejected.
             self.settle(id);
         }
-    }
-}
-
-fn append(records: Vec<CoordinatorRecord>, outputs: &mut GroupOutputs) {
-    if !records.is_empty() {
-        let (transaction, on_failure) = (None, OnFailure::Reject);
-        outputs.push(CoordinatorOutput::Append(AtomicAppend { records, transaction, on_failure }));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::coordinator::{AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure};
+use milena_cluster::coordinator::OnFailure;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeGroup;
 use milena_protocol::api::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
@@ -12,8 +12,9 @@ use milena_protocol::api::streams_group_topology_description_update::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::coordinator::{GroupCoordinator, GroupOutputs};
+use super::coordinator::{GroupCoordinator, GroupOutputs, append};
 use super::decision::GroupError;
+use super::membership::GroupProtocol;
 use super::record;
 use super::registry::HostedGroup;
 use super::request::GroupRequestContext;
@@ -26,22 +27,8 @@ impl GroupCoordinator {
         caller: &GroupRequestContext,
         request: &StreamsGroupHeartbeatRequest,
         outputs: &mut GroupOutputs,
-    ) -> StreamsHeartbeatResult {
-        let response = streams::check_form(request)
-            .and_then(|()| self.try_streams_heartbeat(now, caller, request, outputs));
-        response.unwrap_or_else(|rejected| StreamsHeartbeatResult {
-            response: rejected.to_streams_response(),
-            missing_topics: Vec::new(),
-        })
-    }
-
-    fn try_streams_heartbeat(
-        &mut self,
-        now: ClockReading,
-        caller: &GroupRequestContext,
-        request: &StreamsGroupHeartbeatRequest,
-        outputs: &mut GroupOutputs,
     ) -> Result<StreamsHeartbeatResult, GroupError> {
+        streams::check_form(request)?;
         let id = &request.group_id;
         let settings = self.settings.of_streams_group(id, &self.topics);
         let topics = Arc::clone(&self.topics);
@@ -65,7 +52,7 @@ impl GroupCoordinator {
                 let tombstone = group.is_recorded().then(|| record::group(id, None).ok());
                 (tombstone.flatten().into_iter().collect(), OnFailure::Rebuild)
             }
-            Some(_) => return Err(self.is_no_streams_group(id)),
+            Some(_) => return Err(self.not_found(id, GroupProtocol::Streams)),
         };
         let mut group = StreamsGroup::new(id.detach());
         let decision = decide(&mut group);
@@ -101,7 +88,7 @@ impl GroupCoordinator {
             }
             false => self
                 .with_streams(id, |group| group.describe_topology(request))
-                .unwrap_or_else(|| Err(self.is_no_streams_group(id))),
+                .unwrap_or_else(|| Err(self.not_found(id, GroupProtocol::Streams))),
         };
         let rejected = reported.err();
         StreamsGroupTopologyDescriptionUpdateResponse {
@@ -115,14 +102,8 @@ impl GroupCoordinator {
         if let Some(HostedGroup::Streams(group)) = self.groups.get(&id) {
             return group.describe(&self.topics);
         }
-        let is_named = !id.is_empty();
-        let rejected = self.is_no_streams_group(&id);
-        StreamsGroupDescribeGroup {
-            error_code: if is_named { rejected.code } else { ErrorCode::INVALID_GROUP_ID },
-            error_message: is_named.then(|| rejected.message.into()),
-            group_id: id,
-            ..Default::default()
-        }
+        let (error_code, error_message) = self.not_described(&id, GroupProtocol::Streams);
+        StreamsGroupDescribeGroup { error_code, error_message, group_id: id, ..Default::default() }
     }
 
     pub(super) fn replay_streams(
@@ -148,22 +129,5 @@ impl GroupCoordinator {
             HostedGroup::Streams(group) => Some(change(group)),
             _ => None,
         })?
-    }
-
-    fn is_no_streams_group(&self, id: &Text) -> GroupError {
-        let is_known = self.groups.get(id).is_some() || self.offsets.has_any(id);
-        let message = if is_known {
-            format!("Group {id} is not a streams group.")
-        } else {
-            format!("Group {id} not found.")
-        };
-        GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
-    }
-}
-
-fn append(records: Vec<CoordinatorRecord>, on_failure: OnFailure, outputs: &mut GroupOutputs) {
-    if !records.is_empty() {
-        let transaction = None;
-        outputs.push(CoordinatorOutput::Append(AtomicAppend { records, transaction, on_failure }));
     }
 }

@@ -17,6 +17,7 @@ use milena_protocol::message::Message;
 
 use super::member::ClassicGroupMember;
 use super::protocol_support::ProtocolSupport;
+use crate::group::membership::to_millis;
 use crate::group::record;
 use crate::group::request::Reply;
 use crate::group::settings::GroupSettings;
@@ -324,7 +325,8 @@ impl ClassicGroup {
         let protocol = self.protocol.clone().unwrap_or_default();
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            topics.extend(subscription(&member.metadata(&protocol))?.topics.iter().map(detached));
+            topics
+                .extend(subscription(&member.metadata(&protocol))?.topics.iter().map(Text::detach));
         }
         Some(topics)
     }
@@ -435,10 +437,6 @@ pub(super) fn subscription(metadata: &Bytes) -> Option<ConsumerProtocolSubscript
     ConsumerProtocolSubscription::read(&mut reader, version).ok()
 }
 
-fn detached(text: &Text) -> Text {
-    text.detach()
-}
-
 pub(super) fn fail_pending(
     member: &ClassicGroupMember,
     id: &Text,
@@ -467,8 +465,4 @@ pub(super) fn respond(ticket: RequestTicket, response: Reply, outputs: &mut Clas
 
 pub(super) fn millis(count: i32) -> Duration {
     Duration::from_millis(u64::try_from(count).unwrap_or(0))
-}
-
-fn to_millis(span: Duration) -> i32 {
-    i32::try_from(span.as_millis()).unwrap_or(i32::MAX)
 }

@@ -90,7 +90,10 @@ impl ClassicGroup {
             ClassicGroupState::Stable if is_same && !self.is_leader(&id) => {
                 self.resend_join_response(join, &id, outputs);
             }
-            _ => self.rejoin(join, &id, outputs),
+            _ => {
+                self.update(join, &id);
+                self.wait_to_join(join, &id, outputs);
+            }
         }
         Ok(())
     }
@@ -176,22 +179,7 @@ impl ClassicGroup {
         if let Some(initial) = &mut self.initial {
             initial.has_new_members = true;
         }
-        self.prepare_rebalance(join.now, join.settings, outputs);
         self.wait_to_join(join, &id, outputs);
-        self.complete_if_joined(join.now, outputs);
-    }
-
-    /// Lets a member join the next generation.
-    fn rejoin(
-        &mut self,
-        join: &JoinGroupContext<'_>,
-        id: &Text,
-        outputs: &mut ClassicGroupOutputs,
-    ) {
-        self.update(join, id);
-        self.prepare_rebalance(join.now, join.settings, outputs);
-        self.wait_to_join(join, id, outputs);
-        self.complete_if_joined(join.now, outputs);
     }
 
     fn update(&mut self, join: &JoinGroupContext<'_>, id: &Text) {
@@ -205,20 +193,22 @@ impl ClassicGroup {
         }
     }
 
-    /// Defers the response until the generation starts. An earlier JoinGroup from the same member
-    /// is completed now, because the client has given up on it.
+    /// Starts a rebalance, and defers the response until the generation starts. An earlier
+    /// JoinGroup from the same member is completed now, because the client has given up on it.
     fn wait_to_join(
         &mut self,
         join: &JoinGroupContext<'_>,
         id: &Text,
         outputs: &mut ClassicGroupOutputs,
     ) {
+        self.prepare_rebalance(join.now, join.settings, outputs);
         if let Some(member) = self.members.get_mut(id)
             && let Some(older) = member.joining.replace(join.ticket)
         {
             let why = join_error_response(ErrorCode::REBALANCE_IN_PROGRESS, id.clone());
             respond(older, why, outputs);
         }
+        self.complete_if_joined(join.now, outputs);
     }
 
     /// Replaces a static member by a new process with the same instance id, which inherits its
@@ -274,9 +264,7 @@ impl ClassicGroup {
             }
             respond(join.ticket, Reply::Join(response), outputs);
         } else {
-            self.prepare_rebalance(join.now, join.settings, outputs);
             self.wait_to_join(join, &id, outputs);
-            self.complete_if_joined(join.now, outputs);
         }
     }
 

@@ -24,7 +24,7 @@ pub struct MetadataSize {
 }
 
 impl GroupProtocol {
-    const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Consumer => "consumer",
             Self::Share => "share",

@@ -50,13 +50,8 @@ impl ShareGroup {
     /// When the next tick is due.
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let responses_at = self.volatile_state.waiting.iter().map(|member| member.until).min();
-        self.volatile_state
-            .timers
-            .earliest_at()
-            .into_iter()
-            .chain(self.assigns_at())
-            .chain(responses_at)
-            .min()
+        let expires_at = self.volatile_state.timers.earliest_at();
+        [expires_at, self.assigns_at(), responses_at].into_iter().flatten().min()
     }
 
     pub(super) fn extend_session(

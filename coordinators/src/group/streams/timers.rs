@@ -58,13 +58,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// When the next tick is due.
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let gathered_at = self.volatile_state.gathers_until.map(|(at, _)| at);
-        self.volatile_state
-            .timers
-            .earliest_at()
-            .into_iter()
-            .chain(self.assigns_at())
-            .chain(gathered_at)
-            .min()
+        let expires_at = self.volatile_state.timers.earliest_at();
+        [expires_at, self.assigns_at(), gathered_at].into_iter().flatten().min()
     }
 
     /// Extends a member's session, and starts or cancels its revocation timeout.
