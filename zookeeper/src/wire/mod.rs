@@ -21,6 +21,6 @@ pub use primitives::{DecodeError, MAX_FRAME_BYTES, Reader, Writer, frame_length,
 pub use request::{Create, Request, RequestHeader, SetWatches};
 pub use response::{MultiResult, Response, ResponseHeader};
 pub use types::{
-    ANY_VERSION, AUTH_XID, Acl, CreateMode, EVENT_XID, EventType, PING_XID, SET_WATCHES_XID, Stat,
-    WatchEvent, WatchKind,
+    ANY_VERSION, AUTH_XID, Acl, CreateMode, EVENT_XID, EventType, PING_XID, Stat, WatchEvent,
+    WatchKind,
 };

@@ -2,7 +2,6 @@
 
 /// The type of a request, with its code on the wire. The variants have ZooKeeper's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Opcode {
     Create = 1,
     Delete = 2,

@@ -81,7 +81,6 @@ pub struct SetWatches<'a> {
 /// The body of a request. Variants and fields have ZooKeeper's names. A `version` is the expected
 /// one, or [`ANY_VERSION`](super::types::ANY_VERSION).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Request<'a> {
     Create(Create<'a>),
     Delete {

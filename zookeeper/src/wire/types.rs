@@ -10,8 +10,6 @@ pub const EVENT_XID: i32 = -1;
 pub const PING_XID: i32 = -2;
 /// The xid of an auth request and its response.
 pub const AUTH_XID: i32 = -4;
-/// The xid with which Java's client restores its watches.
-pub const SET_WATCHES_XID: i32 = -8;
 /// The expected version that matches every version.
 pub const ANY_VERSION: i32 = -1;
 
