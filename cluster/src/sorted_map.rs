@@ -84,10 +84,6 @@ impl<K: Ord, V> SortedMap<K, V> {
     pub fn get(&self, key: &K) -> Option<&V> {
         self.find(|other| other.cmp(key))
     }
-
-    pub fn last_key(&self) -> Option<&K> {
-        self.leaves.last().and_then(|leaf| leaf.last()).map(|(key, _)| key)
-    }
 }
 
 impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
@@ -192,7 +188,7 @@ mod tests {
         map.check_invariants();
         assert!(map.iter().eq(model.iter()));
         assert!((0..1500).all(|key| map.get(&key) == model.get(&key)));
-        assert_eq!(map.last_key(), model.keys().last());
+
         assert!((0..1501).all(|key| map.from(|other| *other < key).eq(model.range(key..))));
         model.keys().for_each(|key| assert!(map.remove(key).is_some()));
         assert!(map.is_empty());

@@ -50,7 +50,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         if endpoints.is_empty() || self.endpoints(leader) == endpoints {
             return;
         }
-        if let Some(following) = self.following_mut().filter(|it| it.leader == leader) {
+        if let Some(following) = self.role.following_mut().filter(|it| it.leader == leader) {
             following.endpoints = endpoints.to_vec();
             following.back_off(now.instant);
         }
@@ -68,7 +68,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     pub(super) fn remember_leader_outside(&mut self, next: &VoterSet) {
         let Some(leader) = self.leader().filter(|id| next.voter(*id).is_none()) else { return };
         let endpoints = self.endpoints(leader).to_vec();
-        if let Some(following) = self.following_mut() {
+        if let Some(following) = self.role.following_mut() {
             following.endpoints = endpoints;
         }
     }
@@ -88,6 +88,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     /// leader. After a restart, it may know a leader that it cannot reach.
     pub fn has_leader_contact(&self) -> bool {
         matches!(self.role, QuorumRole::Leader(_))
-            || self.following().is_some_and(|following| following.high_watermark.is_some())
+            || self.role.following().is_some_and(|following| following.high_watermark.is_some())
     }
 }

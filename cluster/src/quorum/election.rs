@@ -13,7 +13,7 @@ use super::message::{
     BeginQuorumEpochRequest, EndQuorumEpochRequest, QuorumRequest, QuorumResponse, ResponseBody,
     VoteRequest,
 };
-use super::roles::{ProspectiveVoter, QuorumRole, ResignedLeader, UnattachedVoter, VoteTally};
+use super::roles::{QuorumRole, ResignedLeader, UnattachedVoter, VoteTally};
 use super::rules::QuorumRules;
 use super::state::QuorumState;
 use crate::time::ClockReading;
@@ -30,8 +30,12 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             self.role = QuorumRole::default();
             return;
         }
-        let tally = self.tally(now);
-        self.role = QuorumRole::Prospective(std::mem::take(&mut self.role).stand(tally));
+        let may_stand = matches!(
+            self.role,
+            QuorumRole::Unattached(_) | QuorumRole::Follower(_) | QuorumRole::Resigned(_)
+        );
+        assert!(may_stand, "a {} cannot start an election", self.role.name());
+        self.role = QuorumRole::Prospective(self.tally(now));
         self.request_votes(now, outputs);
     }
 
@@ -46,8 +50,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     /// decided.
     pub(super) fn request_votes(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let (due, pre_vote) = match &self.role {
-            QuorumRole::Prospective(prospective) => (prospective.tally.due(now.instant), true),
-            QuorumRole::Candidate(candidate) => (candidate.tally.due(now.instant), false),
+            QuorumRole::Prospective(tally) => (tally.due(now.instant), true),
+            QuorumRole::Candidate(tally) => (tally.due(now.instant), false),
             _ => return,
         };
         let (last_epoch, end_offset) = self.log.log_end();
@@ -74,8 +78,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
 
     pub(super) fn tally_mut(&mut self) -> Option<&mut VoteTally> {
         match &mut self.role {
-            QuorumRole::Prospective(prospective) => Some(&mut prospective.tally),
-            QuorumRole::Candidate(candidate) => Some(&mut candidate.tally),
+            QuorumRole::Prospective(tally) | QuorumRole::Candidate(tally) => Some(tally),
             _ => None,
         }
     }
@@ -100,25 +103,18 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         }
         match std::mem::take(&mut self.role) {
-            QuorumRole::Prospective(prospective)
-                if is_won && self.may_elect(self.log.log_end()) =>
-            {
-                self.start_election(now, prospective, outputs)
+            QuorumRole::Prospective(_) if is_won && self.may_elect(self.log.log_end()) => {
+                self.start_election(now, outputs)
             }
-            QuorumRole::Candidate(candidate) if is_won => {
-                self.become_leader(now, &candidate.into_granting_voters(), outputs);
+            QuorumRole::Candidate(tally) if is_won => {
+                self.become_leader(now, tally.granting_voters(), outputs);
             }
             _ => self.abandon_election(now),
         }
     }
 
     /// Persists the higher epoch and the vote for itself, then requests votes.
-    fn start_election(
-        &mut self,
-        now: ClockReading,
-        prospective: ProspectiveVoter,
-        outputs: &mut Vec<QuorumOutput>,
-    ) {
+    fn start_election(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let me = self.me.key;
         let state = QuorumState {
             leader_id: NodeId::NONE,
@@ -128,7 +124,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             is_catching_up: false,
         };
         self.persist(state, outputs);
-        self.role = QuorumRole::Candidate(prospective.into_candidate(self.tally(now)));
+        self.role = QuorumRole::Candidate(self.tally(now));
         self.request_votes(now, outputs);
     }
 

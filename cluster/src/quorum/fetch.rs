@@ -7,9 +7,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::batch::ReplicatedBatch;
-use super::follower::{
-    FollowedLeader, InFlightRequest, ObserverMode, QuorumFollower, QuorumObserver, ReplicationPhase,
-};
+use super::follower::{InFlightRequest, QuorumObserver, ReplicationPhase};
 use super::input::{QuorumEnvelope, QuorumOutput};
 use super::leader::{DelayedFetch, QuorumLeader};
 use super::log::{EpochEnd, LogComparison};
@@ -101,7 +99,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
                 seeking.awaited = None;
                 seeking.ask_at = seeking.ask_at.min(again_at);
             }
-        } else if let Some(following) = self.following_mut()
+        } else if let Some(following) = self.role.following_mut()
             && following.leader == node
             && following.awaited() == Some(correlation)
         {
@@ -169,11 +167,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
                 let is_own = R::may_commit(end, leader.epoch_start_offset);
                 is_own.then_some(end)
             }
-            QuorumRole::Follower(follower) => follower.following.high_watermark,
-            QuorumRole::Observer(observer) => {
-                observer.following().and_then(|following| following.high_watermark)
-            }
-            _ => None,
+            role => role.following().and_then(|following| following.high_watermark),
         };
         // The leader's own disk may be slower than its followers'.
         let committed = end_offset.map(|end| end.min(flushed));
@@ -215,13 +209,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             };
             let correlation =
                 self.send(voter.id, QuorumRequest::BeginQuorumEpoch(request), outputs);
-            self.note_epoch_notice(voter.id, correlation);
-        }
-    }
-
-    fn note_epoch_notice(&mut self, voter: NodeId, correlation: CorrelationId) {
-        if let QuorumRole::Leader(leader) = &mut self.role {
-            leader.pending_epoch_notices.insert(voter, correlation);
+            if let QuorumRole::Leader(leader) = &mut self.role {
+                leader.pending_epoch_notices.insert(voter.id, correlation);
+            }
         }
     }
 
@@ -232,16 +222,14 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             QuorumRole::Follower(follower) if follower.fetch_deadline <= now.instant => {
                 self.start_pre_vote(now, outputs);
             }
-            QuorumRole::Follower(follower) => follower.following.give_up(now.instant),
             QuorumRole::Observer(observer) if observer.fetch_deadline <= now.instant => {
                 *observer = QuorumObserver::seeking(now.instant);
             }
-            QuorumRole::Observer(observer) => {
-                if let ObserverMode::Following(following) = &mut observer.pursuit {
+            role => {
+                if let Some(following) = role.following_mut() {
                     following.give_up(now.instant);
                 }
             }
-            _ => {}
         }
     }
 
@@ -250,7 +238,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.search_leader(now, outputs);
         self.fetch_snapshot_chunk(now, outputs);
         let is_flushed = self.is_flushed();
-        let Some(following) = self.following() else {
+        let Some(following) = self.role.following() else {
             return;
         };
         let is_due = matches!(following.exchange, ReplicationPhase::Idle(at) if at <= now.instant);
@@ -258,7 +246,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             let leader = following.leader;
             let correlation = self.send_fetch(leader, self.timing.fetch_max_wait, outputs);
             let give_up_at = now.instant.plus(self.timing.request_timeout);
-            if let Some(following) = self.following_mut() {
+            if let Some(following) = self.role.following_mut() {
                 following.exchange =
                     ReplicationPhase::Fetching(InFlightRequest { correlation, give_up_at });
             }
@@ -316,14 +304,14 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         response: QuorumResponse,
         outputs: &mut Vec<QuorumOutput>,
     ) {
-        if let Some(awaited) = self.sought()
+        if let Some(awaited) = self.role.seeking().and_then(|seeking| seeking.awaited)
             && awaited.0 == caller.peer
             && R::is_response(awaited.1, caller.correlation)
         {
             self.on_leader_found(now, caller, &response, outputs);
             return;
         }
-        let Some(following) = self.following() else {
+        let Some(following) = self.role.following() else {
             return;
         };
         let leader = following.leader;
@@ -339,7 +327,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         }
         self.record_leader_contact(now);
-        if let Some(following) = self.following_mut() {
+        if let Some(following) = self.role.following_mut() {
             following.back_off(now.instant);
         }
         match response.body {
@@ -355,10 +343,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             ResponseBody::FetchSnapshot(piece) => self.receive_snapshot_chunk(now, piece, outputs),
             _ => {}
         }
-    }
-
-    fn sought(&self) -> Option<(NodeId, CorrelationId)> {
-        self.role.seeking()?.awaited
     }
 
     /// Handles the response to a leader discovery fetch, which either names the leader or comes
@@ -394,7 +378,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             || response.error == ErrorCode::POSITION_OUT_OF_RANGE
         {
             self.abandon_snapshot_download(until);
-        } else if let Some(following) = self.following_mut() {
+        } else if let Some(following) = self.role.following_mut() {
             following.back_off(until);
         }
     }
@@ -408,25 +392,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             }
             QuorumRole::Observer(observer) => observer.fetch_deadline = fetch_deadline,
             _ => {}
-        }
-    }
-
-    pub(super) fn following(&self) -> Option<&FollowedLeader> {
-        match &self.role {
-            QuorumRole::Follower(QuorumFollower { following, .. }) => Some(following),
-            QuorumRole::Observer(observer) => observer.following(),
-            _ => None,
-        }
-    }
-
-    pub(super) fn following_mut(&mut self) -> Option<&mut FollowedLeader> {
-        match &mut self.role {
-            QuorumRole::Follower(QuorumFollower { following, .. })
-            | QuorumRole::Observer(QuorumObserver {
-                pursuit: ObserverMode::Following(following),
-                ..
-            }) => Some(following),
-            _ => None,
         }
     }
 
@@ -453,7 +418,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.leader_high_watermark = high_watermark;
         // The leader has checked that this log is a prefix of its own.
         let end = self.log.end();
-        if let Some(following) = self.following_mut() {
+        if let Some(following) = self.role.following_mut() {
             following.high_watermark = high_watermark.map(|offset| offset.min(end));
         }
     }

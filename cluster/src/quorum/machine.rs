@@ -169,11 +169,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
             QuorumRole::Leader(_) => Some(self.me.key.id),
-            QuorumRole::Follower(follower) => Some(follower.following.leader),
-            QuorumRole::Observer(observer) => {
-                observer.following().map(|following| following.leader)
-            }
-            _ => None,
+            role => role.following().map(|following| following.leader),
         }
     }
 
@@ -244,12 +240,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         if id == self.me.key.id {
             return &self.me.endpoints;
         }
-        let following = match &self.role {
-            QuorumRole::Follower(follower) => Some(&follower.following),
-            QuorumRole::Observer(observer) => observer.following(),
-            _ => None,
-        };
-        let learned = following.filter(|following| following.leader == id);
+        let learned = self.role.following().filter(|following| following.leader == id);
         match learned.filter(|following| !following.endpoints.is_empty()) {
             Some(following) => &following.endpoints,
             None => self.voter_endpoints(id),
@@ -267,8 +258,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             QuorumRole::Unattached(unattached) => {
                 earliest(Some(unattached.election_deadline), sought_at)
             }
-            QuorumRole::Prospective(prospective) => Some(prospective.tally.next_at()),
-            QuorumRole::Candidate(candidate) => Some(candidate.tally.next_at()),
+            QuorumRole::Prospective(tally) | QuorumRole::Candidate(tally) => Some(tally.next_at()),
             QuorumRole::Leader(leader) => {
                 let span = self.timing.leader_quorum_timeout();
                 let quorum = leader.quorum_deadline::<R>(self.voters(), span);

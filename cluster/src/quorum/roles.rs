@@ -1,5 +1,4 @@
-//! The roles of a quorum member. Each role is a struct with its own state; a transition consumes
-//! one role and returns the next.
+//! The roles of a quorum member. Each role has its own state, which a transition replaces.
 //!
 //! ```text
 //!                 timeout               majority of pre-votes        majority of votes
@@ -17,7 +16,7 @@ use std::collections::BTreeMap;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
-use super::follower::{LeaderSearch, ObserverMode, QuorumFollower, QuorumObserver};
+use super::follower::{FollowedLeader, LeaderSearch, ObserverMode, QuorumFollower, QuorumObserver};
 use super::leader::QuorumLeader;
 use super::message::CorrelationId;
 use crate::time::MonotonicTime;
@@ -26,8 +25,8 @@ use crate::time::MonotonicTime;
 pub enum QuorumRole {
     /// A voter that knows no leader and waits.
     Unattached(UnattachedVoter),
-    Prospective(ProspectiveVoter),
-    Candidate(ElectionCandidate),
+    Prospective(VoteTally),
+    Candidate(VoteTally),
     Leader(Box<QuorumLeader>),
     Follower(QuorumFollower),
     /// A replica that does not vote.
@@ -43,16 +42,21 @@ impl Default for QuorumRole {
 }
 
 impl QuorumRole {
-    /// The prospective voter that this role becomes when it starts an election.
-    ///
-    /// # Panics
-    /// If the role cannot start an election, which is a bug.
-    pub fn stand(self, tally: VoteTally) -> ProspectiveVoter {
+    pub fn following(&self) -> Option<&FollowedLeader> {
         match self {
-            Self::Unattached(_) | Self::Follower(_) | Self::Resigned(_) => {
-                ProspectiveVoter { tally }
-            }
-            other => panic!("a {} cannot start an election", other.name()),
+            Self::Follower(QuorumFollower { following, .. }) => Some(following),
+            Self::Observer(observer) => observer.following(),
+            _ => None,
+        }
+    }
+
+    pub(super) fn following_mut(&mut self) -> Option<&mut FollowedLeader> {
+        match self {
+            Self::Follower(QuorumFollower { following, .. })
+            | Self::Observer(QuorumObserver {
+                pursuit: ObserverMode::Following(following), ..
+            }) => Some(following),
+            _ => None,
         }
     }
 
@@ -109,16 +113,6 @@ impl UnattachedVoter {
     }
 }
 
-#[derive(Clone, Debug)]
-pub struct ProspectiveVoter {
-    pub tally: VoteTally,
-}
-
-#[derive(Clone, Debug)]
-pub struct ElectionCandidate {
-    pub tally: VoteTally,
-}
-
 /// A voter that led this epoch and has resigned. It cannot lead or follow in this epoch again,
 /// because records that it had not synced may be lost.
 #[derive(Clone, Debug)]
@@ -128,19 +122,6 @@ pub struct ResignedLeader {
     pub unacknowledged: BTreeMap<NodeId, CorrelationId>,
     /// The search for a leader after a restart, as in [`UnattachedVoter`].
     pub seeking: Option<LeaderSearch>,
-}
-
-impl ProspectiveVoter {
-    /// The candidate that this voter becomes after it won the pre-vote.
-    pub fn into_candidate(self, tally: VoteTally) -> ElectionCandidate {
-        ElectionCandidate { tally }
-    }
-}
-
-impl ElectionCandidate {
-    pub fn into_granting_voters(self) -> Vec<NodeId> {
-        self.tally.granted
-    }
 }
 
 #[derive(Clone, Debug)]
@@ -176,6 +157,10 @@ impl VoteTally {
             refused: Vec::new(),
             requested: others.map(|id| (id, ask)).collect_btree(),
         }
+    }
+
+    pub fn granting_voters(&self) -> &[NodeId] {
+        &self.granted
     }
 
     pub fn granted_count(&self) -> usize {

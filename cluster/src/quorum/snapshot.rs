@@ -76,7 +76,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             self.abandon_snapshot_download(now.instant.plus(self.timing.retry_backoff));
             return;
         }
-        if let Some(following) = self.following_mut() {
+        if let Some(following) = self.role.following_mut() {
             let pending = Err(now.instant);
             following.exchange = ReplicationPhase::Downloading { snapshot, position: 0, pending };
         }
@@ -87,7 +87,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         now: ClockReading,
         outputs: &mut Vec<QuorumOutput>,
     ) {
-        let Some(following) = self.following() else {
+        let Some(following) = self.role.following() else {
             return;
         };
         let leader = following.leader;
@@ -108,7 +108,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         };
         let correlation = self.send(leader, QuorumRequest::FetchSnapshot(request), outputs);
         let give_up_at = now.instant.plus(self.timing.request_timeout);
-        if let Some(following) = self.following_mut() {
+        if let Some(following) = self.role.following_mut() {
             let pending = Ok(InFlightRequest { correlation, give_up_at });
             following.exchange = ReplicationPhase::Downloading { snapshot, position, pending };
         }
@@ -121,7 +121,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         piece: SnapshotChunk,
         outputs: &mut Vec<QuorumOutput>,
     ) {
-        let Some(following) = self.following_mut() else {
+        let Some(following) = self.role.following_mut() else {
             return;
         };
         let ReplicationPhase::Downloading { snapshot, position, pending } = &mut following.exchange
@@ -154,7 +154,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
 
     /// Abandons the download. The response to the next fetch names the snapshot to download.
     pub(super) fn abandon_snapshot_download(&mut self, until: MonotonicTime) {
-        if let Some(following) = self.following_mut() {
+        if let Some(following) = self.role.following_mut() {
             following.exchange = ReplicationPhase::Idle(until);
         }
     }

@@ -217,10 +217,7 @@ impl Controller {
             is_in && partition.replicas.len() > 1
         };
         self.change_each(involves, |topic, partition| {
-            Some(
-                PartitionElection { gone: Some(broker), ..self.election_of(topic, partition) }
-                    .without(false),
-            )
+            Some(self.target_without(topic, partition, broker))
         })
     }
 
@@ -382,42 +379,16 @@ impl PartitionElection<'_> {
                 _ => None,
             };
         let any = || self.first(|_| true).filter(|_| self.is_unclean);
-        match clean {
-            Some(leader) => {
-                // The new leader starts a new ISR.
-                let isr = if isr.is_empty() { vec![leader] } else { isr };
-                let elr = self.eligible(&isr, &elr);
-                PartitionTarget {
-                    isr,
-                    elr,
-                    leader,
-                    is_unclean: false,
-                    recovers: false,
-                    is_renewed: false,
-                }
-            }
-            None => match last_known().or_else(any) {
-                Some(leader) => PartitionTarget {
-                    isr: vec![leader],
-                    elr: Vec::new(),
-                    leader,
-                    is_unclean: true,
-                    recovers: false,
-                    is_renewed: false,
-                },
-                None => {
-                    let elr = self.eligible(&isr, &elr);
-                    PartitionTarget {
-                        isr,
-                        elr,
-                        leader: NodeId::NONE,
-                        is_unclean: false,
-                        recovers: false,
-                        is_renewed: false,
-                    }
-                }
-            },
-        }
+        let unclean = if clean.is_some() { None } else { last_known().or_else(any) };
+        let (isr, elr) = match (clean, unclean) {
+            (None, Some(leader)) => (vec![leader], Vec::new()),
+            // The new leader starts a new ISR.
+            (Some(leader), _) if isr.is_empty() => (vec![leader], elr),
+            _ => (isr, elr),
+        };
+        let (elr, is_unclean) = (self.eligible(&isr, &elr), unclean.is_some());
+        let leader = clean.or(unclean).unwrap_or(NodeId::NONE);
+        PartitionTarget { isr, elr, leader, is_unclean, recovers: false, is_renewed: false }
     }
 
     /// The current leader if it can lead, else the first replica in assignment order that can.
