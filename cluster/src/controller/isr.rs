@@ -126,6 +126,7 @@ impl Controller {
         // In assignment order, so that equal ISRs compare as equal.
         let is_wanted = |id: &NodeId| wanted.isr.iter().any(|(wanted, _)| wanted == id);
         let isr: Vec<NodeId> = partition.replicas.iter().copied().filter(is_wanted).collect();
+        assert!(isr.contains(&partition.leader), "an ISR without the leader is accepted");
         let is_same =
             isr.len() == partition.isr.len() && partition.isr.iter().all(|id| isr.contains(id));
         let isr = if is_same { partition.isr.clone() } else { isr };

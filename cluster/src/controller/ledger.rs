@@ -154,6 +154,8 @@ impl MetadataLedger {
         assert_eq!(self.controller.image().offset(), last, "the controller is at the log's end");
         let first = self.uncommitted.first();
         assert!(first.is_none_or(|first| first.base_offset > self.image.offset()));
+        let is_next = |a: &AppendedBatch, b: &AppendedBatch| a.end_offset == b.base_offset;
+        assert!(self.uncommitted.is_sorted_by(is_next), "the uncommitted batches have a gap");
     }
 }
 

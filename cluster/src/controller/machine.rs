@@ -180,5 +180,6 @@ impl Controller {
             .filter(|topic| ambiguous_metric_name(topic.name()).is_some())
             .count();
         assert_eq!(ambiguous, self.metric_names.values().map(BTreeSet::len).sum::<usize>());
+        assert!(!self.metric_names.values().any(BTreeSet::is_empty), "a deleted name stays taken");
     }
 }

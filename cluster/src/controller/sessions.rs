@@ -92,6 +92,7 @@ impl BrokerSessions {
             let is_leaving = known.is_stopping && !known.is_fenced;
             known.stops_after = is_leaving.then(|| known.stops_after.unwrap_or(image.offset()));
         }
+        assert_eq!(self.brokers.len(), image.brokers().len(), "a session without a registration");
     }
 
     /// Records a heartbeat and the metadata offset that the broker has read. Heartbeats with

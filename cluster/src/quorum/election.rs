@@ -123,6 +123,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             voted_directory_id: me.directory_id,
             is_catching_up: false,
         };
+        assert!(state.leader_epoch > self.epoch(), "an election in an epoch that has begun");
         self.persist(state, outputs);
         self.role = QuorumRole::Candidate(self.tally(now));
         self.request_votes(now, outputs);
@@ -196,6 +197,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
 
     /// Persists the vote before the response is sent.
     fn vote(&mut self, now: ClockReading, request: &VoteRequest, outputs: &mut Vec<QuorumOutput>) {
+        assert_eq!(request.epoch, self.epoch(), "a vote for another epoch");
+        assert!(self.state.leader_id.0 < 0, "a vote in an epoch that has a leader");
         let state = QuorumState {
             voted_id: request.candidate.id,
             voted_directory_id: request.candidate.directory_id,

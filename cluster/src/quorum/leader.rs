@@ -105,6 +105,8 @@ impl QuorumLeader {
             self.voters.entry(key.id).or_insert(known.unwrap_or(ReplicaProgress::unknown(key)));
         }
         self.pending_epoch_notices.retain(|id, _| voters.voter(*id).is_some());
+        let others = voters.ids().filter(|id| *id != self.me.id);
+        assert!(others.eq(self.voters.keys().copied()), "the tracked voters differ from the set");
     }
 
     /// Records a fetch. `end_offset` is the end of what the replica has on stable storage, or none

@@ -225,6 +225,8 @@ impl LogOutline {
 
     /// A snapshot of this log now covers everything below its end.
     pub fn trim(&mut self, snapshot: SnapshotId) {
+        assert!(self.start <= snapshot.end_offset, "the log start decreases");
+        assert!(snapshot.end_offset <= self.flushed, "a snapshot of records that are not flushed");
         let kept = self.epochs.iter().filter(|epoch| epoch.start_offset >= snapshot.end_offset);
         let mut epochs =
             vec![EpochStart { epoch: snapshot.epoch, start_offset: snapshot.end_offset }];
@@ -249,6 +251,8 @@ impl LogOutline {
     pub fn check_invariants(&self) {
         assert!(self.start <= self.flushed, "the log starts above its flushed end");
         assert!(self.flushed <= self.end, "flushed above the log end");
+        let covered = self.base.map_or(Offset::ZERO, |base| base.end_offset);
+        assert_eq!(covered, self.start, "no snapshot covers the records below the log start");
         let mut pairs = self.epochs.iter().zip(self.epochs.iter().skip(1));
         assert!(
             pairs.all(|(a, b)| a.epoch < b.epoch && a.start_offset <= b.start_offset),

@@ -321,6 +321,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         }
         assert!(state.leader_epoch >= self.state.leader_epoch, "an epoch below the current one");
+        let has_voted = state.leader_epoch == self.epoch() && self.state.voted_id.0 >= 0;
+        assert!(!has_voted || state.voted_id == self.state.voted_id, "two votes in one epoch");
         if let Some(QuorumOutput::PersistQuorumState(_)) = outputs.last() {
             outputs.pop();
         }
@@ -335,6 +337,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         request: QuorumRequest,
         outputs: &mut Vec<QuorumOutput>,
     ) -> CorrelationId {
+        assert_ne!(peer, self.me.key.id, "a member sends a request to itself");
         let correlation = CorrelationId(self.next_correlation);
         self.next_correlation += 1;
         let message = QuorumMessage::Request(request);
@@ -439,6 +442,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs: &mut Vec<QuorumOutput>,
     ) {
         let me = self.me.key;
+        assert!(granting.len() >= R::majority(self.voters().len()), "a leader without a majority");
+        assert_eq!(self.state.voted_id, me.id, "a leader has not voted for itself");
         self.persist(QuorumState { leader_id: me.id, ..self.state.clone() }, outputs);
         let start_offset = self.log.end();
         let leader = QuorumLeader::new(me, self.voters.voters(), start_offset, now);
@@ -464,6 +469,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         content: BatchContent,
         outputs: &mut Vec<QuorumOutput>,
     ) {
+        assert!(matches!(self.role, QuorumRole::Leader(_)), "only a leader appends records");
         let append = LeaderBatch {
             base_offset: self.log.end(),
             epoch: self.epoch(),
@@ -535,12 +541,12 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         assert!(self.log.last_epoch() <= self.epoch(), "a record above the current epoch");
         let is_me = self.state.leader_id == self.me.key.id;
         match &self.role {
-            QuorumRole::Leader(_) => assert!(is_me, "the quorum state does not name this leader"),
+            QuorumRole::Leader(leader) => {
+                assert!(is_me, "the quorum state does not name this leader");
+                assert!(leader.epoch_start_offset < self.log.end(), "an epoch without a record");
+            }
             QuorumRole::Candidate(_) => {
-                assert!(
-                    self.state.voted_id == self.me.key.id,
-                    "a candidate has not voted for itself"
-                );
+                assert_eq!(self.state.voted_id, self.me.key.id, "a candidate lacks its own vote");
             }
             QuorumRole::Follower(_) | QuorumRole::Observer(_) => {
                 assert!(self.leader() != Some(self.me.key.id), "a member follows itself");

@@ -189,6 +189,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         awaits_commit: bool,
         outputs: &mut Vec<QuorumOutput>,
     ) {
+        assert!(!voters.is_empty(), "the last voter is removed");
+        assert!(voters.len().abs_diff(self.voters().len()) <= 1, "several voters change at once");
         let offset = self.log.end();
         self.append(now, BatchContent::Voters(voters), outputs);
         let response = caller.envelope(self.response(ErrorCode::NONE, body));

@@ -211,7 +211,8 @@ impl VoteTally {
     /// Records a voter's response, replacing its earlier one. If `again_at` is set, the request is
     /// repeated at that time.
     pub fn respond(&mut self, voter: NodeId, is_granted: bool, again_at: Option<MonotonicTime>) {
-        self.requested.remove(&voter);
+        let poll = self.requested.remove(&voter);
+        assert!(poll.is_some(), "the response of a voter that was not polled is counted");
         self.granted.retain(|granting| *granting != voter);
         self.refused.retain(|rejecting| *rejecting != voter);
         let side = if is_granted { &mut self.granted } else { &mut self.refused };

@@ -105,6 +105,7 @@ impl ProposalTracker {
     /// Ends the retries: the committed ISR is the desired one.
     pub(super) fn stop_retrying(&mut self) {
         assert_ne!(self.status, ProposalStatus::Sent, "a proposal in flight is forgotten");
+        assert!(!self.adds_replicas(), "the high watermark would wait for a replica for ever");
         self.status = ProposalStatus::Idle;
     }
 

@@ -121,7 +121,19 @@ impl Manifest {
         }
         next.sequence += 1;
         next.check_invariants().map_err(ChangeError::Invalid)?;
+        self.assert_may_precede(&next, writer, change);
         Ok(Some(next))
+    }
+
+    /// What every commit preserves, whatever the stored manifest contains.
+    fn assert_may_precede(&self, next: &Self, writer: Writer, change: &Change) {
+        let generations = next.generation.wrapping_sub(self.generation);
+        let is_clear = matches!(change, Change::Clear { .. });
+        assert_eq!((next.fence, next.writer_id), (writer.fence, writer.id), "no claim is held");
+        assert!(self.sequence == 0 || self.fence <= next.fence, "the fence decreases");
+        assert!(generations <= 1, "the generation decreases or skips one");
+        assert!(is_clear || self.log_start <= next.log_start, "deleted records return");
+        assert!(self.end_offset <= next.end_offset || generations == 1, "offsets could be reused");
     }
 
     /// A sweep may have deleted an object of an earlier generation.

@@ -104,6 +104,7 @@ impl TierWriter {
             }
         }
         this.write(&Change::Claim { topic: topic.to_owned() }).await?;
+        assert_eq!(this.manifest.writer_id, writer.id, "the claim is not in the manifest");
         this.has_predecessor = this.manifest.generation > 1;
         this.kept = (!this.has_predecessor).then(KeptObjects::default);
         Ok(this)
@@ -128,7 +129,8 @@ impl TierWriter {
             let encoded = tokio::task::spawn_blocking(move || object::encode(id, content)).await;
             encoded.map_err(|error| TierError::BadRecords(error.to_string()))??
         };
-        self.uncommitted.insert(id);
+        let is_new = self.uncommitted.insert(id);
+        assert!(is_new, "an upload would overwrite another one");
         self.store.put(&self.key(id), parts, Condition::Always).await?;
         Ok(entry)
     }
@@ -306,7 +308,8 @@ impl TierWriter {
             let entries = &self.manifest.unpaged_objects()[..PAGE_ENTRIES];
             let page = ManifestPage { id, end_offset: entries[PAGE_ENTRIES - 1].end_offset };
             let parts = vec![manifest::encode_page(entries)];
-            self.uncommitted.insert(id);
+            let is_new = self.uncommitted.insert(id);
+            assert!(is_new, "an upload would overwrite another one");
             self.store.put(&self.key(id), parts, Condition::Always).await?;
             self.write(&Change::AddPage { page }).await?;
         }

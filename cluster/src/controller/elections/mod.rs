@@ -387,7 +387,11 @@ impl PartitionElection<'_> {
             _ => (isr, elr),
         };
         let (elr, is_unclean) = (self.eligible(&isr, &elr), unclean.is_some());
-        let leader = clean.or(unclean).unwrap_or(NodeId::NONE);
+        let leader = clean.or(unclean);
+        assert!(leader.is_none_or(|id| isr.contains(&id)), "the elected leader is not in the ISR");
+        assert!(leader.is_none() || leader != self.gone, "a departing broker is elected");
+        assert!(!elr.iter().any(|id| isr.contains(id)), "a replica is in the ISR and in the ELR");
+        let leader = leader.unwrap_or(NodeId::NONE);
         PartitionTarget { isr, elr, leader, is_unclean, recovers: false, is_renewed: false }
     }
 

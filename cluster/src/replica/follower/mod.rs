@@ -209,6 +209,7 @@ impl PartitionFollower {
     }
 
     fn fetch(&self, outputs: &mut Vec<FollowerOutput>) {
+        assert!(!self.is_truncating, "a fetch from an offset that a truncation will change");
         outputs.push(FollowerOutput::Fetch {
             from: self.leadership,
             fetch_offset: self.position.end_offset,
@@ -361,6 +362,7 @@ impl PartitionFollower {
     }
 
     fn start_at(&mut self, start: Offset, outputs: &mut Vec<FollowerOutput>) {
+        assert!(!self.is_truncating, "two truncations are in progress");
         self.is_truncating = true;
         outputs.push(FollowerOutput::StartAt(start));
     }

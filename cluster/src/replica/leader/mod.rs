@@ -333,6 +333,8 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             self.proposals.stop_retrying();
             return;
         }
+        let is_known = |id| self.is_in_sync(id) || self.followers.contains_key(&id);
+        assert!(wanted.iter().copied().all(is_known), "a proposal adds a node without a replica");
         let attempt = self.proposals.begin(&wanted, &self.standing.isr);
         let isr = wanted.into_iter().map(|id| (id, self.broker_epoch(id))).collect();
         let leader_epoch = self.standing.leader_epoch;
