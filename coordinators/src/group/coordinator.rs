@@ -457,6 +457,7 @@ impl CoordinatorMachine for GroupCoordinator {
 
     fn check_invariants(&self) {
         self.groups.check_invariants();
+        self.offsets.check_invariants();
     }
 }
 

@@ -131,6 +131,10 @@ impl GroupOffsets {
         }
     }
 
+    pub fn check_invariants(&self) {
+        assert!(!self.groups.values().any(BTreeMap::is_empty), "a group without offsets is listed");
+    }
+
     fn set(&mut self, group: Text, place: TopicPartition, committed: StoredOffset) {
         let places = self.groups.entry(group).or_default();
         let is_later = |known: &StoredOffset| known.recorded_at <= committed.recorded_at;

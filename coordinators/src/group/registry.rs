@@ -115,7 +115,8 @@ impl GroupRegistry {
         if let Some(group) = self.groups.remove(id)
             && let Some(at) = group.next_due_at()
         {
-            self.due.remove(&(at, id.clone()));
+            let was_scheduled = self.due.remove(&(at, id.clone()));
+            assert!(was_scheduled, "{id} is missing from the schedule");
         }
     }
 
@@ -152,7 +153,8 @@ impl GroupRegistry {
         let after = group.next_due_at();
         if before != after {
             if let Some(before) = before {
-                self.due.remove(&(before, key.clone()));
+                let was_scheduled = self.due.remove(&(before, key.clone()));
+                assert!(was_scheduled, "{id} is missing from the schedule");
             }
             self.due.extend(after.map(|at| (at, key)));
         }

@@ -83,12 +83,14 @@ struct WaitingRequest {
     requested: DeferrableRequest,
 }
 
+type TransactionOutputs = Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>;
+
 #[derive(Debug, Default)]
 struct StepOutputs {
     /// Outputs that do not depend on the append of this step.
-    before: Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
+    before: TransactionOutputs,
     records: Vec<CoordinatorRecord>,
-    after: Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
+    after: TransactionOutputs,
 }
 
 impl StepOutputs {
@@ -96,7 +98,7 @@ impl StepOutputs {
         self.after.push(CoordinatorOutput::Reply(ticket, response));
     }
 
-    fn finish(self, outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>) {
+    fn finish(self, outputs: &mut TransactionOutputs) {
         outputs.extend(self.before);
         if !self.records.is_empty() {
             outputs.push(CoordinatorOutput::Append(AtomicAppend {
@@ -234,6 +236,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
         let (from, to) = (before.map(|before| before.state), transaction.state);
         let may_follow = from.map_or(to == TransactionState::Empty, |from| to.may_follow(from));
         assert!(may_follow, "{id}: {to:?} does not follow {from:?}");
+        assert!(!to.is_idle() || transaction.partitions.is_empty(), "{id}: {to:?} with partitions");
         let level = self.settings.transaction_version;
         step.records.push(record::record(id, &transaction, level));
         if transaction.state.decision().is_none() {
@@ -276,7 +279,8 @@ impl<R: TransactionRules> TransactionMachine<R> {
                 step.respond(waiting.ticket, waiting.concurrent());
                 continue;
             }
-            self.waits.insert((waiting.deadline, id.clone(), waiting.ticket));
+            let is_new = self.waits.insert((waiting.deadline, id.clone(), waiting.ticket));
+            assert!(is_new, "{id}: a request waits twice");
             entry.waiting.push(waiting);
         }
     }
@@ -309,7 +313,8 @@ impl<R: TransactionRules> TransactionMachine<R> {
         let Some(completed) = entry.transaction.completed(self.now.wall) else { return };
         let waiting = VecDeque::from(std::mem::take(&mut entry.waiting));
         for waiting in &waiting {
-            self.waits.remove(&(waiting.deadline, id.clone(), waiting.ticket));
+            let was_listed = self.waits.remove(&(waiting.deadline, id.clone(), waiting.ticket));
+            assert!(was_listed, "{id}: a waiting request has no timeout");
         }
         let completed = self.change(id, self.transaction(id), completed, step);
         self.decide_in_turn(id, Some(completed), waiting, step);
@@ -327,6 +332,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
                 let aborted = self.change(id, self.transaction(id), aborted, step);
                 self.keep(id, Some(aborted.last_epoch), Vec::new(), step);
             } else {
+                assert!(entry.transaction.state.is_idle(), "{id} expires in an open transaction");
                 step.records.push(record::tombstone(id));
             }
             return;
@@ -446,7 +452,7 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         now: ClockReading,
         ticket: RequestTicket,
         request: TransactionRequest,
-        outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
+        outputs: &mut TransactionOutputs,
     ) {
         self.begin(now);
         let mut step = StepOutputs::default();
@@ -473,11 +479,7 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         step.finish(outputs);
     }
 
-    fn tick(
-        &mut self,
-        now: ClockReading,
-        outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
-    ) {
+    fn tick(&mut self, now: ClockReading, outputs: &mut TransactionOutputs) {
         self.begin(now);
         let mut step = StepOutputs::default();
         self.fail_timed_out(&mut step);
@@ -500,7 +502,8 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         let Some((id, content)) = record::read(&record) else { return };
         let Some(transaction) = content else {
             if let Some(at) = self.entries.remove(&id).and_then(|entry| entry.timer) {
-                self.timers.remove(&(at, id));
+                let was_listed = self.timers.remove(&(at, id));
+                assert!(was_listed, "a timer is missing from the list");
             }
             return;
         };
@@ -526,11 +529,7 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         // No transaction writes to this topic.
     }
 
-    fn on_loaded(
-        &mut self,
-        now: ClockReading,
-        outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
-    ) {
+    fn on_loaded(&mut self, now: ClockReading, outputs: &mut TransactionOutputs) {
         self.begin(now);
         self.is_loaded = true;
         let mut step = StepOutputs::default();
@@ -558,6 +557,7 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
             );
             if let Some(marking) = &entry.marking {
                 assert!(marking.remaining.is_subset(&transaction.partitions), "{id}");
+                marking.check_invariants();
             }
             let has_partitions = !transaction.partitions.is_empty();
             assert!(

@@ -66,6 +66,7 @@ impl PendingMarkers {
             return;
         }
         self.on_the_way.remove(&partition);
+        assert!(self.remaining.contains(&partition), "a marker is in flight after it was written");
         if is_final(outcome) {
             self.remaining.remove(&partition);
         } else {
@@ -97,6 +98,15 @@ impl PendingMarkers {
     ) -> (MarkerAttempt, BTreeSet<TopicPartition>) {
         self.failed.clear();
         self.begin(coordinator_epoch, self.remaining.clone())
+    }
+
+    /// Each remaining partition either has an attempt in flight or waits for the next one.
+    pub(super) fn check_invariants(&self) {
+        for partition in &self.remaining {
+            let is_in_flight = self.on_the_way.contains_key(partition);
+            assert_ne!(is_in_flight, self.failed.contains(partition), "{partition:?}");
+        }
+        assert_eq!(self.on_the_way.len() + self.failed.len(), self.remaining.len());
     }
 
     fn begin(

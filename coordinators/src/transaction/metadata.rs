@@ -92,6 +92,8 @@ impl TransactionMetadata {
         timeout_ms: i32,
         now: Timestamp,
     ) -> Self {
+        assert!(self.state.is_idle(), "a producer is replaced during its transaction");
+        assert_ne!(producer.epoch, LAST_EPOCH, "the epoch that fences is given to a producer");
         Self {
             producer,
             last_epoch,
@@ -136,6 +138,7 @@ impl TransactionMetadata {
 
     /// Aborts the transaction and fences its producer.
     pub(super) fn fenced<R: TransactionRules>(&self, version: i16, now: Timestamp) -> Self {
+        assert_eq!(self.state, TransactionState::Ongoing, "no open transaction to abort");
         let mut next = self.to(TransactionState::PrepareAbort, now);
         next.producer.epoch = R::fenced(self.producer.epoch);
         next.last_epoch = self.producer.epoch;

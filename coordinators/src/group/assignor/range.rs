@@ -47,6 +47,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
             }
             next = end;
         }
+        assert_eq!(next, count, "the ranges do not cover the partitions");
     }
     assignment
 }

@@ -408,6 +408,9 @@ impl ClassicGroup {
             }
             ClassicGroupState::PreparingRebalance => {}
         }
+        let is_joining = self.state == ClassicGroupState::PreparingRebalance;
+        assert!(!is_joining || self.join_ends_at.is_some(), "the join phase would never end");
+        assert!(is_joining || self.initial.is_none(), "a delay outside of the join phase");
         let mut said = ProtocolSupport::default();
         self.members.values().for_each(|member| said.add(member));
         assert_eq!(self.protocol_support, said, "the counted protocols differ from the members'");

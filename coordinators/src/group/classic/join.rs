@@ -369,6 +369,7 @@ impl ClassicGroup {
         self.protocol = self.elect_protocol();
         self.subscribed = self.read_subscriptions();
         self.enter(ClassicGroupState::CompletingRebalance, now);
+        assert!(self.leader.is_some(), "no member will assign the generation");
         self.record_generation(outputs);
         let ids: Vec<Text> = self.members.keys().cloned().collect();
         for id in &ids {
@@ -419,6 +420,7 @@ impl ClassicGroup {
         id: &Text,
         outputs: &mut ClassicGroupOutputs,
     ) {
+        assert!(self.members.contains_key(id), "a generation is reported to a client outside it");
         self.update(join, id);
         self.extend_session(join.now, id);
         let response = self.join_response(id);

@@ -78,6 +78,7 @@ impl ClassicGroup {
         settings: &GroupSettings,
         outputs: &mut ClassicGroupOutputs,
     ) {
+        assert_eq!(self.state, ClassicGroupState::CompletingRebalance, "no assignment is due");
         let to_members =
             request.assignments.iter().filter(|part| self.members.contains_key(&part.member_id));
         if !self.fits(to_members.map(|part| part.assignment.len()).sum(), settings) {

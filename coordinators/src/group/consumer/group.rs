@@ -187,10 +187,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
         let noted: usize = self.owners.values().map(BTreeMap::len).sum();
         assert_eq!(noted, owned, "the owners differ from the assignments");
-        assert!(
-            self.assignment_epoch <= self.epoch,
-            "the assignment epoch is above the group epoch"
-        );
+        assert!(self.assignment_epoch <= self.epoch, "the assignment is ahead of the group");
+        self.volatile_state.timers.check_invariants();
         let mut targeted = BTreeSet::new();
         for (id, partitions) in &self.targets {
             assert!(

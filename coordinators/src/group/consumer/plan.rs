@@ -135,6 +135,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let is_due = self.volatile_state.pace.next_at(self.assignment_epoch) <= context.now.instant;
         if epoch > assignment_epoch && member_count > 0 && is_due {
             let members = self.members_after(change);
+
             self.assign(context, change, &members, &mut plan, records);
         }
         plan
@@ -229,6 +230,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             spec.partition_counts.insert(*topic, count);
         }
         let assignment = spec.assign(preferred(members, context.settings));
+        assert_eq!(assignment.len(), members.len(), "a member would keep its old target");
         for (id, partitions) in &assignment {
             if self.targets.get(id) != Some(partitions) {
                 records.target(id, &target_value(partitions));

@@ -93,6 +93,7 @@ impl<R: ConsumerGroupRules> ReconciliationStep<'_, R> {
         assigned: OwnedPartitions,
         pending: OwnedPartitions,
     ) -> ConsumerGroupMember {
+        assert!(pending.is_empty() || epoch == self.member.epoch, "a new epoch before revoking");
         let member = self.member.clone();
         let stays = (state, epoch) == (member.state, member.epoch)
             && (&assigned, &pending) == (&member.assigned, &member.pending);

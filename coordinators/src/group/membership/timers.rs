@@ -103,6 +103,15 @@ impl MemberTimers {
         self.earliest_at = each.flatten().min();
     }
 
+    /// Panics if a deadline could pass without a tick.
+    pub fn check_invariants(&self) {
+        for (id, it) in &self.members {
+            let is_scheduled = |at| self.earliest_at.is_some_and(|earliest| earliest <= at);
+            assert!(it.session_at.is_none_or(is_scheduled), "{id} would expire late");
+            assert!(it.revocation.is_none_or(|(_, at)| is_scheduled(at)), "{id} could revoke late");
+        }
+    }
+
     fn schedule(&mut self, id: &Text, at: Option<MonotonicTime>) -> &mut Deadlines {
         self.earliest_at = self.earliest_at.into_iter().chain(at).min();
         self.members.entry(id.clone()).or_default()

@@ -140,10 +140,8 @@ impl ShareGroup {
             assert!(member.epoch <= self.epoch, "{id} is ahead of the group");
             assert!(member.assigned.values().all(|partitions| !partitions.is_empty()));
         }
-        assert!(
-            self.assignment_epoch <= self.epoch,
-            "the assignment epoch is above the group epoch"
-        );
+        assert!(self.assignment_epoch <= self.epoch, "the assignment is ahead of the group");
+        self.volatile_state.timers.check_invariants();
         for id in self.targets.keys() {
             assert!(
                 self.members.contains_key(id),

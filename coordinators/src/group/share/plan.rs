@@ -162,6 +162,7 @@ impl ShareGroup {
             spec.members.insert(id, ShareSubscription { topics, owned });
         }
         let assignment = assignor::assign(&spec);
+        assert_eq!(assignment.len(), members.len(), "a member would keep its old target");
         for (id, partitions) in &assignment {
             if self.targets.get(id) != Some(partitions) {
                 records.target(id, &target_value(partitions));

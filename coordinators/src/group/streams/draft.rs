@@ -212,6 +212,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
                 self.write(|records| records.target(&id, &target_value(&tasks)));
             }
         }
+        assert!(assignment.is_empty(), "tasks are assigned to a client that is not a member");
         self.write(|records| records.assignment(epoch, now.wall));
         self.group.volatile_state.pace.assigned(
             now.instant,

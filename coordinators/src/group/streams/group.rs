@@ -184,10 +184,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
                 );
             }
         }
-        assert!(
-            self.assignment_epoch <= self.epoch,
-            "the assignment epoch is above the group epoch"
-        );
+        assert!(self.assignment_epoch <= self.epoch, "the assignment is ahead of the group");
+        self.volatile_state.timers.check_invariants();
         let mut targeted = BTreeSet::new();
         for (id, tasks) in &self.targets {
             assert!(self.members.contains_key(id), "{id} is not a member and has target tasks");

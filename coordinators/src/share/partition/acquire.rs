@@ -193,6 +193,7 @@ impl<R: ShareRules> SharePartition<R> {
             }
             found = overlap(&found, &(found.start..found.start.plus(most)));
             self.ranges.update(found.clone(), |delivery| {
+                assert!(delivery.phase == DeliveryPhase::Available, "a record is acquired twice");
                 *delivery = Delivery {
                     count: before.saturating_add(1),
                     phase: DeliveryPhase::Acquired(lock.clone()),

@@ -200,5 +200,10 @@ impl<R: ShareRules> SharePartition<R> {
     /// Checks the invariants, at a cost that grows with the number of ranges.
     pub fn check_invariants(&self) {
         self.ranges.check_invariants();
+        let writes = || self.stored.waiting.iter().map(|(write, _)| *write);
+        assert!(writes().is_sorted(), "acknowledgements would complete out of order");
+        assert!(writes().all(|write| write <= self.next_write()), "a request awaits no write");
+        let is_writing = self.stored.write.is_some();
+        assert!(!is_writing || self.stored.retry_at.is_none(), "a write during the backoff");
     }
 }

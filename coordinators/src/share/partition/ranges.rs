@@ -232,7 +232,8 @@ impl DeliveryRanges {
         self.split_at(span.end);
         let mut at = span.start;
         while at < span.end {
-            let Some((end, mut delivery)) = self.remove(at) else { break };
+            let (end, mut delivery) = self.remove(at).expect("the ranges have no gap");
+            assert!(end <= span.end, "a change reaches records outside of its span");
             change(&mut delivery);
             self.insert(at, end, delivery);
             self.join_at(at);
@@ -263,6 +264,7 @@ impl DeliveryRanges {
             && matches!(delivery.phase, DeliveryPhase::Finished(_))
         {
             let (first, end) = (*first, *end);
+            assert_eq!(first, self.start, "the start passes records that have no state");
             self.remove(first);
             self.start = end;
         }
@@ -298,15 +300,12 @@ impl DeliveryRanges {
     fn insert(&mut self, first: Offset, end: Offset, delivery: Delivery) {
         assert!(first < end, "a range is empty");
         self.totals.add(&delivery.phase, end.0 - first.0);
-        match &delivery.phase {
-            DeliveryPhase::Available => {
-                self.available.insert(first);
-            }
-            DeliveryPhase::Acquired(lock) => {
-                self.locks.insert((lock.until, first));
-            }
-            _ => {}
-        }
+        let is_new = match &delivery.phase {
+            DeliveryPhase::Available => self.available.insert(first),
+            DeliveryPhase::Acquired(lock) => self.locks.insert((lock.until, first)),
+            _ => true,
+        };
+        assert!(is_new, "an index names a range that was removed");
         let replaced = self.ranges.insert(first, (end, delivery));
         assert!(replaced.is_none(), "records have two delivery states");
     }
@@ -314,15 +313,12 @@ impl DeliveryRanges {
     fn remove(&mut self, first: Offset) -> Option<(Offset, Delivery)> {
         let (end, delivery) = self.ranges.remove(&first)?;
         self.totals.add(&delivery.phase, first.0 - end.0);
-        match &delivery.phase {
-            DeliveryPhase::Available => {
-                self.available.remove(&first);
-            }
-            DeliveryPhase::Acquired(lock) => {
-                self.locks.remove(&(lock.until, first));
-            }
-            _ => {}
-        }
+        let was_indexed = match &delivery.phase {
+            DeliveryPhase::Available => self.available.remove(&first),
+            DeliveryPhase::Acquired(lock) => self.locks.remove(&(lock.until, first)),
+            _ => true,
+        };
+        assert!(was_indexed, "a range is missing from its index");
         Some((end, delivery))
     }
 

@@ -57,6 +57,7 @@ impl<R: ShareRules> SharePartition<R> {
         let spans = std::mem::take(&mut self.stored.unsaved);
         let start = self.start_to_store();
         let batches = self.batches_to_store(&spans, start);
+        assert!(batches.is_sorted_by(|a, b| a.last < b.first), "a record is stored twice");
         let has_changes = start != self.stored.start || !batches.is_empty();
         self.stored.writes += 1;
         self.stored.write = Some(StateWrite { start, spans });
