@@ -79,6 +79,8 @@ impl Outboxes {
         completed_bytes: usize,
         write: impl FnOnce(&mut BytesMut),
     ) {
+        // One round may be in flight while the next one fills.
+        assert!(round <= self.committed_round + 2, "an output waits for a round that is not open");
         let Some(outbox) = self.by_connection.get_mut(&connection) else { return };
         let before = outbox.frames.len();
         write(&mut outbox.frames);
@@ -162,6 +164,7 @@ impl Outboxes {
             }
             let is_last = outbox.is_closing && outbox.parts.is_empty();
             if is_last {
+                assert!(outbox.frames.is_empty(), "a connection closes before its last frame");
                 self.remove(connection);
             }
             if is_last || bytes > 0 {

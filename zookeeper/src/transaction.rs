@@ -226,6 +226,7 @@ impl<'a> Transaction<'a> {
     pub fn end_session(&mut self, session: i64) {
         let paths: Vec<_> = self.tree.ephemerals(session).cloned().collect();
         paths.iter().for_each(|path| self.remove(path));
+        assert_eq!(self.tree.ephemeral_bytes(session), 0, "an ephemeral node outlives its session");
         Entry::SessionEnded(session).write(self.entries);
     }
 

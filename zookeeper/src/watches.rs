@@ -67,7 +67,8 @@ impl Watches {
             Err(index) => {
                 watchers.insert(index, (connection, kinds));
                 self.bytes += path.len() + WATCH_BYTES;
-                self.by_connection.insert((connection, path));
+                let is_new = self.by_connection.insert((connection, path));
+                assert!(is_new, "a connection has a watch that its path lacks");
             }
         }
         Ok(())
@@ -93,7 +94,8 @@ impl Watches {
                 self.by_path.remove(&path);
             }
             self.bytes -= path.len() + WATCH_BYTES;
-            self.by_connection.remove(&(connection, path));
+            let was_indexed = self.by_connection.remove(&(connection, path));
+            assert!(was_indexed, "a path has a watch that its connection lacks");
         }
     }
 

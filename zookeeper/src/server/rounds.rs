@@ -39,6 +39,7 @@ impl Server {
                 self.hang_up(connection);
             }
             self.end_session(session);
+            assert!(self.sessions.get(session).is_none(), "an expired session stays");
             self.expired_session_count += 1;
         }
         if now.monotonic_ms >= self.container_check_at_ms {

@@ -86,7 +86,8 @@ impl Tree {
             Lifetime::Ephemeral { session } => {
                 let owned = self.ephemerals.entry(session).or_default();
                 owned.bytes += path.len() + EPHEMERAL_BYTES;
-                owned.paths.insert(path);
+                let is_new = owned.paths.insert(path);
+                assert!(is_new, "a session owns a node twice");
                 self.ephemeral_count += 1;
             }
             Lifetime::Container | Lifetime::Ttl { .. } => {
@@ -129,16 +130,18 @@ impl Tree {
         match node.lifetime {
             Lifetime::Persistent => {}
             Lifetime::Ephemeral { session } => {
-                let Some(owned) = self.ephemerals.get_mut(&session) else { return };
+                let owned = self.ephemerals.get_mut(&session).expect("its session owns the node");
                 owned.bytes -= path.len() + EPHEMERAL_BYTES;
-                owned.paths.remove(path);
+                let was_owned = owned.paths.remove(path);
+                assert!(was_owned, "an ephemeral node would have outlived its session");
                 self.ephemeral_count -= 1;
                 if owned.paths.is_empty() {
                     self.ephemerals.remove(&session);
                 }
             }
             Lifetime::Container | Lifetime::Ttl { .. } => {
-                self.expiring.remove(path);
+                let was_listed = self.expiring.remove(path);
+                assert!(was_listed, "a container or TTL node would never have expired");
             }
         }
     }
