@@ -46,10 +46,11 @@ fn fetch(broker_epoch: i64, fetch_offset: i64) -> FollowerFetch {
     }
 }
 
-/// Two of two replicas must be in sync. The follower has all nine records and reports that in a
-/// fetch that is delayed. It loses power, restarts with seven records, and joins the ISR again,
-/// because only five are acknowledged. Then the delayed fetch arrives.
-pub fn earlier_incarnation<R: ReplicaRules>() -> Result<(), Violation> {
+/// A leader that needs its follower, and has five acknowledged records and four more.
+fn leader_of_nine_records<R: ReplicaRules>(
+    now: MonotonicTime,
+    outputs: &mut Vec<LeaderOutput>,
+) -> PartitionLeader<R> {
     let settings = LeaderSettings { min_insync_replicas: 2, max_lag: Duration::from_secs(30) };
     let begin = LeadershipStart {
         node: LEADER,
@@ -58,9 +59,17 @@ pub fn earlier_incarnation<R: ReplicaRules>() -> Result<(), Violation> {
         high_watermark: Offset(5),
         settings,
     };
+    let mut leader = PartitionLeader::<R>::begin(begin, now, outputs);
+    leader.step(now, LeaderInput::Appended(Offset(9)), outputs);
+    leader
+}
+
+/// Two of two replicas must be in sync. The follower has all nine records and reports that in a
+/// fetch that is delayed. It loses power, restarts with seven records, and joins the ISR again,
+/// because only five are acknowledged. Then the delayed fetch arrives.
+pub fn earlier_incarnation<R: ReplicaRules>() -> Result<(), Violation> {
     let (now, mut outputs) = (MonotonicTime(1), Vec::new());
-    let mut leader = PartitionLeader::<R>::begin(begin, now, &mut outputs);
-    leader.step(now, LeaderInput::Appended(Offset(9)), &mut outputs);
+    let mut leader = leader_of_nine_records::<R>(now, &mut outputs);
     leader.step(now, fetched(2, 5), &mut outputs);
     leader.step(now, LeaderInput::Learned(standing(2, &[LEADER], 3)), &mut outputs);
     leader.step(now, fetched(3, 7), &mut outputs);
@@ -82,17 +91,8 @@ pub fn earlier_incarnation<R: ReplicaRules>() -> Result<(), Violation> {
 /// A follower still fetches in the previous leader epoch, in which its last four offsets hold other
 /// records than this leader's.
 pub fn fetch_of_an_older_epoch<R: ReplicaRules>() -> Result<(), Violation> {
-    let settings = LeaderSettings { min_insync_replicas: 2, max_lag: Duration::from_secs(30) };
-    let begin = LeadershipStart {
-        node: LEADER,
-        standing: standing(1, &[LEADER, FOLLOWER], 2),
-        log_end_offset: Offset(5),
-        high_watermark: Offset(5),
-        settings,
-    };
     let (now, mut outputs) = (MonotonicTime(1), Vec::new());
-    let mut leader = PartitionLeader::<R>::begin(begin, now, &mut outputs);
-    leader.step(now, LeaderInput::Appended(Offset(9)), &mut outputs);
+    let mut leader = leader_of_nine_records::<R>(now, &mut outputs);
     let fetch = FollowerFetch { leader_epoch: LeaderEpoch(EPOCH.0 - 1), ..fetch(2, 9) };
     if leader.check_fetch(&fetch).is_ok() {
         leader.step(now, LeaderInput::Fetched(fetch), &mut outputs);

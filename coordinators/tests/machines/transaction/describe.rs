@@ -70,9 +70,7 @@ fn a_transaction_shows_its_state_and_its_partitions() {
 /// Also checks that unknown filters are reported.
 #[test]
 fn a_list_is_filtered() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, _) = TransactionFixture::opened();
     node.now += 1000;
     let filters = |states: &[&str], producers: &[i64], duration_filter| ListTransactionsRequest {
         state_filters: states.iter().map(|state| (*state).into()).collect(),

@@ -18,9 +18,7 @@ const FENCED: ProducerResult = Err(ErrorCode::PRODUCER_FENCED);
 /// A producer gets its response once the decision is in the log, without waiting for the markers.
 #[test]
 fn the_response_follows_the_decision_and_precedes_the_markers() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     assert_eq!(node.immediate_response(5, end(holder, true)), Ok(producer(FIRST, 1)));
     assert_eq!(node.state(), TransactionState::PrepareCommit);
     assert_eq!(node.markers.len(), 1);
@@ -36,8 +34,7 @@ fn the_response_follows_the_decision_and_precedes_the_markers() {
 /// An older client cannot learn of an epoch change, and its retry must succeed.
 #[test]
 fn version_1_keeps_the_epoch_and_repeats_the_response() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
+    let (mut node, holder) = TransactionFixture::initialized();
     assert_eq!(node.immediate_response(4, end(holder, true)), WRONG_STATE);
     assert_eq!(node.immediate_response(4, end(holder, false)), WRONG_STATE);
     assert_eq!(node.immediate_response(3, add(holder, &[0])), Err(ErrorCode::NONE));
@@ -111,9 +108,7 @@ fn version_2_distinguishes_a_retry_from_the_next_end_by_the_epoch() {
 /// markers.
 #[test]
 fn a_retry_gets_the_decision_at_once() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     assert_eq!(node.immediate_response(5, end(holder, true)), Ok(producer(FIRST, 1)));
     assert_eq!(node.immediate_response(5, end(holder, true)), Ok(producer(FIRST, 1)));
     assert_eq!(node.immediate_response(5, end(holder, false)), WRONG_STATE);
@@ -152,8 +147,7 @@ const FENCED_BY_ID: ProducerResult = Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
 /// Also checks that the abort bumps the epoch.
 #[test]
 fn an_empty_abort_completes_at_once() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
+    let (mut node, holder) = TransactionFixture::initialized();
     let (appends, records) = (node.appends, node.log.len());
     assert_eq!(node.immediate_response(5, end(holder, false)), Ok(producer(FIRST, 1)));
     assert_eq!(node.state(), TransactionState::CompleteAbort);
@@ -167,8 +161,7 @@ fn an_empty_abort_completes_at_once() {
 /// Kafka gives a producer that an older client fenced that client's epoch. Milena must not.
 #[test]
 fn a_fenced_producer_does_not_get_the_epoch_of_an_older_client() {
-    let mut node = TransactionFixture::new();
-    let fenced = node.begin();
+    let (mut node, fenced) = TransactionFixture::initialized();
     let holder = node.begin();
     node.immediate_response(3, add(holder, &[0])).unwrap_err();
     assert_eq!(node.immediate_response(4, end(holder, false)), Ok(holder));

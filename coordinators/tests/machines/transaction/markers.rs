@@ -9,8 +9,7 @@ use crate::transaction::node::{TransactionFixture, add, end, partition};
 
 /// Builds a node that has just committed a transaction with three partitions.
 fn committed() -> TransactionFixture {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
+    let (mut node, holder) = TransactionFixture::initialized();
     node.immediate_response(5, add(holder, &[0, 1, 2])).unwrap_err();
     node.immediate_response(5, end(holder, true)).unwrap();
     node
@@ -91,10 +90,8 @@ fn without_a_report_the_markers_are_written_again() {
 /// With version 1, a late marker could end the next transaction.
 #[test]
 fn with_version_1_attempts_do_not_overlap() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.immediate_response(3, add(holder, &[0])).unwrap_err();
-    node.immediate_response(4, end(holder, true)).unwrap();
+    let (mut node, holder) = TransactionFixture::initialized();
+    node.decide_with_version_1(holder, true);
     let first = node.markers.remove(0);
     node.pass(Duration::from_secs(300));
     assert!(node.markers.is_empty());
@@ -116,14 +113,11 @@ fn with_version_1_attempts_do_not_overlap() {
 /// markers.
 #[test]
 fn a_report_counts_only_for_its_own_transaction() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.immediate_response(3, add(holder, &[0])).unwrap_err();
-    node.immediate_response(4, end(holder, true)).unwrap();
+    let (mut node, holder) = TransactionFixture::initialized();
+    node.decide_with_version_1(holder, true);
     let first = node.markers[0].clone();
     node.write_markers();
-    node.immediate_response(3, add(holder, &[0])).unwrap_err();
-    node.immediate_response(4, end(holder, false)).unwrap();
+    node.decide_with_version_1(holder, false);
     let second = node.markers[0].clone();
     assert_eq!(first.producer, second.producer);
     node.report(&first, MarkerOutcome::Written);
@@ -137,16 +131,13 @@ fn a_report_counts_only_for_its_own_transaction() {
 
 #[test]
 fn a_report_from_before_a_restart_counts_only_for_its_own_transaction() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.immediate_response(3, add(holder, &[0])).unwrap_err();
-    node.immediate_response(4, end(holder, true)).unwrap();
+    let (mut node, holder) = TransactionFixture::initialized();
+    node.decide_with_version_1(holder, true);
     let before = node.markers[0].clone();
     node.restart();
     let after = node.markers[0].clone();
     node.write_markers();
-    node.immediate_response(3, add(holder, &[0])).unwrap_err();
-    node.immediate_response(4, end(holder, false)).unwrap();
+    node.decide_with_version_1(holder, false);
     for late in [&before, &after] {
         node.report(late, MarkerOutcome::Written);
         assert_eq!(node.state(), TransactionState::PrepareAbort);
@@ -162,10 +153,8 @@ fn a_report_from_before_a_restart_counts_only_for_its_own_transaction() {
 /// coordinator is in flight, which would then end it.
 #[test]
 fn reports_to_the_previous_coordinator_do_not_count() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.immediate_response(3, add(holder, &[0])).unwrap_err();
-    node.immediate_response(4, end(holder, true)).unwrap();
+    let (mut node, holder) = TransactionFixture::initialized();
+    node.decide_with_version_1(holder, true);
     let before = node.markers[0].clone();
     node.restart();
     node.report(&before, MarkerOutcome::Written);

@@ -52,6 +52,20 @@ impl TransactionFixture {
         Self::with(Vec::new(), TransactionSettings::default())
     }
 
+    /// A coordinator, and the producer that holds [`ID`] in it.
+    pub fn initialized() -> (Self, ProducerIdentity) {
+        let mut node = Self::new();
+        let holder = node.begin();
+        (node, holder)
+    }
+
+    /// The same, with an open transaction on partition 0.
+    pub fn opened() -> (Self, ProducerIdentity) {
+        let (mut node, holder) = Self::initialized();
+        node.open(holder, 0);
+        (node, holder)
+    }
+
     pub fn with(log: Vec<CoordinatorRecord>, settings: TransactionSettings) -> Self {
         let mut node = Self {
             machine: TransactionCoordinator::new(settings.clone(), LeaderEpoch(0)),
@@ -209,6 +223,12 @@ impl TransactionFixture {
     /// Starts a transaction with version 2 and one partition.
     pub fn open(&mut self, producer: ProducerIdentity, partition: i32) {
         assert_eq!(self.immediate_response(5, add(producer, &[partition])), Err(ErrorCode::NONE));
+    }
+
+    /// Starts and ends a transaction on partition 0 without increasing the epoch.
+    pub fn decide_with_version_1(&mut self, producer: ProducerIdentity, is_commit: bool) {
+        self.immediate_response(3, add(producer, &[0])).unwrap_err();
+        self.immediate_response(4, end(producer, is_commit)).unwrap();
     }
 
     pub fn write_markers(&mut self) {

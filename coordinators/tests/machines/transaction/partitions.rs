@@ -32,9 +32,7 @@ fn only_the_holder_adds_partitions() {
 /// Avoids one coordinator record per batch of a transaction.
 #[test]
 fn known_partitions_cause_no_record() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     let appends = node.appends;
     node.open(holder, 0);
     assert_eq!(node.appends, appends);
@@ -46,9 +44,7 @@ fn known_partitions_cause_no_record() {
 /// The timeout starts with the first partition, not the last.
 #[test]
 fn a_transaction_begins_with_its_first_partition() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     let began = node.known().started_at;
     node.now += 500;
     node.open(holder, 1);
@@ -58,8 +54,7 @@ fn a_transaction_begins_with_its_first_partition() {
 
 #[test]
 fn a_groups_offsets_are_a_partition_of_the_transaction() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
+    let (mut node, holder) = TransactionFixture::initialized();
     assert_eq!(node.immediate_response(3, add_offsets(holder, 7)), Err(ErrorCode::NONE));
     assert_eq!(node.known().partitions, [partition("__consumer_offsets", 7)].into());
     let other = add_offsets(producer(FIRST, 9), 7);
@@ -70,8 +65,7 @@ fn a_groups_offsets_are_a_partition_of_the_transaction() {
 /// Records must not be written to a partition that gets no marker.
 #[test]
 fn verification_checks_partitions_and_adds_none() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
+    let (mut node, holder) = TransactionFixture::initialized();
     let outside = node.immediate_response(5, verify(holder, &[0]));
     assert_eq!(outside, Err(ErrorCode::TRANSACTION_ABORTABLE));
     assert_eq!(node.state(), TransactionState::Empty);
@@ -89,9 +83,7 @@ fn verification_checks_partitions_and_adds_none() {
 /// Delayed records of an ended transaction must not enter the next one.
 #[test]
 fn an_ended_transaction_accepts_no_partitions() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     assert_eq!(node.immediate_response(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
     node.write_markers();

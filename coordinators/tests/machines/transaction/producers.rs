@@ -58,8 +58,7 @@ fn invalid_requests_are_rejected() {
 /// A producer can continue after an error, but a fenced one cannot.
 #[test]
 fn a_producer_continues_only_with_its_own_epoch() {
-    let mut node = TransactionFixture::new();
-    let first = node.begin();
+    let (mut node, first) = TransactionFixture::initialized();
     let other_id = init(Some(producer(9, 0)));
     assert_eq!(node.immediate_response(5, other_id.clone()), Err(ErrorCode::PRODUCER_FENCED));
     assert_eq!(node.immediate_response(3, other_id), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
@@ -73,8 +72,7 @@ fn a_producer_continues_only_with_its_own_epoch() {
 /// A producer and its successor must not write with the same epoch.
 #[test]
 fn an_epoch_of_another_producer_is_not_repeated() {
-    let mut node = TransactionFixture::new();
-    let first = node.begin();
+    let (mut node, first) = TransactionFixture::initialized();
     assert_eq!(node.immediate_response(5, init(None)), Ok(producer(FIRST, 1)));
     assert_eq!(node.immediate_response(5, init(Some(first))), Err(ErrorCode::PRODUCER_FENCED));
 }
@@ -97,9 +95,7 @@ fn an_id_without_epochs_left_is_replaced() {
 
 #[test]
 fn an_open_transaction_is_aborted_before_the_next_producer_starts() {
-    let mut node = TransactionFixture::new();
-    let first = node.begin();
-    node.open(first, 0);
+    let (mut node, first) = TransactionFixture::opened();
     let second = node.ask(5, init(None));
     assert_eq!(node.on_response(second), None);
     assert_eq!(node.state(), TransactionState::PrepareAbort);
@@ -118,9 +114,7 @@ fn an_open_transaction_is_aborted_before_the_next_producer_starts() {
 /// The producer must not be fenced by its own request.
 #[test]
 fn a_producer_may_abort_its_transaction_by_initializing_again() {
-    let mut node = TransactionFixture::new();
-    let first = node.begin();
-    node.open(first, 0);
+    let (mut node, first) = TransactionFixture::opened();
     let again = node.ask(5, init(Some(first)));
     assert_eq!(node.on_response(again), None);
     node.write_markers();
@@ -132,8 +126,7 @@ fn a_producer_may_abort_its_transaction_by_initializing_again() {
 /// A delayed request from before the transaction must not abort it.
 #[test]
 fn a_late_request_aborts_nothing() {
-    let mut node = TransactionFixture::new();
-    let first = node.begin();
+    let (mut node, first) = TransactionFixture::initialized();
     let second = node.immediate_response(5, init(Some(first))).unwrap();
     node.open(second, 0);
     assert_eq!(node.immediate_response(5, init(Some(first))), Ok(second));

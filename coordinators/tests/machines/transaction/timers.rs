@@ -18,9 +18,7 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 /// A dead producer must not block read_committed consumers.
 #[test]
 fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     node.pass(TIMEOUT - Duration::from_millis(1));
     assert_eq!(node.state(), TransactionState::Ongoing);
     node.pass(Duration::from_millis(1));
@@ -41,9 +39,7 @@ fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
 
 #[test]
 fn a_restart_does_not_extend_a_transaction() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, _) = TransactionFixture::opened();
     node.pass(TIMEOUT / 2);
     node.restart();
     node.pass(TIMEOUT / 2 - Duration::from_millis(1));
@@ -61,9 +57,7 @@ fn a_restart_does_not_extend_a_transaction() {
 /// One rejected append must not leave a transaction open for ever.
 #[test]
 fn an_abort_that_is_rejected_is_tried_again() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, _) = TransactionFixture::opened();
     node.is_read_only = true;
     node.pass(TIMEOUT + Duration::from_secs(10));
     assert_eq!(node.state(), TransactionState::Ongoing);
@@ -117,9 +111,7 @@ fn an_unused_id_expires() {
 /// Covers both open and incomplete transactions.
 #[test]
 fn an_id_with_a_transaction_does_not_expire() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, _) = TransactionFixture::opened();
     node.pass(WEEK * 2);
     assert_eq!(node.state(), TransactionState::PrepareAbort);
     node.write_markers();

@@ -15,9 +15,7 @@ const CONCURRENT: Option<crate::transaction::node::ProducerResult> =
 /// Waiting is faster than a client retry, whose backoff is longer than the markers take.
 #[test]
 fn the_next_transaction_starts_after_the_markers() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let added = node.ask(5, add(next, &[1]));
     let offsets = node.ask(4, add_offsets(next, 3));
@@ -38,10 +36,8 @@ fn the_next_transaction_starts_after_the_markers() {
 /// transaction.
 #[test]
 fn version_1_waits_as_well() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.immediate_response(3, add(holder, &[0])).unwrap_err();
-    node.immediate_response(4, end(holder, false)).unwrap();
+    let (mut node, holder) = TransactionFixture::initialized();
+    node.decide_with_version_1(holder, false);
     let added = node.ask(3, add(holder, &[1]));
     let seen = node.ask(5, verify(holder, &[1]));
     assert_eq!((node.on_response(added), node.on_response(seen)), (None, None));
@@ -53,9 +49,7 @@ fn version_1_waits_as_well() {
 /// A request must not hang for as long as a partition has no leader.
 #[test]
 fn a_request_waits_no_longer_than_its_limit() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let first = [
         node.ask(5, add(next, &[1])),
@@ -78,9 +72,7 @@ fn a_request_waits_no_longer_than_its_limit() {
 /// The limit applies per transactional id.
 #[test]
 fn the_number_of_waiting_requests_is_limited() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let waiting: Vec<_> = (0..100).map(|_| node.ask(5, add(next, &[1]))).collect();
     let rejected = node.ask(5, add(next, &[1]));
@@ -92,9 +84,7 @@ fn the_number_of_waiting_requests_is_limited() {
 /// Two producers that wait to initialize must not both end up holding the transactional id.
 #[test]
 fn waiting_requests_are_decided_on_the_new_state() {
-    let mut node = TransactionFixture::new();
-    let first = node.begin();
-    node.open(first, 0);
+    let (mut node, first) = TransactionFixture::opened();
     let second = node.ask(5, init(None));
     let third = node.ask(5, init(None));
     let own = node.ask(5, init(Some(first)));
@@ -107,9 +97,7 @@ fn waiting_requests_are_decided_on_the_new_state() {
 /// In Kafka, ending the next transaction here looks like a request from a fenced producer.
 #[test]
 fn an_empty_abort_waits_for_the_previous_transaction() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let abort = node.ask(5, end(next, false));
     assert_eq!(node.on_response(abort), None);
@@ -121,9 +109,7 @@ fn an_empty_abort_waits_for_the_previous_transaction() {
 /// Waiting requests must get a response after a rejected append.
 #[test]
 fn a_completion_that_is_rejected_is_tried_again() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
-    node.open(holder, 0);
+    let (mut node, holder) = TransactionFixture::opened();
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let rejected = node.ask(5, add(next, &[1]));
     node.is_read_only = true;
@@ -141,8 +127,7 @@ fn a_completion_that_is_rejected_is_tried_again() {
 /// The next transaction must not start before a slow partition has the previous one's marker.
 #[test]
 fn all_markers_are_needed() {
-    let mut node = TransactionFixture::new();
-    let holder = node.begin();
+    let (mut node, holder) = TransactionFixture::initialized();
     node.immediate_response(5, add(holder, &[0, 1])).unwrap_err();
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let added = node.ask(5, add(next, &[1]));
