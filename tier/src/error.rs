@@ -36,7 +36,6 @@ impl StoreError {
     }
 }
 
-/// Why an operation on the bucket has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TierError {
     #[error(transparent)]
@@ -47,7 +46,6 @@ pub enum TierError {
     /// An object was written by a later release.
     #[error("{key} has format version {version}, which this release cannot read; upgrade Milena")]
     NewerFormat { key: String, version: u16 },
-    /// The manifest does not accept the change.
     #[error(transparent)]
     Rejected(#[from] ChangeError),
     /// The batches that were to be uploaded are malformed, out of order or out of range.
@@ -80,7 +78,6 @@ impl TierError {
         matches!(self, Self::Store(error) if error.kind == StoreErrorKind::Denied)
     }
 
-    /// Whether another writer has claimed the manifest.
     pub fn is_fenced(&self) -> bool {
         matches!(self, Self::Rejected(ChangeError::Fenced(_)))
     }

@@ -99,7 +99,6 @@ impl Acl {
         }
     }
 
-    /// Returns whether both ACLs are equal, ignoring their ids.
     pub fn equals_ignoring_id(&self, other: &Self) -> bool {
         self.0.get(ID_BYTES..) == other.0.get(ID_BYTES..)
     }

@@ -45,7 +45,6 @@ pub enum AuthorizationReason<'a> {
     DefaultAllow,
 }
 
-/// An element of `super.users` that is not a valid principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} in super.users is not a principal; use User:name, separated by semicolons")]
 pub struct InvalidSuperUser(pub String);

@@ -24,7 +24,6 @@ const HOSTS: [&str; 10] = [
     "::/64",
 ];
 
-/// Generates ACLs and requests.
 struct Random(Rng);
 
 impl Random {

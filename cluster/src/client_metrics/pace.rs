@@ -86,7 +86,6 @@ impl ClientPace {
         checked
     }
 
-    /// Records that the metrics could not be decoded.
     pub fn fail(&mut self, error: ErrorCode) {
         self.last_error = error;
     }

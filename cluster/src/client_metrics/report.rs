@@ -6,9 +6,7 @@ use milena_protocol::otlp::{Attributes, MetricPoint, OtlpError, PointKind, read_
 
 use crate::sort::IndirectSort;
 
-/// The maximum number of data points kept per client.
 const MAX_DATA_POINTS: usize = 500;
-/// The maximum total size of a client's strings.
 const MAX_TEXT_BYTES: usize = 64 << 10;
 /// Strings from a client are truncated to this many characters.
 const MAX_TEXT_CHARS: usize = 250;

@@ -71,7 +71,6 @@ impl ClientTable {
         self.seen(now, id, wanted).pace.push(now, push, limit_bytes)
     }
 
-    /// Records that a client's metrics could not be decoded.
     pub fn fail(&mut self, id: Uuid, error: ErrorCode) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.pace.fail(error);

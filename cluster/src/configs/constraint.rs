@@ -18,7 +18,6 @@ pub enum ValueConstraint {
     NotEmpty,
     /// One of these words; in a list, each element.
     OneOf(&'static [&'static str]),
-    /// A list of at least one of these words.
     OneOrMoreOf(&'static [&'static str]),
     OneOfAnyCase(&'static [&'static str]),
     /// `*`, or comma-separated pairs `partition:broker`.

@@ -9,7 +9,6 @@ pub enum ShareOffsetReset {
     /// Start at the next new record.
     #[default]
     Latest,
-    /// Start at the first record of the log.
     Earliest,
     /// Start at the first record that is not older than this.
     NotOlderThan(Duration),

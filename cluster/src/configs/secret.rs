@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-/// The text shown in place of a secret, as in Kafka.
 pub const HIDDEN: &str = "[hidden]";
 
 /// A password or key, which `Debug` and `Display` do not show.

@@ -22,7 +22,6 @@ const MAX_NAME_BYTES: usize = 4096;
 /// The first metadata version that supports networks as hosts (KIP-1276).
 const NETWORKS_LEVEL: i16 = 32;
 
-/// Whether an entry was added, or existed before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclCreation {
     Added,

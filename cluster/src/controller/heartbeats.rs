@@ -48,10 +48,8 @@ impl BrokerHeartbeat {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAnswer {
-    /// Whether the broker has read its own registration.
     pub is_caught_up: bool,
     pub is_fenced: bool,
-    /// Whether the broker may stop now.
     pub should_shut_down: bool,
 }
 

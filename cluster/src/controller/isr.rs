@@ -25,7 +25,6 @@ pub struct IsrChange {
     pub partition_epoch: i32,
     /// The proposed ISR, each replica with its broker epoch if the proposer knows it.
     pub isr: Vec<(NodeId, Option<BrokerEpoch>)>,
-    /// Whether the leader still has to recover from an unclean election.
     pub is_recovering: bool,
 }
 

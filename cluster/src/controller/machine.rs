@@ -24,7 +24,6 @@ pub struct ControllerDecision<A> {
     pub response: A,
 }
 
-/// An error code with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerError {
     pub code: ErrorCode,

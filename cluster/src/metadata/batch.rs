@@ -21,7 +21,6 @@ use crate::quorum::{
     self, BatchContent, LeaderBatch, MembershipRecord, QuorumEndpoint, ReplicaKey, Voter, VoterSet,
 };
 
-/// The reason why a batch cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum BadBatch {
     #[error("a metadata batch is damaged: {0}")]

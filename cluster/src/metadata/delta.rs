@@ -38,7 +38,6 @@ pub enum ReplayError {
     /// The record names a broker that is not registered, or not with this epoch.
     #[error("broker {0} is not registered with epoch {1}")]
     UnknownBroker(NodeId, BrokerEpoch),
-    /// The record names a controller that is not registered.
     #[error("controller {0} is not registered")]
     UnknownController(NodeId),
     /// A metadata transaction begins inside another one, or ends without having begun.
@@ -53,7 +52,6 @@ pub struct MetadataChanges {
     pub created_topics: BTreeSet<Uuid>,
     pub removed_topics: BTreeMap<Uuid, Text>,
     pub configs: BTreeSet<ConfigResource>,
-    /// Brokers that registered, changed their state, or were unregistered.
     pub brokers: BTreeSet<NodeId>,
     pub features: bool,
     /// Whether ACLs, credentials, tokens or quotas changed.
@@ -111,7 +109,6 @@ impl MetadataChanges {
     }
 }
 
-/// An image under construction, with its changes.
 #[derive(Clone, Debug)]
 pub struct MetadataDelta {
     image: MetadataImage,

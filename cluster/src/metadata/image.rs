@@ -32,7 +32,6 @@ pub const STORAGE_VERSION: &str = "milena.storage.version";
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The level of `metadata.version` if no record sets one: 3.3-IV3.
 pub const MINIMUM_METADATA_VERSION: i16 = 7;
-/// Topics that brokers create for their own use.
 pub const INTERNAL_TOPICS: [&str; 4] =
     ["__consumer_offsets", TRANSACTIONS_TOPIC, "__share_group_state", ZOOKEEPER_TOPIC];
 
@@ -162,7 +161,6 @@ impl MetadataImage {
         self.brokers.get(&id).map(|broker| &**broker)
     }
 
-    /// Returns whether a broker is registered and not fenced.
     pub fn is_live(&self, id: NodeId) -> bool {
         self.broker(id).is_some_and(|broker| !broker.fenced)
     }
@@ -219,7 +217,6 @@ impl MetadataImage {
         self.feature(MILENA_VERSION)
     }
 
-    /// The first producer id that has not been allocated.
     pub fn next_producer_id(&self) -> ProducerId {
         self.next_producer_id
     }
@@ -312,7 +309,6 @@ impl TopicImage {
         self.id
     }
 
-    /// Whether brokers created it for their own use.
     pub fn is_internal(&self) -> bool {
         INTERNAL_TOPICS.contains(&self.name.as_str())
     }

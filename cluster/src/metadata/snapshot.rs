@@ -47,7 +47,6 @@ pub enum BadSnapshot {
     /// The header or the footer is missing, or the file has trailing bytes.
     #[error("the snapshot is incomplete")]
     NotWhole,
-    /// A record contradicts earlier ones.
     #[error("the snapshot is inconsistent: {0}")]
     Inconsistent(String),
 }

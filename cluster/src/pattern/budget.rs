@@ -1,6 +1,5 @@
 //! The limit on the work spent on a regular expression.
 
-/// Why a regular expression is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     #[error("{0}")]

@@ -11,7 +11,6 @@ use regex_syntax::is_word_byte;
 use super::budget::{PatternError, StepBudget};
 use super::translate::{Alphabet, translate};
 
-/// The memory limit of a compiled expression.
 const MAX_NFA_BYTES: usize = 2 << 20;
 /// The bytes of a compiled expression that count as one step.
 const NFA_BYTES_PER_STEP: usize = 2;

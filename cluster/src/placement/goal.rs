@@ -20,7 +20,6 @@ pub enum PlacementGoal {
 }
 
 impl PlacementGoal {
-    /// Whether a partition does not fulfil the goal yet.
     pub fn is_pending(&self, partition: &PartitionPlacement) -> bool {
         let (replicas, is_moving) = (&partition.replicas, partition.reassignment.is_some());
         match self {

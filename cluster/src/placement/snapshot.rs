@@ -81,7 +81,6 @@ impl ClusterSnapshot {
         self.live_brokers().any(|live| live == id)
     }
 
-    /// The reassignments in progress, as steps of a plan.
     pub fn ongoing_moves(&self) -> Vec<PlannedMove> {
         let moving = self.partitions.iter().filter(|partition| partition.reassignment.is_some());
         moving.map(|partition| partition.move_to(partition.target().to_vec())).collect()
@@ -89,7 +88,6 @@ impl ClusterSnapshot {
 }
 
 impl PartitionPlacement {
-    /// Whether a reassignment in progress is adding a replica on this broker.
     pub fn is_adding(&self, id: NodeId) -> bool {
         self.reassignment.as_ref().is_some_and(|ongoing| ongoing.adding.contains(&id))
     }

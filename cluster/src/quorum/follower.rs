@@ -23,7 +23,6 @@ pub struct QuorumFollower {
 pub struct QuorumObserver {
     /// Whether it follows a leader or looks for one.
     pub pursuit: ObserverMode,
-    /// When it looks for a leader again.
     pub fetch_deadline: MonotonicTime,
 }
 
@@ -39,7 +38,6 @@ pub struct LeaderSearch {
     pub requested_count: usize,
     /// The node that was queried last, and the correlation id of that request.
     pub awaited: Option<(NodeId, CorrelationId)>,
-    /// When to query the next node.
     pub ask_at: MonotonicTime,
 }
 
@@ -74,7 +72,6 @@ pub struct InFlightRequest {
 }
 
 impl FollowedLeader {
-    /// A leader from which nothing has been fetched yet.
     pub fn new(leader: NodeId, endpoints: Vec<QuorumEndpoint>, now: MonotonicTime) -> Self {
         Self { leader, endpoints, exchange: ReplicationPhase::Idle(now), high_watermark: None }
     }
@@ -137,7 +134,6 @@ impl QuorumFollower {
         Self { following, fetch_deadline, has_fetched: false }
     }
 
-    /// The observer that this voter becomes when it is removed.
     pub fn observe(self) -> QuorumObserver {
         let pursuit = ObserverMode::Following(self.following);
         QuorumObserver { pursuit, fetch_deadline: self.fetch_deadline }

@@ -45,7 +45,6 @@ struct ReplicaProgress {
     high_watermark: Option<Offset>,
 }
 
-/// A fetch that waits for new records or a new high watermark.
 #[derive(Clone, Debug)]
 pub struct DelayedFetch {
     /// The response, complete except for the batches.
@@ -219,7 +218,6 @@ impl QuorumLeader {
         known.into_iter().map(|known| known.key).collect()
     }
 
-    /// Whether a majority of these voters has fetched within the last `span`.
     pub fn has_majority_contact<R: QuorumRules>(
         &self,
         voters: &VoterSet,
@@ -273,7 +271,6 @@ impl QuorumLeader {
         keys.iter().filter_map(|key| self.waiting.remove(key)).collect()
     }
 
-    /// Returns the responses to all delayed requests when this leader steps down.
     pub fn into_delayed_responses(self) -> Vec<QuorumEnvelope> {
         let fetches = self.waiting.into_values().map(|waiting| waiting.response);
         fetches.chain(self.change.and_then(|change| change.response)).collect()

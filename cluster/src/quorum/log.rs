@@ -102,7 +102,6 @@ impl LogOutline {
         self.flushed
     }
 
-    /// The number of truncations so far.
     pub fn generation(&self) -> LogGeneration {
         self.generation
     }

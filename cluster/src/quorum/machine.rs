@@ -308,7 +308,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         now.instant.plus(base + slot * certain + self.dice.random_below(slot * chance))
     }
 
-    /// Returns when a follower abandons its leader.
     pub(super) fn fetch_deadline(&mut self, now: ClockReading) -> MonotonicTime {
         let base = self.timing.fetch_timeout;
         self.ranked(now, base)
@@ -345,7 +344,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         correlation
     }
 
-    /// Builds a response with this member's epoch and leader.
     pub(super) fn response(&self, error: ErrorCode, body: ResponseBody) -> QuorumResponse {
         let leader = self.leader().unwrap_or(NodeId::NONE);
         QuorumResponse {

@@ -207,13 +207,11 @@ pub struct UpdateVoterRequest {
     pub voter: Voter,
 }
 
-/// The progress of all replicas of the metadata log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumDescription {
     /// The high watermark; −1 unknown.
     pub high_watermark: Offset,
     pub voters: Vec<ReplicaDescription>,
-    /// The observers: replicas that fetch and do not vote.
     pub observers: Vec<ReplicaDescription>,
 }
 

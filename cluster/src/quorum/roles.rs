@@ -23,13 +23,11 @@ use crate::time::MonotonicTime;
 
 #[derive(Clone, Debug)]
 pub enum QuorumRole {
-    /// A voter that knows no leader and waits.
     Unattached(UnattachedVoter),
     Prospective(VoteTally),
     Candidate(VoteTally),
     Leader(Box<QuorumLeader>),
     Follower(QuorumFollower),
-    /// A replica that does not vote.
     Observer(QuorumObserver),
     /// A voter that led this epoch and has resigned.
     Resigned(ResignedLeader),
@@ -96,7 +94,6 @@ impl QuorumRole {
     }
 }
 
-/// A voter that knows no leader and waits.
 #[derive(Clone, Debug)]
 pub struct UnattachedVoter {
     /// When it starts an election.
@@ -132,7 +129,6 @@ pub struct VoteTally {
     requested: BTreeMap<NodeId, VoterPoll>,
 }
 
-/// A vote request that is in flight or due.
 #[derive(Clone, Copy, Debug)]
 struct VoterPoll {
     awaited: Option<CorrelationId>,

@@ -122,7 +122,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Handles a response, ignoring it if it matches no request in flight.
     fn handle_response(
         &mut self,
         now: ClockReading,

@@ -16,7 +16,6 @@ pub struct VoterSnapshot {
     pub is_leading: bool,
 }
 
-/// The next action of a voter that was added at its own request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterAction {
     /// It keeps its vote, because there are not too many voters.

@@ -63,7 +63,6 @@ impl QuorumTimeouts {
     }
 }
 
-/// The random numbers and ranks of one member.
 #[derive(Clone, Debug)]
 pub struct ElectionJitter {
     state: u64,

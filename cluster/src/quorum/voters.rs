@@ -36,7 +36,6 @@ pub struct QuorumEndpoint {
 pub struct Voter {
     pub key: ReplicaKey,
     pub endpoints: Vec<QuorumEndpoint>,
-    /// The lowest and highest supported level of `kraft.version`.
     pub kraft_versions: (i16, i16),
 }
 
@@ -165,7 +164,6 @@ impl VoterHistory {
         }
     }
 
-    /// Records an appended level of `kraft.version`.
     pub fn set_version(&mut self, offset: Offset, version: i16) {
         self.versions.insert(offset, version);
     }

@@ -12,7 +12,6 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId};
 
 use crate::time::MonotonicTime;
 
-/// Delay before a failed proposal is repeated.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// After a rejection, no replica joins for this long unless the metadata changes, because the
 /// leader's metadata is probably older than the controller's.
@@ -44,7 +43,6 @@ pub struct CommittedIsr {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     pub isr: Vec<NodeId>,
-    /// Whether the leader still has to recover from an unclean election.
     pub is_recovering: bool,
 }
 

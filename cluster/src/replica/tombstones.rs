@@ -86,7 +86,6 @@ pub struct PendingAppend {
     pub is_log_empty: bool,
 }
 
-/// What a follower does with fetched records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendPlan {
     /// Persist this state of the copy if it differs, then append.

@@ -58,7 +58,6 @@ pub enum ChangeError {
     /// The objects are from a log that does not continue the bucket.
     #[error("the log differs from the bucket from offset {0} on")]
     Diverged(Offset),
-    /// The result would break an invariant.
     #[error("the change is invalid: {0}")]
     Invalid(&'static str),
 }

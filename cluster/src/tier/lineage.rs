@@ -9,7 +9,6 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::manifest::{EpochStart, Manifest};
 
-/// The offsets and leader epochs of a replica's log.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalLog<'a> {
     /// The start of the log, including the part that is only in the bucket.

@@ -117,7 +117,6 @@ impl Manifest {
         &self.objects[self.objects.partition_point(|object| object.end_offset <= offset)..]
     }
 
-    /// The objects whose entries are in no page.
     pub fn unpaged_objects(&self) -> &[TierObject] {
         self.pages.last().map_or(&self.objects, |page| self.objects_from(page.end_offset))
     }

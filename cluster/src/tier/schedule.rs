@@ -21,7 +21,6 @@ const SMALL_BACKLOG_BYTES: u64 = 4 << 20;
 const SMALL_BACKLOG_TASKS: u32 = 16;
 const CHECK_INTERVALS: Range<Duration> = Duration::from_millis(20)..Duration::from_secs(2);
 
-/// The settings that decide when records are uploaded.
 #[derive(Clone, Copy, Debug)]
 pub struct UploadPolicy {
     pub topic: TopicTiering,

@@ -59,7 +59,6 @@ pub enum JoinRejection {
     NodeIsAlive(i32),
 }
 
-/// Why a node's key is not registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyRejection {
     /// The node is not in the cluster.

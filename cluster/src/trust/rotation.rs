@@ -13,7 +13,6 @@ const MAX_CHAIN_LENGTH: usize = 4;
 /// How long a rotation waits for a node that has used a token and not started yet.
 const JOINING_MS: i64 = 30_000;
 
-/// The nodes as the active controller sees them.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterNodes {
     pub voters: BTreeSet<i32>,
@@ -163,7 +162,6 @@ impl TrustRegistry {
         }
     }
 
-    /// The nodes that have not completed the current step.
     pub fn pending_nodes(&self) -> BTreeSet<i32> {
         let Some(ca) = &self.ca else { return BTreeSet::new() };
         let generation = ca.newest.generation;
@@ -181,7 +179,6 @@ impl TrustRegistry {
         self.nodes.iter().filter(|(_, entry)| !is_done(entry)).map(|(id, _)| *id).collect_btree()
     }
 
-    /// The nodes that have not confirmed a key of their own.
     pub fn nodes_with_shared_identity(&self) -> Vec<i32> {
         let shared = self.nodes.iter().filter(|(_, entry)| entry.report.key.is_empty());
         shared.map(|(id, _)| *id).collect()

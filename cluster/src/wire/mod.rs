@@ -58,7 +58,6 @@ pub struct WireContext {
     pub listener: String,
 }
 
-/// A message of the quorum that a Kafka API carries.
 pub trait WireMessage: Sized {
     type Carrier: Request;
 

@@ -3,10 +3,8 @@
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::error_code::ErrorCode;
 
-/// The maximum length of a string in a record key.
 pub(super) const MAX_KEY_TEXT: usize = i16::MAX as usize;
 
-/// An error code with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupError {
     pub code: ErrorCode,
@@ -29,7 +27,6 @@ pub struct GroupDecision<A> {
 }
 
 impl<A> GroupDecision<A> {
-    /// The records and response of an accepted request, or the error of a rejected one.
     pub(super) fn of(result: Result<(Vec<CoordinatorRecord>, A), GroupError>) -> Self {
         match result {
             Ok((records, response)) => Self { records, response: Ok(response) },

@@ -154,6 +154,5 @@ impl GroupCoordinator {
     }
 }
 
-/// The group does not fit a record.
 #[derive(Debug)]
 struct TooLarge;

@@ -75,7 +75,6 @@ impl GroupOffsets {
             .flat_map(move |offsets| offsets.range::<TopicPartition, _>((behind, Bound::Unbounded)))
     }
 
-    /// Whether a group has any offsets, including those in open transactions.
     pub fn has_any(&self, group: &str) -> bool {
         let is_of_group = |(owner, _): &(Text, TopicPartition)| *owner == *group;
         self.groups.contains_key(group)

@@ -19,7 +19,6 @@ pub struct DeadLetterRoute {
     pub has_copies: bool,
 }
 
-/// Why the dead letters of a group cannot be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeadLetterRouteError {
     /// The topic does not exist, and may not be created.
@@ -63,7 +62,6 @@ pub fn dead_letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<T
     named.filter(|name| !name.is_empty()).map(Into::into)
 }
 
-/// Resolves the destination of a group's dead letters, or `None` if they are disabled.
 pub fn letter_route(
     resolver: &ConfigResolver<'_>,
     group: &str,

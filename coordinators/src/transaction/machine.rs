@@ -320,7 +320,6 @@ impl<R: TransactionRules> TransactionMachine<R> {
         self.decide_in_turn(id, Some(completed), waiting, step);
     }
 
-    /// Handles an entry whose timer has expired.
     fn process_due_entry(&mut self, id: &Text, step: &mut StepOutputs) {
         // The task is repeated unless its record takes effect.
         self.set_timer(id, self.now.instant.plus(FAILED_APPEND_BACKOFF));
@@ -370,7 +369,6 @@ impl<R: TransactionRules> TransactionMachine<R> {
         self.set_timer(id, at);
     }
 
-    /// Fails requests that have waited too long.
     fn fail_timed_out(&mut self, step: &mut StepOutputs) {
         while let Some((deadline, id, ticket)) = self.waits.first().cloned()
             && deadline <= self.now.instant

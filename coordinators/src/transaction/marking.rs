@@ -74,7 +74,6 @@ impl PendingMarkers {
         }
     }
 
-    /// The delay before the next attempt.
     pub(super) fn wait(&self) -> Duration {
         if self.failed.is_empty() {
             return MARKER_REPORT_TIMEOUT;
@@ -83,7 +82,6 @@ impl PendingMarkers {
         FIRST_RETRY.saturating_mul(1 << doublings).min(LAST_RETRY)
     }
 
-    /// Starts another attempt for the partitions where the last one failed.
     pub(super) fn retry_failed(
         &mut self,
         coordinator_epoch: LeaderEpoch,

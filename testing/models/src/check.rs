@@ -51,7 +51,6 @@ pub struct ExplorationReport {
 }
 
 impl ExplorationReport {
-    /// Summarises the result in a few words.
     pub fn outcome(&self) -> String {
         match &self.verdict {
             ModelVerdict::Holds => "holds".to_owned(),

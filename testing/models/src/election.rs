@@ -74,7 +74,6 @@ pub struct ElectionScope {
     pub changes: u8,
 }
 
-/// The quorum with one design, within a scope.
 #[derive(Clone, Debug)]
 pub struct ElectionModel {
     pub design: ElectionDesign,

@@ -4,7 +4,6 @@ use std::fmt;
 
 const CAPACITY: usize = 6;
 
-/// A record, which consists of its leader epoch and a value.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Record {
     /// The leader epoch in which the record was appended, starting at 1.

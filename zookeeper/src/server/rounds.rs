@@ -16,7 +16,6 @@ const SNAPSHOT_STEP_BYTES: usize = 256 << 10;
 /// The most container and TTL nodes that one tick deletes.
 const MAX_DELETIONS_PER_TICK: usize = 1000;
 
-/// Records to append to the log, in order.
 pub struct Round {
     /// The values of the records, at least one. Each is smaller than [`Round::MAX_RECORD_BYTES`].
     pub records: Vec<Bytes>,

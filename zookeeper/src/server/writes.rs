@@ -125,7 +125,6 @@ impl Server {
         self.publish(&changes);
     }
 
-    /// Deletes an empty container or an expired TTL node.
     pub(super) fn delete_expired(&mut self, path: &str) {
         let mut transaction = self.begin_transaction();
         transaction.remove(path);

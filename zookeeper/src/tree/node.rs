@@ -70,7 +70,6 @@ impl Node {
         }
     }
 
-    /// Returns whether this is a container or TTL node that is due for deletion.
     pub fn is_expired(&self, wall_ms: i64) -> bool {
         self.children.count == 0
             && match self.lifetime {

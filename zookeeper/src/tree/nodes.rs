@@ -205,7 +205,6 @@ impl Tree {
         self.ephemerals.keys().copied()
     }
 
-    /// Returns the container and TTL nodes that are due for deletion.
     pub fn expired(&self, wall_ms: i64) -> impl Iterator<Item = &Arc<str>> {
         let is_expired = move |node: &Node| node.is_expired(wall_ms);
         self.expiring.iter().filter(move |path| self.node(path).is_some_and(is_expired))

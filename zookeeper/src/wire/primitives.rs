@@ -9,7 +9,6 @@ pub const MAX_FRAME_BYTES: usize = 0xf_ffff;
 /// Why bytes are not a valid frame or message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The frame ends inside a field.
     #[error("the message is truncated")]
     Truncated,
     /// A frame's length is negative or above the limit.
@@ -126,7 +125,6 @@ pub struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// Appends after what `out` already holds.
     pub fn new(out: &'a mut BytesMut) -> Self {
         Self { out }
     }

@@ -129,13 +129,11 @@ impl CreateMode {
         })
     }
 
-    /// Returns whether the server appends a counter to the name.
     pub fn is_sequential(self) -> bool {
         matches!(self, Self::PersistentSequential | Self::EphemeralSequential | Self::TtlSequential)
     }
 }
 
-/// The watches that a checkWatches or removeWatches request refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WatchKind {
     /// One-shot watches set by getChildren.

@@ -13,7 +13,6 @@ use super::values::{ConfigValue, HostLimit, elements, trimmed};
 
 const MAX_VALUE_BYTES: usize = 32_767;
 
-/// When a key can be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigUpdateMode {
     /// Only at start.
@@ -140,7 +139,6 @@ impl ConfigDeclaration {
         Self { valid: ValueConstraint::OneOf(words), ..self }
     }
 
-    /// Allows a list of at least one of these words.
     pub(super) const fn one_or_more_of(self, words: &'static [&'static str]) -> Self {
         Self { valid: ValueConstraint::OneOrMoreOf(words), ..self }
     }
@@ -193,7 +191,6 @@ impl ConfigDeclaration {
         Self { scope: ConfigUpdateMode::Cluster, ..self }
     }
 
-    /// Can be changed at runtime, for one broker at a time.
     pub(super) const fn per_broker(self) -> Self {
         Self { scope: ConfigUpdateMode::PerBroker, ..self }
     }

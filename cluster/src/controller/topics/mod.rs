@@ -422,7 +422,6 @@ impl Controller {
     }
 }
 
-/// State while the topics of one request are created.
 struct TopicCreation<'a> {
     controller: &'a Controller,
     quota: &'a mut MutationQuota,

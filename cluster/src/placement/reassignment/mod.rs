@@ -16,7 +16,6 @@ use super::selection::{PreferredLeaders, Rackless, ReplicaCounts, next_replica};
 use super::snapshot::{BrokerState, ClusterSnapshot, PartitionPlacement, PlannedMove};
 use crate::sort::IndirectSort;
 
-/// Planned reassignments, and partitions that cannot be moved.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ReassignmentPlan {
     pub moves: Vec<PlannedMove>,

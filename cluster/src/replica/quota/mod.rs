@@ -55,7 +55,6 @@ struct QuotaSample {
     bytes: u64,
 }
 
-/// The measured rate of throttled replicas, and its limit.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaQuota {
     windows: QuotaWindows,

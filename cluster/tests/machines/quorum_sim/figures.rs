@@ -19,7 +19,6 @@ pub fn begin<R: QuorumRules>(
     Ok((first, all.into_iter().filter(|id| *id != first).collect()))
 }
 
-/// Waits until one of these nodes leads.
 fn next_leader<R: QuorumRules>(
     world: &mut World<R>,
     among: &[NodeId],

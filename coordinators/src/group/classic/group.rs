@@ -261,7 +261,6 @@ impl ClassicGroup {
         Some(member)
     }
 
-    /// Removes a member and fails its pending requests.
     pub(super) fn remove(&mut self, id: &Text, why: ErrorCode, outputs: &mut ClassicGroupOutputs) {
         let Some(member) = self.take(id) else {
             return;

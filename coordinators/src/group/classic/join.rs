@@ -27,7 +27,6 @@ const SKIPS_ASSIGNMENT: i16 = 9;
 /// How long a new member may wait for its first generation. It does not know its id yet, so it
 /// cannot send heartbeats.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
-/// The maximum length of an id in responses and records.
 const MAX_ID_BYTES: usize = i16::MAX as usize;
 
 pub(super) struct JoinGroupContext<'a> {

@@ -119,7 +119,6 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes members that have not sent SyncGroup in time.
     pub(super) fn sync_time_is_over(
         &mut self,
         now: ClockReading,

@@ -206,7 +206,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         Ok(MemberAdmission { records: records.list, plan, member })
     }
 
-    /// Moves the member one step towards its target assignment.
     fn step(
         &self,
         context: &GroupContext<'_>,

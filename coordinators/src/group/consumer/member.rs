@@ -13,7 +13,6 @@ use crate::group::membership::{LENGTH_BYTES, MemberState};
 /// are omitted.
 pub type OwnedPartitions = BTreeMap<Uuid, BTreeMap<PartitionIndex, i32>>;
 
-/// The additional state of a member that uses the classic protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicMember {
     /// The member is removed after being inactive for this long.
@@ -48,7 +47,6 @@ pub struct ConsumerGroupMember {
     pub classic: Option<ClassicMember>,
     pub epoch: i32,
     pub previous_epoch: i32,
-    /// Its progress towards the target assignment.
     pub state: MemberState,
     pub assigned: OwnedPartitions,
     /// The partitions that it still has to revoke.

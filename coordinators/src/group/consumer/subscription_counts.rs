@@ -16,7 +16,6 @@ pub(super) struct SubscriptionCounts {
     names: BTreeMap<Text, usize>,
     expressions: BTreeMap<Text, usize>,
     protocols: BTreeMap<Text, usize>,
-    /// The number of members that use the classic protocol.
     classic: usize,
     /// The size of all members' metadata in their records.
     bytes: usize,

@@ -65,7 +65,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         records.list
     }
 
-    /// When the next tick is due.
     pub fn deadline(&self) -> Option<MonotonicTime> {
         self.volatile_state.timers.earliest_at().into_iter().chain(self.assigns_at()).min()
     }

@@ -41,7 +41,6 @@ pub struct AssignmentPacer {
     next_at: MonotonicTime,
     /// When the assignments so far would have been made at one per interval.
     credit_at: MonotonicTime,
-    /// When the group epoch last increased.
     changed_at: Option<MonotonicTime>,
 }
 

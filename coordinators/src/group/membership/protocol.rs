@@ -38,7 +38,6 @@ impl GroupProtocol {
         GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// Checks that a group of this size can take another member.
     pub fn check_capacity(
         self,
         member_count: usize,

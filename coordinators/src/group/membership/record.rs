@@ -86,7 +86,6 @@ impl RecordBuilder {
         self.push(kind, subject, Some(value));
     }
 
-    /// Adds a tombstone of any type.
     pub fn delete(&mut self, kind: i16, subject: Option<&Text>) {
         self.push(kind, subject, None);
     }

@@ -31,7 +31,6 @@ impl StaticMembers {
         Err(GroupError::new(ErrorCode::FENCED_INSTANCE_ID, message))
     }
 
-    /// Records that a member's instance id changes, or that the member is removed.
     pub fn update(&mut self, member_id: &Text, before: Option<Text>, after: Option<Text>) {
         // Another member may have taken over the old instance id.
         if let Some(before) = before.filter(|before| self.0.get(before) == Some(member_id)) {

@@ -36,7 +36,6 @@ pub(super) struct VolatileShareState {
     pub hashed: Option<MetadataHash>,
     pub pending: Option<PendingStates>,
     pub waiting: Vec<WaitingMember>,
-    /// The backoff after a failed initialization.
     pub pause: Option<RetryPause>,
     /// The metadata offset at which all subscribed partitions had a state.
     pub complete_at: Option<Offset>,

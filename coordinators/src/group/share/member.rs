@@ -50,7 +50,6 @@ impl ShareGroupMember {
             && self.topics == other.topics
     }
 
-    /// Whether its partitions and epochs equal another member's.
     pub(super) fn has_same_assignment(&self, other: &Self) -> bool {
         self.epoch == other.epoch
             && self.previous_epoch == other.previous_epoch

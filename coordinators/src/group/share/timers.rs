@@ -47,7 +47,6 @@ impl ShareGroup {
         step
     }
 
-    /// When the next tick is due.
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let responses_at = self.volatile_state.waiting.iter().map(|member| member.until).min();
         let expires_at = self.volatile_state.timers.earliest_at();

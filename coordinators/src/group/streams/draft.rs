@@ -105,7 +105,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
 }
 
 impl<R: StreamsGroupRules> GroupDraft<R> {
-    /// Adds records and applies them to the copy.
     pub(super) fn write(&mut self, build: impl FnOnce(&mut RecordBuilder)) {
         let start = self.records.list.len();
         build(&mut self.records);

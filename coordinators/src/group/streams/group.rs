@@ -63,7 +63,6 @@ pub(super) struct VolatileStreamsState {
     pub resolved: Option<ResolvedTopology>,
     /// The current and the latest possible end of an empty group's wait for more members.
     pub gathers_until: Option<(MonotonicTime, MonotonicTime)>,
-    /// The member that requested the shutdown of the application.
     pub stopped_by: Option<Text>,
     /// The cached [`Self::endpoints`](StreamsGroup::endpoint_epoch) fingerprint, or `None` if it
     /// must be recomputed.

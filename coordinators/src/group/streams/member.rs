@@ -36,7 +36,6 @@ pub struct StreamsGroupMember {
     pub client_tags: BTreeMap<Text, Text>,
     pub epoch: i32,
     pub previous_epoch: i32,
-    /// Its progress towards its target tasks.
     pub state: MemberState,
     pub assigned: HeldTasks,
     /// The tasks that it still has to revoke.
@@ -90,7 +89,6 @@ impl StreamsGroupMember {
             && self.has_same_assignment_inputs(other)
     }
 
-    /// Returns whether the fields that affect the assignment equal another member's.
     pub(super) fn has_same_assignment_inputs(&self, other: &Self) -> bool {
         self.rack_id == other.rack_id
             && self.topology_epoch == other.topology_epoch

@@ -26,7 +26,6 @@ pub(super) struct GroupStatus {
     pub lacks_sources: bool,
 }
 
-/// Converts conditions to the response format.
 pub(super) fn statuses(list: &[(StatusCode, String)]) -> Vec<StreamsGroupHeartbeatStatus> {
     let each = list.iter().map(|(code, detail)| StreamsGroupHeartbeatStatus {
         status_code: *code as i8,

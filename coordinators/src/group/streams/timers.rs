@@ -55,7 +55,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         records
     }
 
-    /// When the next tick is due.
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let gathered_at = self.volatile_state.gathers_until.map(|(at, _)| at);
         let expires_at = self.volatile_state.timers.earliest_at();

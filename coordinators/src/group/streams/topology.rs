@@ -22,7 +22,6 @@ use crate::group::decision::GroupError;
 const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 const MAX_SUBTOPOLOGIES: usize = 1_000;
-/// The maximum number of topic references across all subtopologies.
 const MAX_TOPIC_REFERENCES: usize = 10_000;
 /// The longest id of a subtopology, in bytes. Each of its tasks repeats it.
 const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;

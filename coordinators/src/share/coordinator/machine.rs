@@ -44,7 +44,6 @@ pub enum ShareCoordinatorEffect {
     DeleteRecordsBefore(Offset),
 }
 
-/// The coordinator of the share partitions in one partition of `__share_group_state`.
 #[derive(Debug)]
 pub struct ShareCoordinator {
     settings: ShareCoordinatorSettings,

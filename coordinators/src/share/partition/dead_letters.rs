@@ -37,7 +37,6 @@ impl<R: ShareRules> SharePartition<R> {
         }
     }
 
-    /// Starts writing the next dead letters if any are due.
     pub(super) fn write_letters(&mut self, now: MonotonicTime, outputs: &mut Vec<ShareOutput>) {
         loop {
             let begun = self.letters.begin(now);
@@ -64,7 +63,6 @@ impl<R: ShareRules> SharePartition<R> {
         }
     }
 
-    /// Archives the records whose dead letters have been written.
     pub(super) fn dead_letters_written(&mut self, now: MonotonicTime, end: Offset) {
         let end = if R::is_kept_without_dead_letter() { end } else { Offset(i64::MAX) };
         let (written, failed) = self.letters.end(now, end);

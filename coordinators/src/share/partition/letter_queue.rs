@@ -9,7 +9,6 @@ use milena_protocol::ids::Offset;
 use super::offset_spans::OffsetSpans;
 use super::ranges::count;
 
-/// The maximum number of dead letters written at a time.
 const MAX_DEAD_LETTERS: i64 = 500;
 /// The initial backoff after a failed write. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);

@@ -129,12 +129,10 @@ impl<R: ShareRules> SharePartition<R> {
         self.ranges.end()
     }
 
-    /// Returns the number of records that members currently hold.
     pub fn acquired_records(&self) -> i64 {
         self.ranges.totals().acquired
     }
 
-    /// The number of records waiting to be dead-lettered.
     pub fn archiving_records(&self) -> i64 {
         self.ranges.totals().archiving
     }
@@ -143,7 +141,6 @@ impl<R: ShareRules> SharePartition<R> {
         self.stored.is_complete()
     }
 
-    /// Releases the records whose locks have expired.
     pub(super) fn free_expired(&mut self, now: MonotonicTime) {
         while let Some((until, span)) = self.ranges.next_lock()
             && R::is_over(until, now)

@@ -180,7 +180,6 @@ impl DeliveryRanges {
         self.available.first().copied()
     }
 
-    /// Returns the first available offset whose state matches `is_wanted`.
     pub(super) fn find_available(&self, is_wanted: impl Fn(&Delivery) -> bool) -> Option<Offset> {
         let is_found = |first: &Offset| {
             self.ranges.get(first).is_some_and(|(_, delivery)| is_wanted(delivery))
@@ -258,7 +257,6 @@ impl DeliveryRanges {
         self.pass_finished();
     }
 
-    /// Advances the start past finished records.
     fn pass_finished(&mut self) {
         while let Some((first, (end, delivery))) = self.ranges.first_key_value()
             && matches!(delivery.phase, DeliveryPhase::Finished(_))

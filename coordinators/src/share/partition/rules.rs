@@ -7,7 +7,6 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 
 pub trait ShareRules {
-    /// Returns whether `member` may acknowledge a record that `holder` has acquired.
     fn is_holder(holder: &Text, member: &Text) -> bool {
         holder == member
     }

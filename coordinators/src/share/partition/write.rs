@@ -38,7 +38,6 @@ impl<R: ShareRules> SharePartition<R> {
         self.stored.waiting.push_back((self.next_write(), id));
     }
 
-    /// Starts the next write if there is something to store.
     pub(super) fn write(&mut self, now: MonotonicTime, outputs: &mut Vec<ShareOutput>) {
         if self.stored.write.is_some() || self.stored.retry_at.is_some_and(|at| now < at) {
             return;

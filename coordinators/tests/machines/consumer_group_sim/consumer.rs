@@ -14,7 +14,6 @@ use crate::consumer_group_sim::classic::ClassicStep;
 
 pub type ConsumedPartition = (Uuid, i32);
 
-/// How long a client waits for a response.
 pub const TIMEOUT_MS: u64 = 1000;
 /// How long it waits before it retries after a retriable error.
 const BACKOFF_MS: u64 = 500;

@@ -145,7 +145,6 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         Ok(())
     }
 
-    /// Causes a random fault or change.
     fn chance(&mut self) {
         let at = self.rng.below(self.consumers.len().max(1) as u64) as usize;
         match self.rng.below(40) {

@@ -106,7 +106,6 @@ impl MigrationSimulation {
         }
     }
 
-    /// Performs the next step of a client.
     fn act(&mut self, index: usize) {
         self.report.steps += 1;
         if self.clients[index].is_classic {
@@ -313,7 +312,6 @@ impl MigrationSimulation {
     }
 }
 
-/// Applies a classic member's reaction to an error.
 fn after(client: &mut MigratingClient, index: usize, code: ErrorCode, id: &str) {
     client.phase = MigrationPhase::Out;
     client.owned.clear();

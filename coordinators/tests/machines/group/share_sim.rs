@@ -26,7 +26,6 @@ use crate::consumer_topics::Topics;
 const SEEDS: u64 = 100;
 const BAD_STEPS: usize = 150;
 const MAX_MEMBERS: usize = 6;
-/// How long a client waits for a response.
 const TIMEOUT_MS: u64 = 3_000;
 /// The time allowed for recovery: a session timeout plus a few heartbeats.
 const HEALING_MS: u64 = 90_000;

@@ -85,7 +85,6 @@ impl ClassicGroupSimulation {
         }
     }
 
-    /// Performs the next step of a client.
     fn act(&mut self, index: usize) {
         self.report.steps += 1;
         let world = &mut self.world;

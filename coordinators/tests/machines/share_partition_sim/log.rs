@@ -7,7 +7,6 @@ use milena_coordinators::share::partition::LogBatch;
 use milena_protocol::ids::Offset;
 use milena_seeds::Rng;
 
-/// The maximum number of records per batch.
 const MAX_RECORDS: u64 = 12;
 
 #[derive(Default)]

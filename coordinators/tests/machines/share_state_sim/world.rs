@@ -236,7 +236,6 @@ impl ShareStateSimulation {
         Ok(())
     }
 
-    /// Sends a request to the coordinator and executes its outputs.
     pub fn ask(
         &mut self,
         key: &SharePartitionKey,

@@ -27,7 +27,6 @@ use milena_protocol::partition::TopicPartition;
 
 pub const ID: &str = "txn-1";
 pub const FIRST: i64 = 4000;
-/// The wall-clock time at which a test starts.
 pub const BEGIN: u64 = 1_700_000_000_000;
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 pub const TIMEOUT_MS: i32 = 60_000;

@@ -53,7 +53,6 @@ pub struct ConsensusScope {
     pub rounds: usize,
 }
 
-/// Consensus on one bit with one design, within a scope.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsensusModel {
     pub design: ConsensusDesign,

@@ -19,7 +19,6 @@ pub enum MessageScheduler {
     Adversary,
 }
 
-/// Round counts over several runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RoundStatistics {
     /// The mean number of rounds until all voters have decided.

@@ -31,7 +31,6 @@ const SOME_RETURN: &str = "a replica that lost records is in sync again";
 const SOME_SUCCESSOR: &str = "a replica leads in place of one that has lost records";
 const SOME_ELIGIBLE: &str = "a replica is eligible but not in sync";
 
-/// The partition with one design, within a scope.
 #[derive(Clone, Debug)]
 pub struct ReplicationModel {
     pub design: ReplicationDesign,
@@ -40,7 +39,6 @@ pub struct ReplicationModel {
     pub opening: Vec<ReplicationAction>,
 }
 
-/// The controller, all replicas and messages, and the acknowledged records.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReplicationState {
     controller: Controller,

@@ -32,7 +32,6 @@ pub struct TierScope {
     pub is_compacted: bool,
 }
 
-/// A tiered partition with one design, within a scope.
 #[derive(Clone, Debug)]
 pub struct TierModel {
     pub design: TierDesign,

@@ -38,7 +38,6 @@ pub struct TransactionScope {
     pub crashes: u8,
 }
 
-/// A transactional id with one design, within a scope.
 #[derive(Clone, Debug)]
 pub struct TransactionModel {
     pub design: TransactionDesign,
@@ -61,7 +60,6 @@ struct ModelProducer {
     reported_aborted: u8,
 }
 
-/// The producers, the partitions, the coordinator and all messages.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TransactionState {
     coordinator: TransactionCoordinator,

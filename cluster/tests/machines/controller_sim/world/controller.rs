@@ -118,7 +118,6 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// Delivers the due messages to the controller, in any order.
     pub(super) fn deliver(&mut self) -> CheckResult {
         let step = self.step;
         let (mut due, later): (Vec<_>, Vec<_>) =

@@ -399,7 +399,6 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         }
     }
 
-    /// Checks the invariants that hold after every change.
     fn check(&self) -> Result<(), Violation> {
         let partition = self.register.partition();
         for broker in self.brokers.values() {

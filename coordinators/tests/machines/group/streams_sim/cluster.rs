@@ -496,7 +496,6 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         self.log.check(&self.image)
     }
 
-    /// Fails over to a coordinator that replays the log.
     fn replace_coordinator(&mut self) -> Result<(), String> {
         let mut next = H::new(&self.settings);
         self.log.records().iter().for_each(|record| next.replay(record));

@@ -66,7 +66,6 @@ fn appended(outputs: &mut CoordinatorOutputs<GroupCoordinator>) -> Vec<Coordinat
     records.flatten().collect()
 }
 
-/// Sends a request that gets an immediate response.
 fn ask(coordinator: &mut GroupCoordinator, now: ClockReading, request: GroupRequest) -> Answered {
     let mut outputs = Vec::new();
     coordinator.handle(now, RequestTicket(0), request, &mut outputs);

@@ -16,7 +16,6 @@ use milena_protocol::ids::Offset;
 use super::application::ReleasedApplication;
 use crate::group::world::GROUP;
 
-/// How long a client waits for a response.
 pub const TIMEOUT_MS: u64 = 3_000;
 /// How long a member may take to give up tasks.
 pub const REBALANCE_MS: i32 = 6_000;

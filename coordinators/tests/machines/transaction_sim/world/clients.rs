@@ -21,7 +21,6 @@ use crate::transaction_sim::checks::Violation;
 use crate::transaction_sim::producer::{ProducerAction, SimulatedProducer};
 
 impl<R: TransactionRules> TransactionSimulation<R> {
-    /// Performs the next action of a producer.
     pub(super) fn act(&mut self, client: usize) {
         let at = &mut self.clients[client];
         if let (PartitionBug::UnverifiedTransactions, ProducerAction::Add(partition)) =

@@ -55,7 +55,6 @@ enum TransactionEvent {
         attempt: u64,
         response: Result<TransactionResponse, ErrorCode>,
     },
-    /// A producer's records reach a partition.
     Write {
         client: usize,
         attempt: u64,
@@ -69,7 +68,6 @@ enum TransactionEvent {
         attempt: u64,
         result: Result<(), ErrorCode>,
     },
-    /// A producer's request times out.
     Timeout {
         client: usize,
         attempt: u64,
