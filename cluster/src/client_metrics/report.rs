@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_protocol::otlp::{Attributes, MetricPoint, OtlpError, PointKind, read_points};
-
-use crate::sort::IndirectSort;
+use milena_protocol::sort::StableSort;
 
 const MAX_DATA_POINTS: usize = 500;
 const MAX_TEXT_BYTES: usize = 64 << 10;
@@ -69,7 +68,7 @@ impl ClientReport {
         };
         let mut report = Self { identity, ..Self::default() };
         read_points(metrics, |point| report.add(&point))?;
-        report.figures.sort_indirect_by(|one, other| one.key().cmp(&other.key()));
+        report.figures.stable_sort_by(|one, other| one.key().cmp(&other.key()));
         report.figures.dedup_by(|one, other| one.key() == other.key());
         Ok(report)
     }

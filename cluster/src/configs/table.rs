@@ -2,9 +2,10 @@
 
 use std::sync::LazyLock;
 
+use milena_protocol::sort::StableSort;
+
 use super::declaration::ConfigDeclaration;
 use super::{broker_keys, client_metrics_keys, group_keys, topic_keys};
-use crate::sort::IndirectSort;
 
 type DeclarationTable = LazyLock<Vec<&'static ConfigDeclaration>>;
 
@@ -15,7 +16,7 @@ static CLIENT_METRICS: DeclarationTable = LazyLock::new(|| sorted(client_metrics
 
 fn sorted(keys: &[&'static ConfigDeclaration]) -> Vec<&'static ConfigDeclaration> {
     let mut keys = keys.to_vec();
-    keys.sort_indirect_by_key(|declaration| declaration.name);
+    keys.stable_sort_by_key(|declaration| declaration.name);
     keys
 }
 

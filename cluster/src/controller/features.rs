@@ -11,12 +11,12 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
+use milena_protocol::sort::StableSort;
 
 use super::coordinator_epochs;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::StaticValues;
 use crate::metadata::image::{ConfigResource, STORAGE_VERSION};
-use crate::sort::IndirectSort;
 
 /// The feature for eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADERS: &str = "eligible.leader.replicas.version";
@@ -92,7 +92,7 @@ pub fn bootstrap(static_values: &StaticValues) -> Vec<MetadataRecord> {
     let mut features: Vec<&FeatureSupport> =
         SUPPORTED.iter().filter(|feature| feature.initial_level > 0).collect();
     // Kafka expects the metadata version first.
-    features.sort_indirect_by_key(|feature| (feature.name != METADATA_VERSION, feature.name));
+    features.stable_sort_by_key(|feature| (feature.name != METADATA_VERSION, feature.name));
     let level = |feature: &FeatureSupport| {
         MetadataRecord::FeatureLevel(FeatureLevelRecord {
             name: feature.name.into(),

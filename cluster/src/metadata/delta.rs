@@ -16,11 +16,11 @@ use milena_protocol::metadata_record::{
     MetadataRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
     UserScramCredentialRecord,
 };
+use milena_protocol::sort::StableSort;
 
 use super::image::{
     BrokerImage, ConfigResource, EndpointImage, MetadataImage, PartitionImage, TopicImage,
 };
-use crate::sort::IndirectSort;
 use crate::sorted_map::SortedMap;
 
 /// A record that contradicts earlier ones, which indicates a corrupt log or a bug.
@@ -430,7 +430,7 @@ impl MetadataImage {
             .iter()
             .map(|part| (part.entity_type.detach(), part.entity_name.as_ref().map(Text::detach)))
             .collect();
-        entity.sort_indirect_by(Ord::cmp);
+        entity.stable_sort_by(Ord::cmp);
         match self.quotas.get_mut(&entity).map(Arc::make_mut) {
             Some(quotas) if record.remove => {
                 quotas.remove(&record.key);

@@ -24,11 +24,11 @@ use milena_protocol::metadata_record::{
 use milena_protocol::record::builder::BatchOptions;
 use milena_protocol::record::control::{ControlType, control_batch};
 use milena_protocol::record::run::{Batches, Tail};
+use milena_protocol::sort::StableSort;
 
 use super::batch::{self, BadBatch};
 use super::image::{BrokerImage, METADATA_VERSION, MetadataImage, TopicImage};
 use crate::quorum::{DYNAMIC_VOTERS, MembershipRecord, QuorumMembership};
-use crate::sort::IndirectSort;
 
 const RECORDS_PER_BATCH: usize = 1024;
 
@@ -73,7 +73,7 @@ pub fn image_records(image: &MetadataImage) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     // `metadata.version` comes first, because it determines the versions of the other records.
     let mut features: Vec<(&str, i16)> = image.features().collect();
-    features.sort_indirect_by_key(|(name, _)| (*name != METADATA_VERSION, *name));
+    features.stable_sort_by_key(|(name, _)| (*name != METADATA_VERSION, *name));
     records.extend(features.into_iter().map(|(name, level)| {
         MetadataRecord::from(FeatureLevelRecord { name: name.into(), feature_level: level })
     }));

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::partition::TopicPartition;
-
-use crate::sort::IndirectSort;
+use milena_protocol::sort::StableSort;
 
 /// Disks whose utilisation differs by less than this fraction count as balanced.
 const WORTH_MOVING: f64 = 0.02;
@@ -75,7 +74,7 @@ pub fn balance_disks(disks: &[DiskState]) -> Vec<DiskMove> {
 }
 
 fn next_move(disks: &mut [PlannedDisk<'_>]) -> Option<DiskMove> {
-    disks.sort_indirect_by(|one, other| one.utilisation().total_cmp(&other.utilisation()));
+    disks.stable_sort_by(|one, other| one.utilisation().total_cmp(&other.utilisation()));
     let emptiest = disks.iter().position(|disk| !disk.state.is_cordoned)?;
     let (from, emptier) = disks.split_last_mut()?;
     let to = emptier.get_mut(emptiest)?;

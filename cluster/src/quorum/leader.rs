@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_protocol::ids::{NodeId, Offset, Timestamp, Uuid};
+use milena_protocol::sort::StableSort;
 
 use super::input::QuorumEnvelope;
 use super::message::{CorrelationId, ReplicaDescription};
 use super::rules::QuorumRules;
 use super::voters::{ReplicaKey, VoterSet};
-use crate::sort::IndirectSort;
 use crate::time::{ClockReading, MonotonicTime};
 
 /// An observer that has not fetched for this long is forgotten.
@@ -214,7 +214,7 @@ impl QuorumLeader {
     /// The other voters, the one with the longest log first.
     pub fn successors(&self) -> Vec<ReplicaKey> {
         let mut known: Vec<&ReplicaProgress> = self.voters.values().collect();
-        known.sort_indirect_by_key(|known| std::cmp::Reverse(known.end_offset));
+        known.stable_sort_by_key(|known| std::cmp::Reverse(known.end_offset));
         known.into_iter().map(|known| known.key).collect()
     }
 
@@ -300,7 +300,7 @@ impl QuorumLeader {
         let mut observers: Vec<_> =
             self.observers.values().map(ReplicaProgress::describe).collect();
         if is_voter { &mut voters } else { &mut observers }.push(own);
-        voters.sort_indirect_by_key(|replica| replica.key);
+        voters.stable_sort_by_key(|replica| replica.key);
         (voters, observers)
     }
 }

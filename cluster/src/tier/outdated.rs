@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
+use milena_protocol::sort::StableSort;
 
 use super::manifest::{Manifest, ObjectId};
-use crate::sort::IndirectSort;
 
 impl Manifest {
     /// Keeps those of the `found` objects that only a later manifest could list, newest first.
@@ -19,7 +19,7 @@ impl Manifest {
         let listed: BTreeSet<ObjectId> = self.listed_ids().collect_btree();
         found.retain(|id| id.generation >= self.generation && !listed.contains(id));
         // A writer counts its uploads from its id.
-        found.sort_indirect_by_key(|id| (id.generation, id.nonce.wrapping_sub(self.writer_id)));
+        found.stable_sort_by_key(|id| (id.generation, id.nonce.wrapping_sub(self.writer_id)));
         found.reverse();
         found
     }

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use milena_protocol::ids::{Offset, ProducerId, Timestamp};
+use milena_protocol::sort::StableSort;
 
 use super::manifest::{AbortedRange, EpochStart, Manifest, ObjectId, TierObject};
-use crate::sort::IndirectSort;
 
 /// An intact object with at least one batch.
 #[derive(Clone, Debug, Default)]
@@ -86,7 +86,7 @@ pub fn rebuild_manifest(
 
 /// Returns objects that do not overlap, in the order of their offsets.
 fn newest_objects(mut found: Vec<FoundObject>) -> impl Iterator<Item = FoundObject> {
-    found.sort_indirect_by_key(|object| object.entry.id);
+    found.stable_sort_by_key(|object| object.entry.id);
     let mut chosen: BTreeMap<Offset, FoundObject> = BTreeMap::new();
     for mut object in found.into_iter().rev() {
         let TierObject { base_offset, end_offset, .. } = object.entry;

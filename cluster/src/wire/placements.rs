@@ -18,6 +18,7 @@ use milena_protocol::api::list_partition_reassignments::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex};
+use milena_protocol::sort::StableSort;
 
 use super::controller_api::{ControllerApi, checked, outcome, sentence};
 use crate::controller::directories::{DirectoryAssignment, DirectoryAssignmentResults};
@@ -25,7 +26,6 @@ use crate::controller::reassign::{self, PartitionReassignment};
 use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
 use crate::metadata::image::MetadataImage;
 use crate::request_limits::check_partitions;
-use crate::sort::IndirectSort;
 use crate::time::ClockReading;
 
 impl ControllerApi for AlterPartitionReassignmentsRequest {
@@ -120,7 +120,7 @@ pub fn assign_replicas_request(
     placed: &[DirectoryAssignment],
 ) -> AssignReplicasToDirsRequest {
     let mut sorted = placed.to_vec();
-    sorted.sort_indirect_by_key(|it| (it.directory, it.topic_id, it.partition));
+    sorted.stable_sort_by_key(|it| (it.directory, it.topic_id, it.partition));
     let mut directories: Vec<AssignReplicasToDirsDirectory> = Vec::new();
     for it in sorted {
         if directories.last().is_none_or(|last| last.id != it.directory) {

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord, record};
-use milena_cluster::sort::IndirectSort;
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Timestamp;
+use milena_protocol::sort::StableSort;
 
 use super::entry::MigrationRecord;
 use super::progress::{copy_producer, is_copy};
@@ -68,7 +68,7 @@ fn tombstones<'a>(keys: impl Iterator<Item = (&'a Bytes, Timestamp)>) -> Vec<Mig
         transaction: None,
     };
     let mut records: Vec<_> = keys.map(tombstone).collect();
-    records.sort_indirect_by_key(|it| Reverse(key_type(&it.record.key)));
+    records.stable_sort_by_key(|it| Reverse(key_type(&it.record.key)));
     records
 }
 
@@ -130,7 +130,7 @@ fn copy_group(source: &GroupRecords<'_>, target: &GroupRecords<'_>) -> Vec<Migra
     let latest = |group: &GroupRecords<'_>| group.values().map(|it| it.timestamp).max();
     let Some(changed_at) = latest(source) else { return Vec::new() };
     let mut live: Vec<_> = source.iter().filter(|(_, it)| it.value.is_some()).collect();
-    live.sort_indirect_by_key(|(_, version)| version.offset);
+    live.stable_sort_by_key(|(_, version)| version.offset);
     let is_newer = match Some(changed_at).cmp(&latest(target)) {
         Ordering::Greater => true,
         Ordering::Equal => !live.is_empty(),

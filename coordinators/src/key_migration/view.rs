@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{ProducerIdentity, record};
-use milena_cluster::sort::IndirectSort;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::sort::StableSort;
 
 use super::entry::LogEntry;
 
@@ -84,7 +84,7 @@ impl MovedKeys {
         let mut records: Vec<_> = by_producer
             .flat_map(|(producer, records)| records.iter().map(|(key, it)| (*producer, key, it)))
             .collect();
-        records.sort_indirect_by_key(|(_, _, version)| version.offset);
+        records.stable_sort_by_key(|(_, _, version)| version.offset);
         records
     }
 

@@ -5,6 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_protocol::sort::StableSort;
+
 use crate::balance::model::{
     BalanceMove, BalancePlan, BalanceRule, BrokerRole, BrokerTotals, ClusterModel, Mobility,
     MoveReason, Obstacle,
@@ -249,7 +251,7 @@ impl<'a> Layout<'a> {
 
     /// Makes one of a partition's replicas its preferred leader.
     pub(super) fn prefer(&mut self, partition: usize, leader: usize) {
-        self.replicas[partition].sort_by_key(|replica| *replica != leader);
+        self.replicas[partition].stable_sort_by_key(|replica| *replica != leader);
         self.reasons[partition].get_or_insert(MoveReason::Leaders);
     }
 
@@ -316,7 +318,7 @@ impl<'a> Layout<'a> {
             }
         }
         // Large moves first, so that later plans can fine-tune with the small ones.
-        moves.sort_by_key(|step| (step.reason, Reverse(step.bytes)));
+        moves.stable_sort_by_key(|step| (step.reason, Reverse(step.bytes)));
         BalancePlan { moves, obstacles: self.obstacles.into_iter().collect(), after }
     }
 }

@@ -3,6 +3,8 @@
 
 use std::cmp::Reverse;
 
+use milena_protocol::sort::StableSort;
+
 use super::layout::{Layout, Metric};
 use crate::balance::model::{BalanceRule, BrokerRole, MoveReason};
 
@@ -18,7 +20,7 @@ pub(super) fn evacuate(layout: &mut Layout<'_>) {
     };
     let mut partitions: Vec<usize> = (0..layout.replicas.len()).collect();
     partitions.retain(|partition| layout.replicas[*partition].iter().any(leaves));
-    partitions.sort_by_key(|partition| Reverse(layout.model.partitions[*partition].bytes));
+    partitions.stable_sort_by_key(|partition| Reverse(layout.model.partitions[*partition].bytes));
     for partition in partitions {
         let replicas = layout.replicas[partition].iter().copied();
         let first = replicas.filter(leaves).min_by_key(|it| brokers[*it].role == BrokerRole::Dead);
@@ -121,7 +123,7 @@ pub(super) fn relieve_full_disks(layout: &mut Layout<'_>) {
         let mut hosted = layout.brokers[from].hosted.clone();
         hosted.retain(|partition| layout.model.partitions[*partition].bytes > 0);
         // The largest of those that do not overshoot first, then the smallest of the others.
-        hosted.sort_by_key(|partition| {
+        hosted.stable_sort_by_key(|partition| {
             let bytes = layout.value(*partition, Metric::Bytes);
             (bytes > excess, (bytes - excess).abs() as u64)
         });

@@ -10,6 +10,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{
     ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
+use milena_protocol::sort::StableSort;
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::mutation_quota::MutationQuota;
@@ -19,7 +20,6 @@ use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
 use crate::request_limits::MAX_CHANGES;
-use crate::sort::IndirectSort;
 use crate::tier::DeletedTopic;
 
 const MAX_PARTITIONS_PER_REQUEST: usize = MAX_CHANGES;
@@ -536,7 +536,7 @@ impl TopicCreation<'_> {
             }
         }
         let mut sorted = topic.assignments.clone();
-        sorted.sort_indirect_by_key(|(index, _)| *index);
+        sorted.stable_sort_by_key(|(index, _)| *index);
         let factor = sorted.first().map(|(_, replicas)| replicas.len());
         for (at, (index, replicas)) in sorted.iter().enumerate() {
             if index.0 != at as i32 {

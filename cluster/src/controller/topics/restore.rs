@@ -6,11 +6,11 @@
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord, TopicRecord};
+use milena_protocol::sort::StableSort;
 
 use crate::configs;
 use crate::controller::machine::{Controller, ControllerDecision, ControllerError};
 use crate::metadata::image::ConfigResource;
-use crate::sort::IndirectSort;
 use crate::tier::{self, DeletedTopic, SavedTopic};
 
 impl Controller {
@@ -34,7 +34,7 @@ impl Controller {
             .filter(|it| id.is_empty() || Uuid::parse(id) == Some(it.topic.id))
             .collect();
         if found.len() > 1 {
-            found.sort_indirect_by_key(|it| it.deleted_at.map_or(i64::MAX, |at| at.0));
+            found.stable_sort_by_key(|it| it.deleted_at.map_or(i64::MAX, |at| at.0));
             let ids: Vec<String> = found.iter().map(|it| it.topic.id.to_string()).collect();
             let message = format!(
                 "Several deleted topics are named '{name}'. Specify one of these ids, which are in \

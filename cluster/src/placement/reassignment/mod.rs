@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
+use milena_protocol::sort::StableSort;
 
 use super::goal::PlacementGoal;
 use super::selection::{PreferredLeaders, Rackless, ReplicaCounts, next_replica};
 use super::snapshot::{BrokerState, ClusterSnapshot, PartitionPlacement, PlannedMove};
-use crate::sort::IndirectSort;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ReassignmentPlan {
@@ -148,7 +148,7 @@ impl ClusterSnapshot {
         };
         // Surplus replicas that are out of sync go first, then the last ones; never the leader.
         let mut kept = target.to_vec();
-        kept.sort_indirect_by_key(|id| {
+        kept.stable_sort_by_key(|id| {
             (partition.leader != Some(*id), !self.is_live(*id), !partition.isr.contains(id))
         });
         kept.truncate(count);

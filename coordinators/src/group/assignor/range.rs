@@ -7,16 +7,16 @@
 
 use std::collections::BTreeMap;
 
-use milena_cluster::sort::IndirectSort;
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::sort::StableSort;
 
 use super::spec::{GroupAssignment, GroupSpec, PartitionsByTopic};
 
 pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
     let mut order: Vec<&Text> = spec.members.keys().copied().collect();
-    order.sort_indirect_by_key(|id| {
+    order.stable_sort_by_key(|id| {
         let instance_id = spec.members.get(id).and_then(|member| member.instance_id);
         (instance_id.is_none(), instance_id, *id)
     });

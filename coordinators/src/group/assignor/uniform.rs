@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_cluster::sort::IndirectSort;
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::sort::StableSort;
 
 use super::spec::{GroupAssignment, GroupSpec, PartitionsByTopic};
 
@@ -117,7 +117,7 @@ impl<'a> AssignmentDraft<'a> {
         // Surplus partitions go to members that already have more than the quota, then to the first
         // ones.
         let mut order: Vec<usize> = (0..count).collect();
-        order.sort_indirect_by_key(|at| {
+        order.stable_sort_by_key(|at| {
             let load = self.members.get(*at).map_or(0, |member| member.load);
             (std::cmp::Reverse(load.min(quota + 1)), *at)
         });
@@ -151,7 +151,7 @@ impl<'a> AssignmentDraft<'a> {
             }
         }
         let mut topics: Vec<_> = subscribers.into_iter().collect();
-        topics.sort_indirect_by_key(|(topic, members)| (members.len(), *topic));
+        topics.stable_sort_by_key(|(topic, members)| (members.len(), *topic));
         topics
     }
 

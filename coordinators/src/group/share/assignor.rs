@@ -7,11 +7,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_cluster::sort::IndirectSort;
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::sort::StableSort;
 
 use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
 
@@ -110,7 +110,7 @@ impl TopicShare {
         // The extra partitions go first to members with few partitions of other topics, then to
         // those that already have one.
         let mut order: Vec<usize> = (0..members.len()).collect();
-        order.sort_indirect_by_key(|reader| {
+        order.stable_sort_by_key(|reader| {
             let load = members.get(*reader).and_then(|at| loads.get(*at)).copied();
             let has = owned.get(*reader).map_or(0, Vec::len);
             (load, Reverse(has.min(quota + 1)), *reader)
