@@ -7,7 +7,6 @@ use std::time::Duration;
 use milena_client::backoff::Backoff;
 use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::group::{GroupCoordinator, GroupRequest};
-use milena_coordinators::transaction::TransactionCoordinator;
 use milena_protocol::codec::Text;
 use milena_replication::replicas::ReplicaManager;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -19,13 +18,11 @@ use super::shards::CoordinatorShards;
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
-/// Loads the transaction coordinators. A transaction that was decided before this broker stopped
-/// still needs its markers written.
-pub async fn load_transactions(transactions: Arc<CoordinatorShards<TransactionCoordinator>>) {
-    if let Some(code) = transactions.all().await.missing {
-        warn!(
-            %code, "cannot load some transactions; the next request retries"
-        );
+/// Loads the coordinators, which have work without a request: the markers of a decided transaction,
+/// or obsolete records to delete. `what` names their state in the log.
+pub async fn load_all<M: CoordinatorMachine>(shards: Arc<CoordinatorShards<M>>, what: &str) {
+    if let Some(code) = shards.all().await.missing {
+        warn!(%code, "cannot load some {what}; the next request retries");
     }
 }
 
@@ -34,9 +31,7 @@ pub async fn maintain_groups(
     groups: Arc<CoordinatorShards<GroupCoordinator>>,
     mut deleted: UnboundedReceiver<Vec<Text>>,
 ) {
-    if let Some(code) = groups.all().await.missing {
-        warn!(%code, "cannot load some groups; the next request retries");
-    }
+    load_all(Arc::clone(&groups), "groups").await;
     while let Some(topics) = deleted.recv().await {
         // A coordinator that cannot be loaded now removes the offsets when it loads.
         for shard in groups.all().await.shards {

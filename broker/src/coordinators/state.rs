@@ -14,7 +14,7 @@ use milena_replication::system::named_task::TaskBoard;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::groups::group_coordinators;
-use super::leadership::{follow_leadership, load_transactions, maintain_groups};
+use super::leadership::{follow_leadership, load_all, maintain_groups};
 use super::producer_ids::ProducerIds;
 use super::resources::CoordinatorResources;
 use super::shard::CoordinatorShard;
@@ -69,7 +69,7 @@ impl Coordinators {
         tasks: &TaskBoard,
     ) {
         let Self { groups, transactions, .. } = self;
-        tasks.spawn("transaction loading", load_transactions(transactions.clone()));
+        tasks.spawn("transaction loading", load_all(transactions.clone(), "transactions"));
         tasks.spawn(
             "transaction coordinators",
             follow_leadership(transactions.clone(), replicas.clone()),

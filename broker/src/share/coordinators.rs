@@ -13,8 +13,6 @@ use milena_replication::system::blocking;
 
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, InternalTopic};
 
-const LOAD_LOGGER: &str = "milena_broker::background::coordinators";
-
 /// Creates this broker's share coordinators, without loading any.
 pub fn share_coordinators(
     config: &Config,
@@ -54,17 +52,6 @@ pub fn share_coordinators(
             blocking::spawn(move || delete_records(&partition, offset));
         },
     )
-}
-
-/// Loads the share coordinators, so that they delete obsolete records.
-pub async fn load_share_states(coordinators: Arc<CoordinatorShards<ShareCoordinator>>) {
-    if let Some(code) = coordinators.all().await.missing {
-        tracing::warn!(
-            target: LOAD_LOGGER,
-            %code,
-            "cannot load some share group states; the next request retries"
-        );
-    }
 }
 
 fn delete_records(partition: &Partition, offset: Offset) {

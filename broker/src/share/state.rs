@@ -12,13 +12,13 @@ use milena_replication::system::clock::{SteadyClock, WallClock};
 use milena_replication::system::named_task::TaskBoard;
 
 use super::context::ShareContext;
-use super::coordinators::{load_share_states, share_coordinators};
+use super::coordinators::share_coordinators;
 use super::dead_letter_recovery::write_pending_dead_letters;
 use super::dead_letter_writer::DeadLetterWriter;
 use super::partitions::SharePartitions;
 use super::persister::SharePersister;
 use super::sessions::ShareSessions;
-use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership};
+use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership, load_all};
 use crate::tiering::Tiering;
 
 /// The state of share groups on a broker. Their membership belongs to the group coordinators.
@@ -65,7 +65,7 @@ impl ShareGroups {
     /// Starts the tasks that load share coordinators and write pending dead-letter records.
     pub fn spawn_tasks(&self, config: &Config, replicas: &Arc<ReplicaManager>, tasks: &TaskBoard) {
         let Self { coordinators, partitions, .. } = self;
-        tasks.spawn("share group loading", load_share_states(coordinators.clone()));
+        tasks.spawn("share group loading", load_all(coordinators.clone(), "share group states"));
         tasks
             .spawn("share coordinators", follow_leadership(coordinators.clone(), replicas.clone()));
         let metadata = partitions.context().metadata.clone();
