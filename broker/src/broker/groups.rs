@@ -7,8 +7,7 @@ use milena_cluster::controller::features::{GROUP_VERSION, SHARE_VERSION, STREAMS
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, Reply, TopicFilter};
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
-use milena_replication::security::audit::{self, AuditedChange};
-use milena_replication::security::{AclOperation, AclResource, AclResourceType};
+use milena_replication::security::{AclOperation, AclResource};
 use milena_replication::system::entropy::new_uuid;
 
 use crate::broker::Broker;
@@ -80,7 +79,7 @@ pub fn check(
     operation: AclOperation,
     group: &str,
 ) -> Result<(), ErrorCode> {
-    if broker.security.authorizer.allows(context.origin(), operation, AclResource::Group(group)) {
+    if broker.allows(context, operation, AclResource::Group(group)) {
         Ok(())
     } else {
         Err(ErrorCode::GROUP_AUTHORIZATION_FAILED)
@@ -154,8 +153,7 @@ pub async fn change_group<T: TryFrom<Reply, Error = Reply>>(
     let coordinator = broker.coordinators.groups.of_key(group).await?;
     let response = coordinator.call(request).await;
     if response.as_ref().is_err_and(|code| is_unconfirmed(*code)) {
-        let resource = audit::resource(AclResourceType::Group, group);
-        broker.security.audit.changed(context.origin(), AuditedChange::new(resource, unconfirmed));
+        broker.audit_group(context, group, unconfirmed);
     }
     Ok(T::try_from(response?).expect("a coordinator's response matches the request"))
 }

@@ -94,7 +94,7 @@ pub fn check(
     operation: AclOperation,
     topic: &str,
 ) -> Result<(), ErrorCode> {
-    if broker.security.authorizer.allows(context.origin(), operation, AclResource::Topic(topic)) {
+    if broker.allows(context, operation, AclResource::Topic(topic)) {
         Ok(())
     } else {
         Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)

@@ -15,8 +15,13 @@ use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::fetch_session::FetchSessionCache;
+use milena_replication::request::RequestContext;
 use milena_replication::request::tracer::Tracer;
-use milena_replication::security::{AuthenticationGuard, Requester, SecurityState, Visibility};
+use milena_replication::security::audit::AuditedChange;
+use milena_replication::security::{
+    AclOperation, AclResource, AclResourceType, AuthenticationGuard, Requester, SecurityState,
+    Visibility, audit,
+};
 use milena_replication::system::clock::WallClock;
 use milena_replication::telemetry::metrics::Metrics;
 
@@ -114,6 +119,22 @@ impl Broker {
     pub fn guard<'a>(&'a self, listener: &'a str, address: IpAddr) -> AuthenticationGuard<'a> {
         let (audit, throttle) = (&self.security.audit, self.limits.passwords());
         AuthenticationGuard { audit, throttle, listener, address }
+    }
+
+    /// Whether the client may perform an operation. A denial is audited.
+    pub fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: AclResource<'_>,
+    ) -> bool {
+        self.security.authorizer.allows(context.origin(), operation, resource)
+    }
+
+    /// Records a client's change to a group in the audit log.
+    pub(crate) fn audit_group(&self, context: &RequestContext, group: &str, change: &str) {
+        let change = AuditedChange::new(audit::resource(AclResourceType::Group, group), change);
+        self.security.audit.changed(context.origin(), change);
     }
 
     /// What a requester may see of the data that this node collects.

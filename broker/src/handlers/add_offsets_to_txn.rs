@@ -29,13 +29,11 @@ async fn add(
     request: AddOffsetsToTxnRequest,
 ) -> Result<AddOffsetsToTxnResponse, ErrorCode> {
     let id = request.transactional_id.clone();
-    let allows = |operation, resource| {
-        broker.security.authorizer.allows(context.origin(), operation, resource)
-    };
-    if !allows(AclOperation::Write, AclResource::TransactionalId(&id)) {
+
+    if !broker.allows(context, AclOperation::Write, AclResource::TransactionalId(&id)) {
         return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
-    if !allows(AclOperation::Read, AclResource::Group(&request.group_id)) {
+    if !broker.allows(context, AclOperation::Read, AclResource::Group(&request.group_id)) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
     let count = broker.coordinators.groups.ensure_topic().await?;

@@ -44,11 +44,7 @@ pub async fn handle(
             ..Default::default()
         };
     }
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::ClusterAction,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::ClusterAction, AclResource::Cluster) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return AddPartitionsToTxnResponse { error_code, ..Default::default() };
     }
@@ -70,7 +66,7 @@ async fn add(
         topic_results: transactions::results(&transaction.topics, |_, _| code),
     };
     let resource = AclResource::TransactionalId(&transaction.transactional_id);
-    if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
+    if !broker.allows(context, AclOperation::Write, resource) {
         return all(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
     let is_denied = |topic: &&str| {

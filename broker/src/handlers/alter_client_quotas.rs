@@ -33,11 +33,7 @@ async fn decide(
         let rejected = Err(ControllerError::new(code, ""));
         response(&request, request.entries.iter().map(|_| rejected.clone()))
     };
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::AlterConfigs,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::AlterConfigs, AclResource::Cluster) {
         return reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let alterations: Vec<QuotaAlteration> = request.entries.iter().map(alteration).collect();

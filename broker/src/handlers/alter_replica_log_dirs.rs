@@ -23,11 +23,7 @@ pub async fn handle(
     context: RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let is_allowed = broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Alter,
-        AclResource::Cluster,
-    );
+    let is_allowed = broker.allows(&context, AclOperation::Alter, AclResource::Cluster);
     let responded = blocking::spawn(move || {
         respond(&request, |topic, index, path| {
             if !is_allowed {

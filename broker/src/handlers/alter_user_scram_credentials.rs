@@ -61,11 +61,7 @@ async fn decide(
     context: RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Alter,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
         return rejected(&request, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let changes = changes(&request);

@@ -43,7 +43,8 @@ node_requests!(
 );
 
 fn is_from_its_node(broker: &Broker, context: &RequestContext, request: &impl NodeRequest) -> bool {
-    may(broker, context, AclOperation::ClusterAction) && context.peer.may_act_as(request.sender())
+    broker.allows(context, AclOperation::ClusterAction, AclResource::Cluster)
+        && context.peer.may_act_as(request.sender())
 }
 
 /// Handles a request from a broker or another controller.
@@ -112,7 +113,7 @@ where
     R::Response: Send,
 {
     let decide = |broker: Arc<Broker>, context: RequestContext, request: R| async move {
-        if !may(&broker, &context, AclOperation::Alter) {
+        if !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
             return request.reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
         }
         let decided =
@@ -121,10 +122,6 @@ where
         decided.unwrap_or_else(R::fail)
     };
     forward::forward_to_controller(broker, context, request, decide).await
-}
-
-fn may(broker: &Broker, context: &RequestContext, operation: AclOperation) -> bool {
-    broker.security.authorizer.allows(context.origin(), operation, AclResource::Cluster)
 }
 
 fn decide<R: ControllerApi>(

@@ -39,11 +39,7 @@ async fn decide(
         results: vec![fault(error_code, message.map(str::to_owned)); count],
         ..Default::default()
     };
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Alter,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
         return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
     if !broker.security.authorizer.is_enforced() {

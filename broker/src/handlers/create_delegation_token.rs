@@ -99,9 +99,7 @@ async fn create(
     let owner = owner.to_string();
     let is_own = owner == requester.principal.to_string();
     let user = AclResource::User(&owner);
-    if !is_own
-        && !broker.security.authorizer.allows(context.origin(), AclOperation::CreateTokens, user)
-    {
+    if !is_own && !broker.allows(context, AclOperation::CreateTokens, user) {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED);
     }
     if request.renewers.iter().any(|renewer| renewer.principal_type != USER) {

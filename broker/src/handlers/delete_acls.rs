@@ -35,11 +35,7 @@ async fn decide(
         };
         DeleteAclsResponse { filter_results: vec![result; count], ..Default::default() }
     };
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Alter,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
         return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
     if !broker.security.authorizer.is_enforced() {

@@ -8,8 +8,7 @@ use milena_protocol::api::delete_groups::{
     DeleteGroupsRequest, DeleteGroupsResponse, DeleteGroupsResult,
 };
 use milena_replication::request::RequestContext;
-use milena_replication::security::audit::{self, AuditedChange};
-use milena_replication::security::{AclOperation, AclResourceType};
+use milena_replication::security::AclOperation;
 
 use crate::broker::{Broker, client_change, groups};
 
@@ -31,8 +30,7 @@ pub async fn handle(
 /// Records the deleted groups in the audit log.
 pub fn notify(broker: &Broker, context: &RequestContext, response: &DeleteGroupsResponse) {
     for deleted in response.results.iter().filter(|result| result.error_code.is_none()) {
-        let resource = audit::resource(AclResourceType::Group, &deleted.group_id);
-        broker.security.audit.changed(context.origin(), AuditedChange::new(resource, "deleted"));
+        broker.audit_group(context, &deleted.group_id, "deleted");
     }
 }
 

@@ -15,8 +15,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_replication::request::RequestContext;
-use milena_replication::security::audit::{self, AuditedChange};
-use milena_replication::security::{AclOperation, AclResourceType};
+use milena_replication::security::AclOperation;
 
 use crate::broker::{Broker, client_change, groups, resolve};
 
@@ -44,8 +43,7 @@ pub fn notify(
 ) {
     for topic in response.responses.iter().filter(|topic| topic.error_code.is_none()) {
         let change = format!("offsets deleted of topic {}", topic.topic_name);
-        let resource = audit::resource(AclResourceType::Group, group);
-        broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
+        broker.audit_group(context, group, &change);
     }
 }
 

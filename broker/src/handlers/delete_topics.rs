@@ -157,8 +157,7 @@ impl DeletionPermissions {
 
     fn allows(&self, operation: AclOperation, topic: &str) -> bool {
         let resource = AclResource::Topic(topic);
-        self.may_delete_all
-            || self.broker.security.authorizer.allows(self.context.origin(), operation, resource)
+        self.may_delete_all || self.broker.allows(self.context, operation, resource)
     }
 
     /// Why the client may not delete a topic. Missing topics are left to the controller, except

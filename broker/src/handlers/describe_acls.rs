@@ -23,11 +23,7 @@ pub fn handle(
         error_message: message.map(Into::into),
         ..Default::default()
     };
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Describe,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(context, AclOperation::Describe, AclResource::Cluster) {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
     if !broker.security.authorizer.is_enforced() {

@@ -21,11 +21,8 @@ pub async fn handle(
     context: RequestContext,
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
-    let described = if broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::DescribeConfigs,
-        AclResource::Cluster,
-    ) {
+    let described = if broker.allows(&context, AclOperation::DescribeConfigs, AclResource::Cluster)
+    {
         describe(&broker, &request)
     } else {
         Err(ControllerError::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, ""))

@@ -68,10 +68,8 @@ fn check_controller_access(
         ListenerScope::Controllers => true,
         ListenerScope::All => endpoint_type == CONTROLLERS,
     };
-    let may = |operation| {
-        broker.security.authorizer.allows(context.origin(), operation, AclResource::Cluster)
-    };
-    if !asks_controller || may(AclOperation::Alter) {
+
+    if !asks_controller || broker.allows(context, AclOperation::Alter, AclResource::Cluster) {
         return Ok(());
     }
     let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;

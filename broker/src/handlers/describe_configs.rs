@@ -159,11 +159,7 @@ fn observed(
     let (kind, name) = StatusKind::from_setting(key)?;
     // No report that has a setting needs to wait.
     let value = visible_report(broker, &context.peer.requester, kind, name).now_or_never()??;
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Describe,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(context, AclOperation::Describe, AclResource::Cluster) {
         let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return Some(Err((denied, denied.text().unwrap_or_default().into())));
     }

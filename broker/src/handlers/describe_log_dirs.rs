@@ -21,11 +21,7 @@ pub async fn handle(
     context: RequestContext,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Describe,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::Describe, AclResource::Cluster) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return DescribeLogDirsResponse { error_code, ..Default::default() };
     }

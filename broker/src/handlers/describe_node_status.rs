@@ -23,7 +23,7 @@ pub async fn handle(
     // A flush causes requests to the object store.
     let is_flush = request.kind == StatusKind::TierFlush as i8;
     let operation = if is_flush { AclOperation::Alter } else { AclOperation::Describe };
-    if !broker.security.authorizer.allows(context.origin(), operation, AclResource::Cluster) {
+    if !broker.allows(&context, operation, AclResource::Cluster) {
         return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let Some(kind) = StatusKind::from_number(request.kind) else {

@@ -32,11 +32,7 @@ async fn decide(
     context: RequestContext,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Describe,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::Describe, AclResource::Cluster) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return DescribeQuorumResponse { error_code, ..Default::default() };
     }

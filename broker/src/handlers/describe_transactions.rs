@@ -22,11 +22,7 @@ pub async fn handle(
     let mut transaction_states = Vec::with_capacity(request.transactional_ids.len());
     for id in duplicates::distinct(request.transactional_ids) {
         let resource = AclResource::TransactionalId(&id);
-        let described = if broker.security.authorizer.allows(
-            context.origin(),
-            AclOperation::Describe,
-            resource,
-        ) {
+        let described = if broker.allows(&context, AclOperation::Describe, resource) {
             describe(&broker, &id).await
         } else {
             Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)

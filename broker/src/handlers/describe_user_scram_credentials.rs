@@ -23,11 +23,7 @@ pub async fn handle(
     context: RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Describe,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::Describe, AclResource::Cluster) {
         return DescribeUserScramCredentialsResponse {
             error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             ..Default::default()

@@ -21,7 +21,7 @@ pub async fn handle(
     let fault = |error_code| EndTxnResponse { error_code, ..Default::default() };
     let id = request.transactional_id.clone();
     let resource = AclResource::TransactionalId(&id);
-    if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
+    if !broker.allows(&context, AclOperation::Write, resource) {
         return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
     match transactions::call_coordinator(

@@ -38,11 +38,7 @@ async fn respond(
     request: EnvelopeRequest,
     start: StartForwarded,
 ) -> Result<Bytes, ErrorCode> {
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::ClusterAction,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(context, AclOperation::ClusterAction, AclResource::Cluster) {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     if !broker.controllers.local.is_active() {

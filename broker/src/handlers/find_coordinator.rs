@@ -99,7 +99,7 @@ fn may_find_coordinator(
         }
         _ => return Err(ErrorCode::INVALID_REQUEST),
     };
-    let may_know = broker.security.authorizer.allows(context.origin(), operation, resource);
+    let may_know = broker.allows(context, operation, resource);
     may_know.then_some(()).ok_or(denied)
 }
 

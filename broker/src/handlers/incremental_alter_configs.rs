@@ -268,6 +268,6 @@ pub(super) fn check_config_permission(
         ConfigResource::GROUP => (AclResource::Group(name), ErrorCode::GROUP_AUTHORIZATION_FAILED),
         _ => (AclResource::Cluster, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
     };
-    let is_allowed = broker.security.authorizer.allows(context.origin(), operation, resource);
+    let is_allowed = broker.allows(context, operation, resource);
     is_allowed.then_some(()).ok_or(denied)
 }

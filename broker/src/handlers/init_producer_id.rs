@@ -30,7 +30,7 @@ pub async fn handle(
     let requester = &context.peer.requester;
     if let Some(id) = request.transactional_id.clone() {
         let resource = AclResource::TransactionalId(&id);
-        if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
+        if !broker.allows(&context, AclOperation::Write, resource) {
             return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
         }
         let operation = ProducerRequest::InitProducerId(request);
@@ -43,7 +43,7 @@ pub async fn handle(
     }
     let (operation, resource) = (AclOperation::IdempotentWrite, AclResource::Cluster);
     let may_write = broker.security.authorizer.allows_write_to_some_topic(requester)
-        || broker.security.authorizer.allows(context.origin(), operation, resource);
+        || broker.allows(&context, operation, resource);
     if !may_write {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }

@@ -26,11 +26,7 @@ pub async fn handle(
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
     let image = broker.metadata.image_owned();
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::DescribeConfigs,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::DescribeConfigs, AclResource::Cluster) {
         return ListConfigResourcesResponse {
             error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             ..Default::default()

@@ -61,8 +61,7 @@ pub async fn handle(
     let (mut searches, mut pending) = (Vec::new(), Vec::new());
     let is_debugging = request.replica_id.0 == DEBUGGING_REPLICA;
     let (operation, cluster) = (AclOperation::ClusterAction, AclResource::Cluster);
-    let is_broker =
-        is_debugging && broker.security.authorizer.allows(context.origin(), operation, cluster);
+    let is_broker = is_debugging && broker.allows(&context, operation, cluster);
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let allowed = match is_broker {

@@ -31,11 +31,7 @@ async fn decide(
 ) -> ListPartitionReassignmentsResponse {
     let fault =
         |error_code| ListPartitionReassignmentsResponse { error_code, ..Default::default() };
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Describe,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::Describe, AclResource::Cluster) {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let list = move |DecisionContext { controller, .. }: DecisionContext<'_>| ControllerDecision {

@@ -16,8 +16,7 @@ use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_replication::request::RequestContext;
-use milena_replication::security::audit::{self, AuditedChange};
-use milena_replication::security::{AclOperation, AclResourceType};
+use milena_replication::security::AclOperation;
 use milena_replication::telemetry::names::TruncatedList;
 
 use crate::broker::{Broker, client_change, groups, resolve};
@@ -51,8 +50,7 @@ pub fn notify(
         if !deleted.is_empty() {
             let (topic, which) = (&topic.name, TruncatedList(deleted.iter()));
             let change = format!("offsets deleted of topic {topic}, partitions {which}");
-            let resource = audit::resource(AclResourceType::Group, group);
-            broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
+            broker.audit_group(context, group, &change);
         }
     }
 }

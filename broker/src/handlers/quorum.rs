@@ -71,11 +71,7 @@ pub async fn relay<M: WireMessage>(
     carrier: M::Carrier,
     to_request: fn(M) -> QuorumRequest,
 ) -> <M::Carrier as Request>::Response {
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::ClusterAction,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::ClusterAction, AclResource::Cluster) {
         return M::error_response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let message = match M::from_api_request(carrier, &broker.controllers.link) {

@@ -23,7 +23,7 @@ pub fn start(
     let IncomingRequest { context, body, .. } = request;
     let RelayZooKeeperRequest { link, is_new, inputs } = context.decode(body)?;
     let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
-    let is_allowed = broker.security.authorizer.allows(context.origin(), operation, resource);
+    let is_allowed = broker.allows(&context, operation, resource);
     if is_allowed && !inputs.is_empty() {
         // Without a leader here, the link's next poll fails.
         if let Some(leader) = broker.zookeeper.leader() {

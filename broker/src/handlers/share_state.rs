@@ -23,7 +23,7 @@ pub async fn handle<A: ShareStateApi>(
     request: A,
 ) -> A::Response {
     let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
-    let is_broker = broker.security.authorizer.allows(context.origin(), operation, resource);
+    let is_broker = broker.allows(&context, operation, resource);
     let inputs = if request.group().is_empty() { Vec::new() } else { request.into_operations() };
     let mut inputs = inputs.into_iter();
     let mut results = Vec::with_capacity(inputs.len());

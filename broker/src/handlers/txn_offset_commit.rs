@@ -96,7 +96,7 @@ fn check(
     request: &TxnOffsetCommitRequest,
 ) -> Result<(), ErrorCode> {
     let resource = AclResource::TransactionalId(&request.transactional_id);
-    if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
+    if !broker.allows(context, AclOperation::Write, resource) {
         return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
     groups::check(broker, context, AclOperation::Read, &request.group_id)

@@ -24,11 +24,7 @@ pub async fn handle(
 ) -> UnregisterControllerResponse {
     let decide = |broker: Arc<Broker>, context: RequestContext, request| async move {
         let UnregisterControllerRequest { controller_id } = request;
-        let may = broker.security.authorizer.allows(
-            context.origin(),
-            AclOperation::Alter,
-            AclResource::Cluster,
-        );
+        let may = broker.allows(&context, AclOperation::Alter, AclResource::Cluster);
         let members = broker.controllers.local.quorum().members;
         if may && members.iter().any(|voter| voter.key.id == controller_id) {
             let message =

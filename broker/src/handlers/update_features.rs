@@ -33,11 +33,7 @@ async fn decide(
         error_message: message.map(Into::into),
         ..Default::default()
     };
-    if !broker.security.authorizer.allows(
-        context.origin(),
-        AclOperation::Alter,
-        AclResource::Cluster,
-    ) {
+    if !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
     let version = context.version;

@@ -72,7 +72,7 @@ pub async fn remove(
 }
 
 fn may_change(broker: &Broker, context: &RequestContext) -> bool {
-    broker.security.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster)
+    broker.allows(context, AclOperation::Alter, AclResource::Cluster)
 }
 
 /// Checks that the new voter serves Vote requests at its address, as Apache Kafka does. An

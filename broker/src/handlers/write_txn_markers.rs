@@ -45,11 +45,7 @@ pub async fn handle(
     let requester = &context.peer.requester;
     let resource = AclResource::Cluster;
     let may_write = broker.security.authorizer.sees(requester, AclOperation::Alter, resource)
-        || broker.security.authorizer.allows(
-            context.origin(),
-            AclOperation::ClusterAction,
-            resource,
-        );
+        || broker.allows(&context, AclOperation::ClusterAction, resource);
     let deadline = Instant::now() + MARKER_TIMEOUT;
     // All markers are appended before the first one is waited for.
     let mut begun = Vec::with_capacity(request.markers.len());

@@ -36,8 +36,6 @@ use milena_replication::security::AclOperation::{
     self, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use milena_replication::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
-use milena_replication::security::AclResourceType;
-use milena_replication::security::audit::{self, AuditedChange};
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{DescribedGroup, checked_topics};
@@ -140,9 +138,8 @@ impl Caller<'_> {
         self.broker.security.authorizer.sees(&self.context.peer.requester, operation, resource)
     }
 
-    fn audit_group(&self, group: &str, change: String) {
-        let change = AuditedChange::new(audit::resource(AclResourceType::Group, group), change);
-        self.broker.security.audit.changed(self.context.origin(), change);
+    fn audit_group(&self, group: &str, change: &str) {
+        self.broker.audit_group(self.context, group, change);
     }
 
     /// Replaces each group that names a hidden topic with an error.
@@ -184,7 +181,7 @@ impl Rule for AlterShareGroupOffsetsRequest {
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {
         for topic in &self.topics {
             let change = format!("offsets of {} possibly reset", topic.topic_name);
-            caller.audit_group(&self.group_id, change);
+            caller.audit_group(&self.group_id, &change);
         }
     }
 }
@@ -207,13 +204,13 @@ impl Rule for DeleteGroupsRequest {
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         delete_groups::notify(caller.broker, caller.context, response);
         for result in response.results.iter().filter(|it| is_unconfirmed(it.error_code)) {
-            caller.audit_group(&result.group_id, "possibly deleted".to_owned());
+            caller.audit_group(&result.group_id, "possibly deleted");
         }
     }
 
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {
         for group in &self.groups_names {
-            caller.audit_group(group, "possibly deleted".to_owned());
+            caller.audit_group(group, "possibly deleted");
         }
     }
 }
@@ -388,7 +385,8 @@ impl Rule for OffsetCommitRequest {
 
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {
         for topic in &self.topics {
-            caller.audit_group(&self.group_id, format!("offsets of {} possibly reset", topic.name));
+            let change = format!("offsets of {} possibly reset", topic.name);
+            caller.audit_group(&self.group_id, &change);
         }
     }
 }
@@ -409,7 +407,7 @@ impl Rule for OffsetDeleteRequest {
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {
         for topic in &self.topics {
             let change = format!("offsets of {} possibly deleted", topic.name);
-            caller.audit_group(&self.group_id, change);
+            caller.audit_group(&self.group_id, &change);
         }
     }
 }

@@ -209,8 +209,7 @@ fn fetcher(version: i16, request: &FetchRequest) -> Result<FetcherKind, ErrorCod
 fn is_impostor(broker: &Broker, context: &RequestContext, fetcher: FetcherKind) -> bool {
     let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
     let FetcherKind::Follower(follower, _) = fetcher else { return false };
-    !context.peer.may_act_as(follower)
-        || !broker.security.authorizer.allows(context.origin(), operation, resource)
+    !context.peer.may_act_as(follower) || !broker.allows(context, operation, resource)
 }
 
 /// The follower that sends a request, or a negative number.

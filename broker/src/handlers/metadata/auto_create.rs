@@ -27,9 +27,7 @@ pub async fn create_missing(
     names: impl Iterator<Item = &Text>,
 ) -> BTreeSet<Text> {
     let image = broker.metadata.image_owned();
-    let allows = |operation, resource| {
-        broker.security.authorizer.allows(context.origin(), operation, resource)
-    };
+    let allows = |operation, resource| broker.allows(context, operation, resource);
     let missing: BTreeSet<&Text> = names
         .filter(|name| image.topic(name).is_none())
         .filter(|name| allows(AclOperation::Describe, AclResource::Topic(name)))

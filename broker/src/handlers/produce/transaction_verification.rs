@@ -98,7 +98,7 @@ pub fn status(
     };
     let may_write = |id: &&Text| {
         let resource = AclResource::TransactionalId(id);
-        broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource)
+        broker.allows(context, AclOperation::Write, resource)
     };
     let Some(id) = request.transactional_id.as_ref().filter(may_write) else {
         return VerificationStatus::Rejected(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
