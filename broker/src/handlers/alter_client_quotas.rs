@@ -13,18 +13,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::{Broker, client_change};
 
 /// Changes the quotas of each named entity. An error for one entity does not affect the others.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: AlterClientQuotasRequest,
-) -> AlterClientQuotasResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
-}
-
-async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: AlterClientQuotasRequest,

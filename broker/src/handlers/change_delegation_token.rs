@@ -17,21 +17,13 @@ use milena_protocol::ids::Timestamp;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::{Broker, client_change};
 
 /// Stands for the expiry of a token that was not changed.
 const NO_TIME: Timestamp = Timestamp(-1);
 
 /// Extends a token's expiry time.
 pub async fn renew(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: RenewDelegationTokenRequest,
-) -> RenewDelegationTokenResponse {
-    forward::forward_to_controller(broker, context, request, decide_renewal).await
-}
-
-async fn decide_renewal(
     broker: Arc<Broker>,
     context: RequestContext,
     request: RenewDelegationTokenRequest,
@@ -47,14 +39,6 @@ async fn decide_renewal(
 
 /// Expires a token earlier, or immediately.
 pub async fn expire(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: ExpireDelegationTokenRequest,
-) -> ExpireDelegationTokenResponse {
-    forward::forward_to_controller(broker, context, request, decide_expiry).await
-}
-
-async fn decide_expiry(
     broker: Arc<Broker>,
     context: RequestContext,
     request: ExpireDelegationTokenRequest,

@@ -15,7 +15,7 @@ use milena_protocol::ids::NodeId;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::{Broker, client_change};
 use crate::controller::DecisionContext;
 
 /// A request that a node sends in its own name.
@@ -102,7 +102,7 @@ where
     decided.unwrap_or_else(R::fail)
 }
 
-/// Handles a request from a client, which may send it to any broker.
+/// Handles a request from a client, which needs Alter on the cluster.
 pub async fn handle_client_request<R>(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -112,16 +112,12 @@ where
     R: ControllerApi + Send + 'static,
     R::Response: Send,
 {
-    let decide = |broker: Arc<Broker>, context: RequestContext, request: R| async move {
-        if !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
-            return request.reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-        }
-        let decided =
-            client_change::decide_with(&broker, &context, |authority| decide(request, authority))
-                .await;
-        decided.unwrap_or_else(R::fail)
-    };
-    forward::forward_to_controller(broker, context, request, decide).await
+    if !broker.allows(&context, AclOperation::Alter, AclResource::Cluster) {
+        return request.reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    }
+    let decided =
+        client_change::decide_with(&broker, &context, |authority| decide(request, authority)).await;
+    decided.unwrap_or_else(R::fail)
 }
 
 fn decide<R: ControllerApi>(

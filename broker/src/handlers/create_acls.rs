@@ -14,18 +14,10 @@ use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
 use milena_replication::system::entropy::new_uuid;
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::{Broker, client_change};
 
 /// Creates each ACL, or returns an error for it.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: CreateAclsRequest,
-) -> CreateAclsResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
-}
-
-async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: CreateAclsRequest,

@@ -17,18 +17,10 @@ use milena_replication::request::RequestContext;
 use milena_replication::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::{client_change, forward, resolve, throttle};
+use crate::broker::{client_change, resolve, throttle};
 
 /// Adds partitions, or only checks whether that is possible.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: CreatePartitionsRequest,
-) -> CreatePartitionsResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
-}
-
-async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: CreatePartitionsRequest,

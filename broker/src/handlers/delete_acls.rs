@@ -10,18 +10,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::{Broker, client_change};
 
 /// Deletes the entries of all filters, or none if there are too many.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: DeleteAclsRequest,
-) -> DeleteAclsResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
-}
-
-async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: DeleteAclsRequest,

@@ -21,18 +21,10 @@ use milena_protocol::ids::Uuid;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change, forward, throttle};
+use crate::broker::{Broker, client_change, throttle};
 
 /// Deletes topics.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: DeleteTopicsRequest,
-) -> DeleteTopicsResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
-}
-
-async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: DeleteTopicsRequest,

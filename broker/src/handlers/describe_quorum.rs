@@ -15,19 +15,11 @@ use milena_replication::request::RequestContext;
 use milena_replication::request::duplicates::NamedPartitions;
 use milena_replication::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, forward};
+use crate::broker::Broker;
 use crate::controller::metadata_log::TOPIC;
 
 /// Describes the metadata quorum, the only one.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: DescribeQuorumRequest,
-) -> DescribeQuorumResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
-}
-
-async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: DescribeQuorumRequest,

@@ -12,19 +12,11 @@ use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, forward};
+use crate::broker::Broker;
 use crate::controller::DecisionContext;
 
 /// Lists the reassignments that the active controller has.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: ListPartitionReassignmentsRequest,
-) -> ListPartitionReassignmentsResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
-}
-
-async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: ListPartitionReassignmentsRequest,

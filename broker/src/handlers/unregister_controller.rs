@@ -14,7 +14,7 @@ use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
 
 use super::controller_decision;
-use crate::broker::{Broker, forward};
+use crate::broker::Broker;
 
 /// Removes the registration.
 pub async fn handle(
@@ -22,20 +22,17 @@ pub async fn handle(
     context: RequestContext,
     request: UnregisterControllerRequest,
 ) -> UnregisterControllerResponse {
-    let decide = |broker: Arc<Broker>, context: RequestContext, request| async move {
-        let UnregisterControllerRequest { controller_id } = request;
-        let may = broker.allows(&context, AclOperation::Alter, AclResource::Cluster);
-        let members = broker.controllers.local.quorum().members;
-        if may && members.iter().any(|voter| voter.key.id == controller_id) {
-            let message =
-                format!("Controller {controller_id} is a voter: remove it from the quorum first");
-            return UnregisterControllerResponse {
-                error_code: ErrorCode::INVALID_REQUEST,
-                error_message: Some(message.into()),
-                ..Default::default()
-            };
-        }
-        controller_decision::handle_client_request(broker, context, request).await
-    };
-    forward::forward_to_controller(broker, context, request, decide).await
+    let UnregisterControllerRequest { controller_id } = request;
+    let may = broker.allows(&context, AclOperation::Alter, AclResource::Cluster);
+    let members = broker.controllers.local.quorum().members;
+    if may && members.iter().any(|voter| voter.key.id == controller_id) {
+        let message =
+            format!("Controller {controller_id} is a voter: remove it from the quorum first");
+        return UnregisterControllerResponse {
+            error_code: ErrorCode::INVALID_REQUEST,
+            error_message: Some(message.into()),
+            ..Default::default()
+        };
+    }
+    controller_decision::handle_client_request(broker, context, request).await
 }

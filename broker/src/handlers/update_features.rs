@@ -12,18 +12,10 @@ use milena_replication::request::RequestContext;
 use milena_replication::security::audit::AuditedChange;
 use milena_replication::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::{Broker, client_change};
 
 /// Changes all named feature levels, or none if one is rejected.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    request: UpdateFeaturesRequest,
-) -> UpdateFeaturesResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
-}
-
-async fn decide(
     broker: Arc<Broker>,
     context: RequestContext,
     request: UpdateFeaturesRequest,

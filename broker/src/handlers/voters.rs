@@ -28,7 +28,7 @@ use milena_replication::security::audit::AuditedChange;
 use milena_replication::security::{AclOperation, AclResource};
 use tokio::time::{Instant, sleep};
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::{Broker, client_change};
 use crate::ca;
 
 /// How long a change waits for the previous one, or for the new voter to catch up. It is short
@@ -43,18 +43,15 @@ pub async fn add(
     context: RequestContext,
     request: AddRaftVoterRequest,
 ) -> AddRaftVoterResponse {
-    let decide = |broker: Arc<Broker>, context, request: AddRaftVoterRequest| async move {
-        if may_change(&broker, &context)
-            && let Err((error_code, message)) = check_listener(&broker, &request).await
-        {
-            let error_message = Some(message.into());
-            return AddRaftVoterResponse { error_code, error_message, ..Default::default() };
-        }
-        let what = format!("voter {} added", request.voter_id);
-        let to_request = quorum::QuorumRequest::AddVoter;
-        change::<AddVoterRequest>(broker, context, request, to_request, what).await
-    };
-    forward::forward_to_controller(broker, context, request, decide).await
+    if may_change(&broker, &context)
+        && let Err((error_code, message)) = check_listener(&broker, &request).await
+    {
+        let error_message = Some(message.into());
+        return AddRaftVoterResponse { error_code, error_message, ..Default::default() };
+    }
+    let what = format!("voter {} added", request.voter_id);
+    let to_request = quorum::QuorumRequest::AddVoter;
+    change::<AddVoterRequest>(broker, context, request, to_request, what).await
 }
 
 /// Removes a voter.
@@ -63,12 +60,9 @@ pub async fn remove(
     context: RequestContext,
     request: RemoveRaftVoterRequest,
 ) -> RemoveRaftVoterResponse {
-    let decide = |broker: Arc<Broker>, context, request: RemoveRaftVoterRequest| async move {
-        let what = format!("voter {} removed", request.voter_id);
-        let to_request = quorum::QuorumRequest::RemoveVoter;
-        change::<RemoveVoterRequest>(broker, context, request, to_request, what).await
-    };
-    forward::forward_to_controller(broker, context, request, decide).await
+    let what = format!("voter {} removed", request.voter_id);
+    let to_request = quorum::QuorumRequest::RemoveVoter;
+    change::<RemoveVoterRequest>(broker, context, request, to_request, what).await
 }
 
 fn may_change(broker: &Broker, context: &RequestContext) -> bool {

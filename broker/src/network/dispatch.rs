@@ -32,6 +32,7 @@ use milena_replication::telemetry::otlp::span::OpenSpan;
 use milena_replication::telemetry::stages;
 
 use crate::broker::Broker;
+use crate::broker::forward::forward_to_controller;
 use crate::broker::throttle::{self, HandlingTime};
 use crate::handlers::produce::{self, ProduceOutcome};
 use crate::handlers::relay_zookeeper::start as start_zookeeper_relay;
@@ -210,6 +211,21 @@ where
             let response = handle(broker, context, request).await;
             Box::new(ResponseTo::<R>(response)) as Box<dyn ApiResponse>
         })))
+    })
+}
+
+/// Forwards a request to the active controller, or else runs its handler.
+fn forward_or<R, F>(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+    handle: impl Fn(Arc<Broker>, RequestContext, R) -> F + Copy + Send + 'static,
+) -> Result<StartedRequest, RequestRejection>
+where
+    R: Request<Response: Send> + Send + Sync + 'static,
+    F: Future<Output = R::Response> + Send,
+{
+    respond_later(broker, request, move |broker, context, request| {
+        forward_to_controller(broker, context, request, handle)
     })
 }
 

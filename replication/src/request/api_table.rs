@@ -16,6 +16,7 @@ use crate::security::{AclOperation, AclResourceType};
 /// permissions ([`ServedApi::permissions`]), and the handler:
 ///
 /// - `respond_later(module::function)`: an async function in a module of `handlers`.
+/// - `forward_or(module::function)`: the same, unless another node is the active controller.
 /// - `respond_now(module::function)`: a function that never waits.
 /// - `start_…`: a function of `dispatch`, for a request that needs more than that.
 ///
@@ -61,7 +62,7 @@ macro_rules! with_api_rows {
             => respond_later(create_topics::handle);
         delete_topics::DeleteTopicsRequest 1..=6, ActiveController,
             [Delete Cluster, Delete Topic, Describe Topic]
-            => respond_later(delete_topics::handle);
+            => forward_or(delete_topics::handle);
         delete_records::DeleteRecordsRequest 0..=2, Broker, [Delete Topic]
             => respond_later(delete_records::handle);
         // Version 6 is not stable yet (KIP-939).
@@ -88,9 +89,9 @@ macro_rules! with_api_rows {
         describe_acls::DescribeAclsRequest 1..=3, BrokerOrController, [Describe Cluster]
             => respond_now(describe_acls::handle);
         create_acls::CreateAclsRequest 1..=3, ActiveController, [Alter Cluster]
-            => respond_later(create_acls::handle);
+            => forward_or(create_acls::handle);
         delete_acls::DeleteAclsRequest 1..=3, ActiveController, [Alter Cluster]
-            => respond_later(delete_acls::handle);
+            => forward_or(delete_acls::handle);
         describe_configs::DescribeConfigsRequest 1..=4, BrokerOrController,
             [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster]
             => respond_later(describe_configs::handle);
@@ -104,30 +105,30 @@ macro_rules! with_api_rows {
         sasl_authenticate::SaslAuthenticateRequest 0..=2, BrokerOrController, []
             => respond_now(sasl::reject_authenticate);
         create_partitions::CreatePartitionsRequest 0..=3, ActiveController, [Alter Topic]
-            => respond_later(create_partitions::handle);
+            => forward_or(create_partitions::handle);
         create_delegation_token::CreateDelegationTokenRequest 1..=3, ActiveController,
             [CreateTokens User]
             => respond_later(create_delegation_token::handle);
         renew_delegation_token::RenewDelegationTokenRequest 1..=2, ActiveController, []
-            => respond_later(change_delegation_token::renew);
+            => forward_or(change_delegation_token::renew);
         expire_delegation_token::ExpireDelegationTokenRequest 1..=2, ActiveController, []
-            => respond_later(change_delegation_token::expire);
+            => forward_or(change_delegation_token::expire);
         describe_delegation_token::DescribeDelegationTokenRequest 1..=3, Broker,
             [Describe DelegationToken, DescribeTokens User]
             => respond_later(describe_delegation_token::handle);
         delete_groups::DeleteGroupsRequest 0..=3, Broker, [Delete Group]
             => respond_later(delete_groups::handle);
         elect_leaders::ElectLeadersRequest 0..=2, ActiveController, [Alter Cluster]
-            => respond_later(controller_decision::handle_client_request);
+            => forward_or(controller_decision::handle_client_request);
         incremental_alter_configs::IncrementalAlterConfigsRequest 0..=1, ActiveController,
             [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster]
             => respond_later(incremental_alter_configs::handle);
         alter_partition_reassignments::AlterPartitionReassignmentsRequest 0..=1, ActiveController,
             [Alter Cluster]
-            => respond_later(controller_decision::handle_client_request);
+            => forward_or(controller_decision::handle_client_request);
         list_partition_reassignments::ListPartitionReassignmentsRequest 0..=0, ActiveController,
             [Describe Cluster]
-            => respond_later(list_partition_reassignments::handle);
+            => forward_or(list_partition_reassignments::handle);
         offset_delete::OffsetDeleteRequest 0..=0, Broker, [Delete Group, Read Topic]
             => respond_later(offset_delete::handle);
         describe_client_quotas::DescribeClientQuotasRequest 0..=1, Broker,
@@ -135,7 +136,7 @@ macro_rules! with_api_rows {
             => respond_later(describe_client_quotas::handle);
         alter_client_quotas::AlterClientQuotasRequest 0..=1, ActiveController,
             [AlterConfigs Cluster]
-            => respond_later(alter_client_quotas::handle);
+            => forward_or(alter_client_quotas::handle);
         describe_user_scram_credentials::DescribeUserScramCredentialsRequest 0..=0, Broker,
             [Describe Cluster]
             => respond_later(describe_user_scram_credentials::handle);
@@ -149,11 +150,11 @@ macro_rules! with_api_rows {
         end_quorum_epoch::EndQuorumEpochRequest 0..=1, Controller, [ClusterAction Cluster]
             => respond_later(quorum::end_epoch);
         describe_quorum::DescribeQuorumRequest 0..=2, ActiveController, [Describe Cluster]
-            => respond_later(describe_quorum::handle);
+            => forward_or(describe_quorum::handle);
         alter_partition::AlterPartitionRequest 2..=3, Controller, [ClusterAction Cluster]
             => respond_later(controller_decision::handle_node_request);
         update_features::UpdateFeaturesRequest 0..=2, ActiveController, [Alter Cluster]
-            => respond_later(update_features::handle);
+            => forward_or(update_features::handle);
         envelope::EnvelopeRequest 0..=0, Controller, [ClusterAction Cluster]
             => start_envelope;
         fetch_snapshot::FetchSnapshotRequest 0..=1, Controller, [ClusterAction Cluster]
@@ -169,7 +170,7 @@ macro_rules! with_api_rows {
         broker_heartbeat::BrokerHeartbeatRequest 0..=2, Controller, [ClusterAction Cluster]
             => respond_later(controller_decision::heartbeat);
         unregister_broker::UnregisterBrokerRequest 0..=0, ActiveController, [Alter Cluster]
-            => respond_later(controller_decision::handle_client_request);
+            => forward_or(controller_decision::handle_client_request);
         describe_transactions::DescribeTransactionsRequest 0..=0, Broker,
             [Describe TransactionalId, Describe Topic]
             => respond_later(describe_transactions::handle);
@@ -209,9 +210,9 @@ macro_rules! with_api_rows {
         share_acknowledge::ShareAcknowledgeRequest 1..=2, Broker, [Read Group, Read Topic]
             => respond_later(share_acknowledge::handle);
         add_raft_voter::AddRaftVoterRequest 0..=1, ActiveController, [Alter Cluster]
-            => respond_later(voters::add);
+            => forward_or(voters::add);
         remove_raft_voter::RemoveRaftVoterRequest 0..=0, ActiveController, [Alter Cluster]
-            => respond_later(voters::remove);
+            => forward_or(voters::remove);
         update_raft_voter::UpdateRaftVoterRequest 0..=0, Controller, [ClusterAction Cluster]
             => respond_later(quorum::update_voter);
         initialize_share_group_state::InitializeShareGroupStateRequest 0..=0, Broker,
@@ -246,7 +247,7 @@ macro_rules! with_api_rows {
             0..=0, Broker, [Read Group]
             => respond_later(streams_group_topology_description_update::handle);
         unregister_controller::UnregisterControllerRequest 0..=0, ActiveController, [Alter Cluster]
-            => respond_later(unregister_controller::handle);
+            => forward_or(unregister_controller::handle);
         // The APIs that only Milena has.
         describe_node_status::DescribeNodeStatusRequest 0..=0, Broker, [Describe Cluster]
             => respond_later(describe_node_status::handle);
