@@ -12,7 +12,7 @@ use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::BucketOwner;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::blocking;
+use milena_replication::system::erased;
 use milena_replication::telemetry::backup::BackupTask;
 use milena_tier::backup::{
     SavedTree, check_owner, delete_stale_trees, has_tree, load_tree, save_tree,
@@ -189,7 +189,7 @@ impl TreeSaver<'_> {
         partition: Arc<Partition>,
     ) -> Result<(Offset, TreeBackup, u64), String> {
         let mut standby = std::mem::take(&mut self.standby);
-        let reading = blocking::spawn(move || {
+        let reading = erased::spawn_blocking(move || {
             let (end, backup) = standby.back_up(&partition)?;
             let mut hasher = DefaultHasher::new();
             backup.records.hash(&mut hasher);

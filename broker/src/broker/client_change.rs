@@ -3,6 +3,8 @@
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::error_code::ErrorCode;
@@ -10,12 +12,14 @@ use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_replication::request::RequestContext;
 use milena_replication::security::audit::{AuditLog, AuditedChange, changes_in};
+use milena_replication::system::erased::Erased;
 use milena_replication::system::tasks;
 use milena_replication::telemetry::stages;
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
 use crate::broker::Broker;
-use crate::controller::DecisionContext;
+use crate::controller::{DecisionContext, ErasedDecision, erase_decision};
 
 /// How long the response to a group config change waits for all brokers to learn of it.
 const GROUP_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,8 +34,8 @@ pub async fn decide<A: Send + 'static>(
     context: &RequestContext,
     decide: impl FnOnce(&Controller, Timestamp) -> ControllerDecision<A> + Send + 'static,
 ) -> Result<A, ErrorCode> {
-    let decide = |authority: DecisionContext<'_>| decide(authority.controller, authority.now.wall);
-    decide_with(broker, context, decide).await
+    let decision = erase_decision(move |it| decide(it.controller, it.now.wall));
+    decide_and_audit(broker, context, decision).await.map(Erased::into_inner)
 }
 
 /// As [`decide`], for decisions that also need the brokers' sessions.
@@ -43,6 +47,14 @@ pub async fn decide_with<A: Send + 'static>(
     context: &RequestContext,
     decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
 ) -> Result<A, ErrorCode> {
+    decide_and_audit(broker, context, erase_decision(decide)).await.map(Erased::into_inner)
+}
+
+async fn decide_and_audit(
+    broker: &Broker,
+    context: &RequestContext,
+    decide: ErasedDecision,
+) -> Result<Erased, ErrorCode> {
     // The request may have waited for an active controller while its credential was revoked.
     if context.peer.session.as_ref().is_some_and(|session| session.end().is_some()) {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
@@ -108,5 +120,9 @@ fn is_about_group(record: &MetadataRecord) -> bool {
 pub async fn to_its_end<T: Send + 'static>(
     change: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
-    tasks::spawn(stages::carry(change)).await.ok()
+    spawn_change(Box::pin(change.map(Erased::new))).await.ok().map(Erased::into_inner)
+}
+
+fn spawn_change(change: BoxFuture<'static, Erased>) -> JoinHandle<Erased> {
+    tasks::spawn(stages::carry(change))
 }

@@ -35,7 +35,7 @@ pub async fn forward_to_controller<R, F>(
     decide: impl FnOnce(Arc<Broker>, RequestContext, R) -> F,
 ) -> R::Response
 where
-    R: Request,
+    R: Request<Response: Send> + Sync,
     F: Future<Output = R::Response>,
 {
     match try_forward(&broker, &context, &request).await {
@@ -48,12 +48,29 @@ where
 /// Forwards a request to the active controller on another node. After an error, this node must
 /// handle the request: NOT_CONTROLLER may mean that it is the active controller itself, and
 /// UNSUPPORTED_VERSION means that the active controller does not know the request.
-pub async fn try_forward<R: Request>(
+pub async fn try_forward<R: Request<Response: Send> + Sync>(
     broker: &Broker,
     context: &RequestContext,
     request: &R,
 ) -> Result<R::Response, ErrorCode> {
-    let is_read = is_read(R::KEY);
+    let mut response = None;
+    let mut decode = |data| {
+        response = decode_response::<R>(data, context.version);
+        response.is_some()
+    };
+    forward(broker, context, R::KEY, &|| encode_request(context, request), &mut decode).await?;
+    response.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)
+}
+
+/// Not generic, so that it is compiled once. `decode` keeps the response if it is well formed.
+async fn forward(
+    broker: &Broker,
+    context: &RequestContext,
+    api: ApiKey,
+    encode: &(dyn Fn() -> Result<Bytes, ErrorCode> + Sync),
+    decode: &mut (dyn FnMut(Bytes) -> bool + Send),
+) -> Result<(), ErrorCode> {
+    let is_read = is_read(api);
     let deadline = Instant::now() + if is_read { READ_TIMEOUT } else { CHANGE_TIMEOUT };
     loop {
         if broker.controllers.local.is_active() || context.peer.is_forwarded {
@@ -61,20 +78,19 @@ pub async fn try_forward<R: Request>(
             return Err(ErrorCode::NOT_CONTROLLER);
         }
         let _stage = stages::begin("forward to the active controller");
-        let requested = send_envelope(broker, context, request);
+        let requested = async { send_envelope(broker, context, api, encode()?).await };
         // Only the response shows whether a change was made, so wait for it without a deadline.
         let responded = if is_read {
             timeout_at(deadline, requested).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
         } else {
             requested.await
         };
-        let error = match responded {
-            Ok(response) => return Ok(response),
+        let error = match responded.map(&mut *decode) {
+            Ok(true) => return Ok(()),
+            Ok(false) => ErrorCode::UNKNOWN_SERVER_ERROR,
             Err(error) => error,
         };
-        debug!(
-            api = ?R::KEY, %error, "cannot forward to the active controller"
-        );
+        debug!(?api, %error, "cannot forward to the active controller");
         if error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
             broker.controllers.active.log_forwarding_rejection();
         }
@@ -102,19 +118,20 @@ fn is_final(error: ErrorCode) -> bool {
     )
 }
 
-async fn send_envelope<R: Request>(
+async fn send_envelope(
     broker: &Broker,
     context: &RequestContext,
-    request: &R,
-) -> Result<R::Response, ErrorCode> {
+    api: ApiKey,
+    request_data: Bytes,
+) -> Result<Bytes, ErrorCode> {
     let envelope = EnvelopeRequest {
-        request_data: encode_request(context, request)?,
+        request_data,
         request_principal: Some(context.peer.requester.principal.to_bytes()),
         client_host_address: address_bytes(context.peer.remote.ip()),
     };
     let mut is_sent = false;
     let response = broker.controllers.active.send_tracked(&envelope, &mut is_sent).await;
-    if response.is_err() && is_sent && !is_read(R::KEY) {
+    if response.is_err() && is_sent && !is_read(api) {
         // It may have failed between appending the change and auditing it.
         let change = "possibly changed: the active controller did not respond";
         broker.security.audit.changed(context.origin(), AuditedChange::of_cluster(change));
@@ -123,8 +140,7 @@ async fn send_envelope<R: Request>(
     if !response.error_code.is_none() {
         return Err(response.error_code);
     }
-    let data = response.response_data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-    decode_response::<R>(data, context.version).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)
+    response.response_data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)
 }
 
 /// Encodes the request as its client sent it: header and body, without the length prefix.

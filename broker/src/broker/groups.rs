@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, Reply, TopicFilter};
@@ -133,9 +134,7 @@ pub async fn call_group_coordinator<T: TryFrom<Reply, Error = Reply>>(
     group: &str,
     request: GroupRequest,
 ) -> Result<T, ErrorCode> {
-    let coordinator = broker.coordinators.groups.of_key(group).await?;
-    let response = coordinator.call(request).await?;
-    Ok(T::try_from(response).expect("a coordinator answers what it was asked"))
+    call(broker, group, request, None).await.map(expect_reply)
 }
 
 /// As [`call_group_coordinator`], for a change that the caller audits if it succeeds. If it is not
@@ -150,12 +149,29 @@ pub async fn change_group<T: TryFrom<Reply, Error = Reply>>(
     request: GroupRequest,
     unconfirmed: &str,
 ) -> Result<T, ErrorCode> {
-    let coordinator = broker.coordinators.groups.of_key(group).await?;
-    let response = coordinator.call(request).await;
-    if response.as_ref().is_err_and(|code| is_unconfirmed(*code)) {
-        broker.audit_group(context, group, unconfirmed);
-    }
-    Ok(T::try_from(response?).expect("a coordinator's response matches the request"))
+    call(broker, group, request, Some((context, unconfirmed))).await.map(expect_reply)
+}
+
+/// Boxed and not generic, so that its callers contain no copy of it.
+fn call<'a>(
+    broker: &'a Broker,
+    group: &'a str,
+    request: GroupRequest,
+    audit: Option<(&'a RequestContext, &'a str)>,
+) -> BoxFuture<'a, Result<Reply, ErrorCode>> {
+    Box::pin(async move {
+        let response = broker.coordinators.groups.of_key(group).await?.call(request).await;
+        if let (Err(code), Some((context, unconfirmed))) = (&response, audit)
+            && is_unconfirmed(*code)
+        {
+            broker.audit_group(context, group, unconfirmed);
+        }
+        response
+    })
+}
+
+fn expect_reply<T: TryFrom<Reply, Error = Reply>>(reply: Reply) -> T {
+    T::try_from(reply).unwrap_or_else(|_| panic!("a coordinator's response matches the request"))
 }
 
 /// Whether a coordinator can return this error after it has appended a change.

@@ -14,6 +14,7 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
+use milena_replication::system::erased::Erased;
 use milena_replication::telemetry::stages;
 use milena_replication::telemetry::state::QuorumPerformance;
 use milena_storage::LogReader;
@@ -31,6 +32,19 @@ pub struct DecisionContext<'a> {
     pub sessions: &'a mut BrokerSessions,
     /// The time of the decision.
     pub now: ClockReading,
+}
+
+/// A decision whose response has no type, so that the code around it is compiled once.
+pub type ErasedDecision = Box<dyn FnOnce(DecisionContext<'_>) -> ControllerDecision<Erased> + Send>;
+
+/// Hides the type of a decision and of its response.
+pub fn erase_decision<A: Send + 'static>(
+    decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
+) -> ErasedDecision {
+    Box::new(move |context| {
+        let ControllerDecision { records, response } = decide(context);
+        ControllerDecision { records, response: Erased::new(response) }
+    })
 }
 
 /// A decision to run on the controller thread. Returns its records and the callback that sends the
@@ -157,20 +171,24 @@ impl QuorumView {
 pub struct ControllerInbox(pub(super) WorkSender<ControllerEvent>);
 
 impl ControllerInbox {
+    /// Queues an event. If the thread has exited, the event is dropped, which fails its call.
+    fn notify(&self, event: ControllerEvent) {
+        let _ = self.0.send(event);
+    }
+
     /// Delivers another member's response.
     pub fn on_response(&self, envelope: QuorumEnvelope) {
-        // The thread is gone only when the process ends.
-        let _ = self.0.send(ControllerEvent::Answered(envelope));
+        self.notify(ControllerEvent::Answered(envelope));
     }
 
     /// Reports that another member did not respond to a request.
     pub fn on_no_response(&self, node: NodeId, correlation: CorrelationId) {
-        let _ = self.0.send(ControllerEvent::Unanswered(node, correlation));
+        self.notify(ControllerEvent::Unanswered(node, correlation));
     }
 
     /// Reports that another node's process has exited.
     pub fn gone(&self, node: NodeId) {
-        let _ = self.0.send(ControllerEvent::ProcessEnded(node));
+        self.notify(ControllerEvent::ProcessEnded(node));
     }
 }
 
@@ -210,8 +228,7 @@ impl ControllerHandle {
     /// Requests that the controller snapshot the in-memory metadata and delete the preceding log
     /// and snapshots.
     pub fn replace_damaged_metadata(&self) {
-        // A controller that has stopped has nothing to replace.
-        let _ = self.inbox.0.send(ControllerEvent::ReplaceDamagedMetadata);
+        self.inbox.notify(ControllerEvent::ReplaceDamagedMetadata);
     }
 
     pub fn node(&self) -> NodeId {
@@ -228,7 +245,8 @@ impl ControllerHandle {
         &self,
         decide: impl FnOnce(&Controller, Timestamp) -> ControllerDecision<A> + Send + 'static,
     ) -> Result<A, ErrorCode> {
-        self.call_with(move |authority| decide(authority.controller, authority.now.wall)).await
+        let decision = erase_decision(move |it| decide(it.controller, it.now.wall));
+        self.decided(decision, ReplyTiming::InEffect).await.map(Erased::into_inner)
     }
 
     /// As [`ControllerHandle::call`], for decisions that also need the brokers' sessions.
@@ -239,7 +257,7 @@ impl ControllerHandle {
         &self,
         decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
     ) -> Result<A, ErrorCode> {
-        self.decided(decide, ReplyTiming::InEffect).await
+        self.decided(erase_decision(decide), ReplyTiming::InEffect).await.map(Erased::into_inner)
     }
 
     /// As [`ControllerHandle::call_with`], for requests from brokers and controllers: returns as
@@ -252,14 +270,10 @@ impl ControllerHandle {
         &self,
         decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
     ) -> Result<A, ErrorCode> {
-        self.decided(decide, ReplyTiming::Committed).await
+        self.decided(erase_decision(decide), ReplyTiming::Committed).await.map(Erased::into_inner)
     }
 
-    async fn decided<A: Send + 'static>(
-        &self,
-        decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
-        due: ReplyTiming,
-    ) -> Result<A, ErrorCode> {
+    async fn decided(&self, decide: ErasedDecision, due: ReplyTiming) -> Result<Erased, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
         let requested_at = Instant::now();
         let job: DecisionJob = Box::new(move |authority| {
@@ -271,10 +285,7 @@ impl ControllerHandle {
             });
             (records, finish)
         });
-        self.inbox
-            .0
-            .send(ControllerEvent::Decide(job, due))
-            .map_err(|_| ErrorCode::NOT_CONTROLLER)?;
+        self.inbox.notify(ControllerEvent::Decide(job, due));
         let (response, decided_at) = receiver.await.map_err(|_| ErrorCode::NOT_CONTROLLER)?;
         stages::add("decide", requested_at, decided_at);
         let committed = match due {
@@ -291,8 +302,7 @@ impl ControllerHandle {
     /// BROKER_NOT_AVAILABLE if it does not respond.
     pub async fn call_quorum(&self, request: QuorumRequest) -> Result<QuorumResponse, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        let work = ControllerEvent::QuorumRequest(request, sender);
-        self.inbox.0.send(work).map_err(|_| ErrorCode::BROKER_NOT_AVAILABLE)?;
+        self.inbox.notify(ControllerEvent::QuorumRequest(request, sender));
         receiver.await.map_err(|_| ErrorCode::BROKER_NOT_AVAILABLE)
     }
 
@@ -303,10 +313,7 @@ impl ControllerHandle {
     /// NOT_CONTROLLER if the controller thread has exited.
     pub async fn committed(&self) -> Result<Arc<MetadataImage>, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        self.inbox
-            .0
-            .send(ControllerEvent::ReadCommitted(sender))
-            .map_err(|_| ErrorCode::NOT_CONTROLLER)?;
+        self.inbox.notify(ControllerEvent::ReadCommitted(sender));
         receiver.await.map_err(|_| ErrorCode::NOT_CONTROLLER)
     }
 
@@ -317,8 +324,7 @@ impl ControllerHandle {
 
     /// Demotes an unresponsive broker, if this node's controller is the active one.
     pub fn report_unresponsive_broker(&self, broker: NodeId) {
-        // The thread is gone only when the process ends.
-        let _ = self.inbox.0.send(ControllerEvent::BrokerUnresponsive(broker));
+        self.inbox.notify(ControllerEvent::BrokerUnresponsive(broker));
     }
 
     /// Starts an election early, if this node follows the unresponsive one.
@@ -337,15 +343,13 @@ impl ControllerHandle {
             // The caller may have stopped waiting.
             let _ = sender.send(outcome);
         });
-        let work = ControllerEvent::Upgrade(level, finish);
-        self.inbox.0.send(work).map_err(|_| ErrorCode::NOT_CONTROLLER)?;
+        self.inbox.notify(ControllerEvent::Upgrade(level, finish));
         receiver.await.unwrap_or(Err(ErrorCode::NOT_CONTROLLER))
     }
 
     /// Sends this node's requests for a voter to these endpoints from now on.
     pub fn locate(&self, voter: ReplicaKey, endpoints: Vec<QuorumEndpoint>) {
-        // The thread is gone only when the process ends.
-        let _ = self.inbox.0.send(ControllerEvent::Located(voter, endpoints));
+        self.inbox.notify(ControllerEvent::Located(voter, endpoints));
     }
 
     pub fn kraft_version(&self) -> i16 {
@@ -394,8 +398,7 @@ impl ControllerHandle {
 
     /// Stops the controller thread. Only needed if the process outlives the node.
     pub fn stop(&self) {
-        // The thread may have exited already.
-        let _ = self.inbox.0.send(ControllerEvent::Stop);
+        self.inbox.notify(ControllerEvent::Stop);
     }
 
     /// Subscribes to the state of the quorum.

@@ -44,7 +44,9 @@ mod work_queue;
 
 pub use driver::{AppendTiming, ControllerDriver};
 pub use error::FatalError;
-pub use handle::{ControllerHandle, ControllerInbox, DecisionContext, QuorumView};
+pub use handle::{
+    ControllerHandle, ControllerInbox, DecisionContext, ErasedDecision, QuorumView, erase_decision,
+};
 pub use known_voters::has_several_voters;
 pub use quorum_driver::OutgoingRequest;
 pub use recover::OfflineMetadata;

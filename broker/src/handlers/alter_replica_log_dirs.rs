@@ -13,7 +13,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::system::blocking;
+use milena_replication::system::erased;
 
 use crate::broker::Broker;
 
@@ -24,7 +24,7 @@ pub async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let is_allowed = broker.allows(&context, AclOperation::Alter, AclResource::Cluster);
-    let responded = blocking::spawn(move || {
+    let responded = erased::spawn_blocking(move || {
         respond(&request, |topic, index, path| {
             if !is_allowed {
                 return ErrorCode::CLUSTER_AUTHORIZATION_FAILED;

@@ -149,7 +149,7 @@ impl DeletionPermissions {
 
     fn allows(&self, operation: AclOperation, topic: &str) -> bool {
         let resource = AclResource::Topic(topic);
-        self.may_delete_all || self.broker.allows(self.context, operation, resource)
+        self.may_delete_all || self.broker.allows(&self.context, operation, resource)
     }
 
     /// Why the client may not delete a topic. Missing topics are left to the controller, except

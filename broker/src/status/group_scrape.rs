@@ -18,7 +18,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
-use milena_replication::system::{blocking, tasks};
+use milena_replication::system::{erased, tasks};
 use milena_replication::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 use tokio::sync::Semaphore;
 
@@ -114,7 +114,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     let remote = remote_lags(broker, remote_offsets(broker, &rows.rows)).await;
     let Ok(turn) = SCRAPE_PERMITS.acquire().await else { return state };
     let broker = Arc::clone(broker);
-    let measured = blocking::spawn(move || {
+    let measured = erased::spawn_blocking(move || {
         // This task keeps running after a timeout, so it must own the permit.
         let _turn = turn;
         add_group_states((&broker, &remote), rows.rows, &mut state);

@@ -13,7 +13,7 @@ use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::blocking;
+use milena_replication::system::erased;
 use tokio::time::timeout;
 
 use crate::broker::Broker;
@@ -83,7 +83,7 @@ async fn find_locally(
         return OnlyMarkers::new();
     }
     let (tiering, deadline) = (Arc::clone(&broker.tiering), Instant::now() + limit);
-    let finding = blocking::spawn(move || {
+    let finding = erased::spawn_blocking(move || {
         let in_time = candidates.into_iter().take_while(|_| Instant::now() < deadline);
         let found = in_time.filter(|(replica, (_, unread))| {
             matches!(tiering.first_timestamp_from(replica, *unread, false), Ok(None))

@@ -7,6 +7,7 @@ pub mod deferred_wakes;
 pub mod descriptors;
 pub mod entropy;
 pub mod environment;
+pub mod erased;
 pub mod local_hosts;
 pub mod log_suppressor;
 pub mod memory;

@@ -5,7 +5,9 @@ mod requests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_client::connection::Connection;
+use milena_client::error::ClientError;
 use milena_cluster::quorum::QuorumEndpoint;
 use milena_cluster::wire::WireContext;
 use milena_protocol::api::Request;
@@ -13,6 +15,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_replication::config::{Config, HostPort};
 use milena_replication::peers::{NodeDialer, PeerPurpose};
+use milena_replication::system::erased::Erased;
 use milena_replication::system::log_suppressor::LogSuppressor;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -21,6 +24,10 @@ use crate::controller::{ControllerHandle, QuorumView};
 
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Sends one request of any API over a connection.
+type Exchange<'a> =
+    dyn Fn(Arc<Connection>) -> BoxFuture<'a, Result<Erased, ClientError>> + Sync + 'a;
 
 /// A connection to the active controller, on whichever node it runs. Responses arrive in request
 /// order, so requests that must not wait for others use a separate `ActiveController`.
@@ -67,7 +74,10 @@ impl ActiveController {
     /// # Errors
     /// NOT_CONTROLLER if no active controller is known or it is on this node; BROKER_NOT_AVAILABLE
     /// if no response arrived.
-    pub async fn send<R: Request>(&self, request: &R) -> Result<R::Response, ErrorCode> {
+    pub async fn send<R>(&self, request: &R) -> Result<R::Response, ErrorCode>
+    where
+        R: Request<Response: Send + 'static> + Send + Sync,
+    {
         self.send_tracked(request, &mut false).await
     }
 
@@ -75,27 +85,41 @@ impl ActiveController {
     ///
     /// # Errors
     /// As [`Self::send`].
-    pub async fn send_tracked<R: Request>(
+    pub async fn send_tracked<R>(
         &self,
         request: &R,
         is_sent: &mut bool,
-    ) -> Result<R::Response, ErrorCode> {
+    ) -> Result<R::Response, ErrorCode>
+    where
+        R: Request<Response: Send + 'static> + Send + Sync,
+    {
+        let exchange = |connection: Arc<Connection>| -> BoxFuture<'_, _> {
+            Box::pin(async move { connection.ask(request).await.map(Erased::new) })
+        };
+        self.exchange(&exchange, is_sent).await.map(Erased::into_inner)
+    }
+
+    async fn exchange(
+        &self,
+        exchange: &Exchange<'_>,
+        is_sent: &mut bool,
+    ) -> Result<Erased, ErrorCode> {
         let mut watch = self.local.watch();
         let view = watch.borrow_and_update().clone();
         let is_over = |now: &QuorumView| (now.leader, now.epoch) != (view.leader, view.epoch);
         tokio::select! {
             biased;
-            response = self.send_to_leader(&view, request, is_sent) => response,
+            response = self.send_to_leader(&view, exchange, is_sent) => response,
             _ = watch.wait_for(is_over) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
         }
     }
 
-    async fn send_to_leader<R: Request>(
+    async fn send_to_leader(
         &self,
         view: &QuorumView,
-        request: &R,
+        exchange: &Exchange<'_>,
         is_sent: &mut bool,
-    ) -> Result<R::Response, ErrorCode> {
+    ) -> Result<Erased, ErrorCode> {
         let mut watch = self.local.watch();
         let has_moved = |now: &QuorumView| now.leader_endpoints != view.leader_endpoints;
         let connection = tokio::select! {
@@ -105,7 +129,7 @@ impl ActiveController {
             _ = watch.wait_for(has_moved) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
         };
         *is_sent = true;
-        connection.ask(request).await.map_err(|error| {
+        exchange(connection).await.map_err(|error| {
             debug!(%error, "the active controller did not respond");
             ErrorCode::BROKER_NOT_AVAILABLE
         })

@@ -25,13 +25,8 @@ impl ActiveController {
     pub async fn create_topic(&self, topic: NewTopic) -> Result<(), ControllerError> {
         let code = |code: ErrorCode| ControllerError::new(code, code.to_string());
         let rejected = if self.local().is_active() {
-            let decide = move |topic: NewTopic| {
-                self.local().call(move |controller, _| {
-                    controller.create_topics(std::slice::from_ref(&topic), false)
-                })
-            };
-            let made = decide(topic).await.map_err(code)?;
-            made.into_iter().find_map(Result::err)
+            let created = self.local().call(move |it, _| it.create_topics(&[topic], false));
+            created.await.map_err(code)?.into_iter().find_map(Result::err)
         } else {
             let response = self.send(&creation(topic)).await.map_err(code)?;
             let topic = response.topics.into_iter().find(|topic| !topic.error_code.is_none());
@@ -52,7 +47,7 @@ impl ActiveController {
     /// applied the request.
     pub async fn decided<R>(&self, request: R) -> Result<R::Response, ErrorCode>
     where
-        R: ControllerApi + Send + 'static,
+        R: ControllerApi + Send + Sync + 'static,
         R::Response: Send,
     {
         if !self.local().is_active() {

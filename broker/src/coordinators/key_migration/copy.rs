@@ -16,8 +16,8 @@ use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::error_codes::produce_code;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::blocking;
 use milena_replication::system::clock::WallClock;
+use milena_replication::system::erased;
 use tokio::time::timeout;
 
 use super::super::load;
@@ -128,7 +128,7 @@ impl PartitionMigration {
             return Ok(Vec::new());
         }
         let (kind, partition) = (self.topic.kind, Arc::clone(&self.partition));
-        let planned = blocking::spawn(move || {
+        let planned = erased::spawn_blocking(move || {
             load::read_log(partition.reader(), &mut |entry| target.apply(entry))?;
             Ok(plan_copy(kind, &source, &target))
         });

@@ -1,0 +1,32 @@
+//! Results whose type is hidden while they pass through a task or a channel.
+//!
+//! Tasks and channels are compiled anew for every type that they carry. On a path where one more
+//! allocation does not matter, all results travel as this one type.
+
+use std::any::Any;
+
+use tokio::task::JoinError;
+
+use super::blocking;
+
+/// A value of a type that its receiver knows.
+pub struct Erased(Box<dyn Any + Send>);
+
+impl Erased {
+    pub fn new<T: Send + 'static>(value: T) -> Self {
+        Self(Box::new(value))
+    }
+
+    /// Returns the value. Panics if it was created from another type.
+    pub fn into_inner<T: 'static>(self) -> T {
+        *self.0.downcast().expect("a result has the type that its receiver expects")
+    }
+}
+
+/// As [`blocking::spawn`], without a copy of the task machinery for `T`. The work starts at once.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> {
+    let task = blocking::spawn(move || Erased::new(work()));
+    async { task.await.map(Erased::into_inner) }
+}
