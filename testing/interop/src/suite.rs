@@ -28,305 +28,212 @@ pub struct InteropSuite {
     /// Whether it runs only if it is named, because it takes as long as all others, needs an idle
     /// machine, or changes the source tree.
     pub is_on_request: bool,
-    run: fn(&TestEnvironment, TestedBroker, &mut CheckReporter) -> TaskResult,
+    run: SuiteRunner,
+}
+
+type SuiteRunner = fn(&TestEnvironment, TestedBroker, &mut CheckReporter) -> TaskResult;
+
+/// A suite that runs against the broker that `--on` selects.
+const fn on_any_broker(name: &'static str, run: SuiteRunner, about: &'static str) -> InteropSuite {
+    InteropSuite { name, about, runs_on_kafka: true, is_on_request: false, run }
+}
+
+/// A suite that starts its own nodes.
+const fn on_own_nodes(name: &'static str, run: SuiteRunner, about: &'static str) -> InteropSuite {
+    InteropSuite { runs_on_kafka: false, ..on_any_broker(name, run, about) }
+}
+
+impl InteropSuite {
+    const fn on_request(self) -> Self {
+        Self { is_on_request: true, ..self }
+    }
 }
 
 /// All suites in the order in which they start, the longest first.
 pub const SUITES: &[InteropSuite] = &[
-    InteropSuite {
-        name: "mixed",
-        about: "nodes of Apache Kafka and Milena in one cluster, kill -9 of each",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: mixed::run,
-    },
-    InteropSuite {
-        name: "console",
-        about: "the console's jobs in Chromium, with and without permissions, and accessibility",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: console::jobs,
-    },
-    InteropSuite {
-        name: "console-scale",
-        about: "no console page takes over 200 ms with 40,000 partitions",
-        runs_on_kafka: false,
-        is_on_request: true,
-        run: console::scale,
-    },
-    InteropSuite {
-        name: "console-manual",
-        about: "retakes the screenshots in docs",
-        runs_on_kafka: false,
-        is_on_request: true,
-        run: console::screenshots,
-    },
-    InteropSuite {
-        name: "client",
-        about: "Milena's own client and command line",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: client::run,
-    },
-    InteropSuite {
-        name: "client-groups",
-        about: "groups of both protocols and transactions with Milena's own client",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: client::groups,
-    },
-    InteropSuite {
-        name: "tier",
-        about: "tiered storage and restore with MinIO: outages, lost responses, a paused leader",
-        runs_on_kafka: false,
-        is_on_request: true,
-        run: super::bucket::run,
-    },
-    InteropSuite {
-        name: "kcat",
-        about: "kcat (librdkafka): every codec, kill -9",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: clients::kcat,
-    },
-    InteropSuite {
-        name: "java",
-        about: "Apache Kafka's Java producer, consumer (assign) and Admin",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::java,
-    },
-    InteropSuite {
-        name: "java-connections",
-        about: "how Apache Kafka's Java clients begin connections, two nodes behind one address",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: handshakes::run,
-    },
-    InteropSuite {
-        name: "java-groups",
-        about: "the Java consumer in classic and consumer groups, and the Admin",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::java_groups,
-    },
-    InteropSuite {
-        name: "java-queues",
-        about: "the Java consumer of share groups, and the Admin",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::java_queues,
-    },
-    InteropSuite {
-        name: "java-transactions",
-        about: "the Java producer's transactions, and the Admin",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::java_transactions,
-    },
-    InteropSuite {
-        name: "java-copies",
-        about: "exactly-once copies by Java programs that are killed",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: copies::run,
-    },
-    InteropSuite {
-        name: "java-copies-kill9",
-        about: "the same while the broker is killed every few seconds",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: copies::run_with_kills,
-    },
-    InteropSuite {
-        name: "streams",
-        about: "Kafka Streams: exactly-once word count, stores restored after a wipe",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::streams,
-    },
-    InteropSuite {
-        name: "schemas",
-        about: "the requests of a schema registry: its topic, and the election of its leader",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::schemas,
-    },
-    InteropSuite {
-        name: "formats",
-        about: "generated schemas and values, compared with the Avro and Protobuf libraries",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::formats,
-    },
-    InteropSuite {
-        name: "connect",
-        about: "Kafka Connect standalone: a file through a topic into a file",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: connect::standalone,
-    },
-    InteropSuite {
-        name: "connect-group",
-        about: "Kafka Connect distributed: workers that join, leave and are killed",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: connect::distributed,
-    },
-    InteropSuite {
-        name: "disks",
-        about: "Apache Kafka's tools move a replica between the directories of a broker",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: disks::run,
-    },
-    InteropSuite {
-        name: "tools",
-        about: "Apache Kafka's command-line tools",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: tools::run,
-    },
-    InteropSuite {
-        name: "operator",
-        about: "Apache Kafka's tools on active groups and open transactions",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: operator::run,
-    },
-    InteropSuite {
-        name: "acls",
-        about: "kafka-acls adds, lists and removes access control entries",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: acls::run,
-    },
-    InteropSuite {
-        name: "tokens",
-        about: "kafka-delegation-tokens, and clients that log in with its tokens",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: delegation_tokens::run,
-    },
-    InteropSuite {
-        name: "secure",
-        about: "seven clients log in by TLS and SASL, and learn why they are refused",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: logins::run,
-    },
-    InteropSuite {
-        name: "keystores",
-        about: "Apache Kafka and Milena accept and reject the same certificates and stores",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: keystores::run,
-    },
-    InteropSuite {
-        name: "configurations",
-        about: "settings files of Apache Kafka, and the environments of its images and others",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: configurations::run,
-    },
-    InteropSuite {
-        name: "nodes",
-        about: "Apache Kafka's tools and Admin add and remove voters, replicas and brokers",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: nodes::run,
-    },
-    InteropSuite {
-        name: "files",
-        about: "Milena's files in Apache Kafka, and Kafka's files in Milena",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: files::run,
-    },
-    InteropSuite {
-        name: "migration",
-        about: "Milena replaces a node of Apache Kafka in place, and back",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: migration::run,
-    },
-    InteropSuite {
-        name: "holes",
-        about: "six clients read logs with holes: compacted, aborted, trimmed, only markers",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: holes::run,
-    },
-    InteropSuite {
-        name: "tier-rules",
-        about: "the settings, offsets and reads of tiered topics, with Java clients",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: tier_rules::run,
-    },
-    InteropSuite {
-        name: "python",
-        about: "kafka-python and confluent-kafka",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::python,
-    },
-    InteropSuite {
-        name: "coordinator-kill9",
-        about: "transactions of confluent-kafka after kill -9 of their group's coordinator",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: clients::coordinator_kill9,
-    },
-    InteropSuite {
-        name: "aiokafka",
-        about: "aiokafka: producer, groups, transactions",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::aiokafka,
-    },
-    InteropSuite {
-        name: "go",
-        about: "franz-go, and Prometheus' own parsers of /metrics",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: clients::go,
-    },
-    InteropSuite {
-        name: "go-own",
-        about: "franz-go's own integration tests: groups of both protocols, transactions",
-        runs_on_kafka: true,
-        is_on_request: false,
-        run: franz::run,
-    },
-    InteropSuite {
-        name: "racing-writers",
-        about: "conditional appends of ten Java and librdkafka writers, kill -9 of leaders",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: coordination::racing_writers,
-    },
-    InteropSuite {
-        name: "zookeeper",
-        about: "random requests compared with Apache ZooKeeper, zkCli, and locks under faults",
-        runs_on_kafka: false,
-        is_on_request: false,
-        run: coordination::zookeeper,
-    },
-    InteropSuite {
-        name: "zookeeper-own",
-        about: "the tests of kazoo, go-zookeeper and Curator, and a Patroni failover",
-        runs_on_kafka: false,
-        is_on_request: true,
-        run: coordination::foreign_tests,
-    },
-    InteropSuite {
-        name: "librdkafka-own",
-        about: "librdkafka's own tests: three nodes, both kinds of groups",
-        runs_on_kafka: false,
-        is_on_request: true,
-        run: rdkafka::run,
-    },
+    on_own_nodes(
+        "mixed",
+        mixed::run,
+        "nodes of Apache Kafka and Milena in one cluster, kill -9 of each",
+    ),
+    on_own_nodes(
+        "console",
+        console::jobs,
+        "the console's jobs in Chromium, with and without permissions, and accessibility",
+    ),
+    on_own_nodes(
+        "console-scale",
+        console::scale,
+        "no console page takes over 200 ms with 40,000 partitions",
+    )
+    .on_request(),
+    on_own_nodes("console-manual", console::screenshots, "retakes the screenshots in docs")
+        .on_request(),
+    on_any_broker("client", client::run, "Milena's own client and command line"),
+    on_any_broker(
+        "client-groups",
+        client::groups,
+        "groups of both protocols and transactions with Milena's own client",
+    ),
+    on_own_nodes(
+        "tier",
+        super::bucket::run,
+        "tiered storage and restore with MinIO: outages, lost responses, a paused leader",
+    )
+    .on_request(),
+    on_own_nodes("kcat", clients::kcat, "kcat (librdkafka): every codec, kill -9"),
+    on_any_broker(
+        "java",
+        clients::java,
+        "Apache Kafka's Java producer, consumer (assign) and Admin",
+    ),
+    on_own_nodes(
+        "java-connections",
+        handshakes::run,
+        "how Apache Kafka's Java clients begin connections, two nodes behind one address",
+    ),
+    on_any_broker(
+        "java-groups",
+        clients::java_groups,
+        "the Java consumer in classic and consumer groups, and the Admin",
+    ),
+    on_any_broker(
+        "java-queues",
+        clients::java_queues,
+        "the Java consumer of share groups, and the Admin",
+    ),
+    on_any_broker(
+        "java-transactions",
+        clients::java_transactions,
+        "the Java producer's transactions, and the Admin",
+    ),
+    on_any_broker(
+        "java-copies",
+        copies::run,
+        "exactly-once copies by Java programs that are killed",
+    ),
+    on_own_nodes(
+        "java-copies-kill9",
+        copies::run_with_kills,
+        "the same while the broker is killed every few seconds",
+    ),
+    on_any_broker(
+        "streams",
+        clients::streams,
+        "Kafka Streams: exactly-once word count, stores restored after a wipe",
+    ),
+    on_any_broker(
+        "schemas",
+        clients::schemas,
+        "the requests of a schema registry: its topic, and the election of its leader",
+    ),
+    on_any_broker(
+        "formats",
+        clients::formats,
+        "generated schemas and values, compared with the Avro and Protobuf libraries",
+    ),
+    on_any_broker(
+        "connect",
+        connect::standalone,
+        "Kafka Connect standalone: a file through a topic into a file",
+    ),
+    on_any_broker(
+        "connect-group",
+        connect::distributed,
+        "Kafka Connect distributed: workers that join, leave and are killed",
+    ),
+    on_any_broker(
+        "disks",
+        disks::run,
+        "Apache Kafka's tools move a replica between the directories of a broker",
+    ),
+    on_any_broker("tools", tools::run, "Apache Kafka's command-line tools"),
+    on_any_broker(
+        "operator",
+        operator::run,
+        "Apache Kafka's tools on active groups and open transactions",
+    ),
+    on_any_broker("acls", acls::run, "kafka-acls adds, lists and removes access control entries"),
+    on_own_nodes(
+        "tokens",
+        delegation_tokens::run,
+        "kafka-delegation-tokens, and clients that log in with its tokens",
+    ),
+    on_own_nodes(
+        "secure",
+        logins::run,
+        "seven clients log in by TLS and SASL, and learn why they are refused",
+    ),
+    on_own_nodes(
+        "keystores",
+        keystores::run,
+        "Apache Kafka and Milena accept and reject the same certificates and stores",
+    ),
+    on_own_nodes(
+        "configurations",
+        configurations::run,
+        "settings files of Apache Kafka, and the environments of its images and others",
+    ),
+    on_own_nodes(
+        "nodes",
+        nodes::run,
+        "Apache Kafka's tools and Admin add and remove voters, replicas and brokers",
+    ),
+    on_own_nodes(
+        "files",
+        files::run,
+        "Milena's files in Apache Kafka, and Kafka's files in Milena",
+    ),
+    on_own_nodes(
+        "migration",
+        migration::run,
+        "Milena replaces a node of Apache Kafka in place, and back",
+    ),
+    on_any_broker(
+        "holes",
+        holes::run,
+        "six clients read logs with holes: compacted, aborted, trimmed, only markers",
+    ),
+    on_any_broker(
+        "tier-rules",
+        tier_rules::run,
+        "the settings, offsets and reads of tiered topics, with Java clients",
+    ),
+    on_any_broker("python", clients::python, "kafka-python and confluent-kafka"),
+    on_own_nodes(
+        "coordinator-kill9",
+        clients::coordinator_kill9,
+        "transactions of confluent-kafka after kill -9 of their group's coordinator",
+    ),
+    on_any_broker("aiokafka", clients::aiokafka, "aiokafka: producer, groups, transactions"),
+    on_any_broker("go", clients::go, "franz-go, and Prometheus' own parsers of /metrics"),
+    on_any_broker(
+        "go-own",
+        franz::run,
+        "franz-go's own integration tests: groups of both protocols, transactions",
+    ),
+    on_own_nodes(
+        "racing-writers",
+        coordination::racing_writers,
+        "conditional appends of ten Java and librdkafka writers, kill -9 of leaders",
+    ),
+    on_own_nodes(
+        "zookeeper",
+        coordination::zookeeper,
+        "random requests compared with Apache ZooKeeper, zkCli, and locks under faults",
+    ),
+    on_own_nodes(
+        "zookeeper-own",
+        coordination::foreign_tests,
+        "the tests of kazoo, go-zookeeper and Curator, and a Patroni failover",
+    )
+    .on_request(),
+    on_own_nodes(
+        "librdkafka-own",
+        rdkafka::run,
+        "librdkafka's own tests: three nodes, both kinds of groups",
+    )
+    .on_request(),
 ];
 
 /// The arguments of the command.
