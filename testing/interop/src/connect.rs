@@ -7,17 +7,18 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::ports::free_port;
+use milena_programs::process::BackgroundProcess;
 use milena_programs::program::ExternalProgram;
 
 use super::classes::{CONSUMER, TOPICS};
 use super::java;
-use super::kafka::{self, KafkaTools};
+use super::kafka::KafkaTools;
 use super::server::{TestServer, TestedBroker};
 
 /// How long a change may take: a worker starts, or the group waits for a dead one.
@@ -279,7 +280,7 @@ impl ConnectorFiles {
 
 /// A Connect worker process, killed on drop.
 struct ConnectWorker {
-    child: Child,
+    process: BackgroundProcess,
     address: String,
 }
 
@@ -303,9 +304,9 @@ impl ConnectWorker {
             fs::write(&file, text).map_err(TaskError::context("cannot write settings"))?;
             command.arg(file);
         }
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let child = child.map_err(TaskError::context("cannot run java"))?;
-        Ok(Self { child, address })
+        let process =
+            BackgroundProcess::start(command.stdout(Stdio::null()).stderr(Stdio::null()))?;
+        Ok(Self { process, address })
     }
 
     /// Sends an HTTP GET request to the worker and returns the response.
@@ -358,15 +359,7 @@ impl ConnectWorker {
 
     /// Stops the worker gracefully, so that it commits its offsets.
     fn stop(mut self) -> TaskResult {
-        kafka::terminate(&mut self.child, "a worker of Connect")
-    }
-}
-
-impl Drop for ConnectWorker {
-    fn drop(&mut self) {
-        // It may have been stopped already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.stop("a worker of Connect")
     }
 }
 

@@ -3,18 +3,19 @@
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::ports::free_port;
+use milena_programs::process::BackgroundProcess;
 use milena_programs::program::ExternalProgram;
 
 use super::classes::STORAGE;
 
 /// How long a tool may take.
 const TOOL_LIMIT: Duration = Duration::from_secs(90);
-/// How long a node may take to start or to stop.
+/// How long a node may take to start.
 const NODE_LIMIT: Duration = Duration::from_secs(60);
 /// How often a starting node is checked.
 const POLL: Duration = Duration::from_millis(100);
@@ -69,7 +70,7 @@ impl KafkaTools {
 /// A running node of Apache Kafka, broker and controller in one; killed when it is dropped.
 #[derive(Debug)]
 pub struct KafkaNode {
-    child: Child,
+    process: BackgroundProcess,
     /// The address for clients.
     pub address: String,
     /// The data directory.
@@ -135,14 +136,10 @@ impl KafkaNode {
         let log = File::options().create(true).append(true).open(data.with_extension("log"));
         let log = log.map_err(TaskError::context("cannot write Kafka's log"))?;
         let errors = log.try_clone().map_err(TaskError::context("cannot write Kafka's log"))?;
-        let child = tools
-            .service("kafka.Kafka")
-            .arg(data.with_extension("properties"))
-            .stdout(log)
-            .stderr(errors)
-            .spawn()
-            .map_err(TaskError::context("cannot run java"))?;
-        Ok(Self { child, address: format!("127.0.0.1:{port}"), data: data.to_owned() })
+        let mut command = tools.service("kafka.Kafka");
+        command.arg(data.with_extension("properties")).stdout(log).stderr(errors);
+        let process = BackgroundProcess::start(&mut command)?;
+        Ok(Self { process, address: format!("127.0.0.1:{port}"), data: data.to_owned() })
     }
 
     /// Waits until the node listens, which it does once it is ready.
@@ -152,7 +149,7 @@ impl KafkaNode {
     pub fn wait_until_ready(&mut self) -> TaskResult {
         let deadline = Instant::now() + NODE_LIMIT;
         while TcpStream::connect(&self.address).is_err() {
-            let has_ended = self.child.try_wait().is_ok_and(|status| status.is_some());
+            let has_ended = self.process.exit_status().is_ok_and(|status| status.is_some());
             if has_ended || Instant::now() > deadline {
                 let log = fs::read_to_string(self.data.with_extension("log")).unwrap_or_default();
                 return Err(TaskError::new(format!("Apache Kafka did not start:\n{log}")));
@@ -164,47 +161,14 @@ impl KafkaNode {
 
     /// Stops the node gracefully, so that its files need no recovery.
     pub fn stop(mut self) -> TaskResult {
-        terminate(&mut self.child, "Apache Kafka")
+        self.process.stop("Apache Kafka")
     }
 
-    /// Kills the node with SIGKILL and waits for it to exit.
-    ///
-    /// # Errors
-    /// When it has already exited on its own.
+    /// Kills the node with SIGKILL. Fails with its log if it has already exited.
     pub fn kill(mut self) -> TaskResult {
-        let ended = self
-            .child
-            .try_wait()
-            .map_err(TaskError::context("cannot get the state of Apache Kafka"))?;
-        if let Some(status) = ended {
+        self.process.kill_running("Apache Kafka").map_err(|error| {
             let log = fs::read_to_string(self.data.with_extension("log")).unwrap_or_default();
-            return Err(TaskError::new(format!("Apache Kafka ended by itself: {status}\n{log}")));
-        }
-        self.child.kill().map_err(TaskError::context("cannot kill Apache Kafka"))?;
-        self.child.wait().map_err(TaskError::context("cannot wait for Apache Kafka"))?;
-        Ok(())
+            TaskError::new(format!("{error}\n{log}"))
+        })
     }
-}
-
-impl Drop for KafkaNode {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// Stops a process with SIGTERM and waits for it to exit.
-pub fn terminate(child: &mut Child, name: &str) -> TaskResult {
-    ExternalProgram::new("kill", TOOL_LIMIT)
-        .args(["-TERM", &child.id().to_string()])
-        .run_for_stdout()?;
-    let deadline = Instant::now() + NODE_LIMIT;
-    while child.try_wait().is_ok_and(|status| status.is_none()) {
-        if Instant::now() > deadline {
-            return Err(TaskError::new(format!("{name} did not stop")));
-        }
-        std::thread::sleep(POLL);
-    }
-    Ok(())
 }

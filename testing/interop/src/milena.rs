@@ -3,14 +3,10 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::node::{NodeProcess, add_serve_arguments};
-
-const STOP_LIMIT: Duration = Duration::from_secs(60);
-const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 /// A running broker; killed when it is dropped.
 #[derive(Debug)]
@@ -100,29 +96,11 @@ impl MilenaNode {
 
     /// Stops the broker gracefully.
     pub fn stop(mut self) -> TaskResult {
-        self.process.signal("TERM").map_err(TaskError::context("cannot stop the broker"))?;
-        let deadline = Instant::now() + STOP_LIMIT;
-        while self.process.exit_status().is_ok_and(|status| status.is_none()) {
-            if Instant::now() > deadline {
-                return Err(TaskError::new("the broker did not stop"));
-            }
-            std::thread::sleep(POLL_PAUSE);
-        }
-        Ok(())
+        self.process.stop("the broker")
     }
 
-    /// Kills the broker with SIGKILL and waits for it to exit.
-    ///
-    /// # Errors
-    /// When it has already exited on its own, which is a bug.
+    /// Kills the broker with SIGKILL. It is a bug if it has already exited.
     pub fn kill(mut self) -> TaskResult {
-        let ended = self
-            .process
-            .exit_status()
-            .map_err(TaskError::context("cannot get the state of the broker"))?;
-        if let Some(status) = ended {
-            return Err(TaskError::new(format!("the broker ended by itself: {status}")));
-        }
-        self.process.kill().map_err(TaskError::context("cannot kill the broker"))
+        self.process.kill_running("the broker")
     }
 }

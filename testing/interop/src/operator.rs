@@ -1,18 +1,18 @@
 //! Suite `operator`: Kafka's tools on active groups and open transactions.
 
 use std::fs::{self, File};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::process::BackgroundProcess;
 
 use super::classes::{
     CONSUMER, CONSUMER_PERFORMANCE, COPIER, GROUP_LIST, GROUPS, PRODUCER, REPLICA_VERIFICATION,
     TRANSACTIONS, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
 };
 use super::java;
-use super::kafka;
 use super::server::{TestServer, TestedBroker};
 use super::tools::{KafkaToolSession, collapse_whitespace, find_row};
 
@@ -53,17 +53,6 @@ pub fn run(
     session.verifiable()?;
     session.replicas()?;
     session.copier()
-}
-
-/// A tool that runs in the background; killed when it is dropped.
-struct BackgroundTool(Child);
-
-impl Drop for BackgroundTool {
-    fn drop(&mut self) {
-        // It may have been stopped already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 impl KafkaToolSession<'_> {
@@ -157,17 +146,15 @@ impl KafkaToolSession<'_> {
     /// Tests the tools on a group with an active member.
     fn active_group(&mut self, protocol: &str) -> TaskResult {
         let group = format!("at-work-{protocol}");
-        let mut member = BackgroundTool(
+        let mut member = BackgroundProcess::start(
             self.tools
                 .service(CONSUMER)
                 .args(["--bootstrap-server", &self.address, "--topic", "work", "--group", &group])
                 .args(["--from-beginning", "--command-property", "auto.commit.interval.ms=200"])
                 .args(["--command-property", &format!("group.protocol={protocol}")])
                 .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .map_err(TaskError::context("cannot run java"))?,
-        );
+                .stderr(Stdio::null()),
+        )?;
         let expected = format!("{group} work 0 {RECORDS} {RECORDS} 0, console-consumer");
         let name = format!("a {protocol} group at work is described");
         let found = poll_until(&expected, TIMEOUT, || {
@@ -194,7 +181,7 @@ impl KafkaToolSession<'_> {
         let said = self.group(&group, &reset)?;
         let expected = ["Assignments can only be reset if the group", "Stable"];
         self.checks.expect_contains("nor moved", &expected, &said)?;
-        kafka::terminate(&mut member.0, "a console consumer")?;
+        member.stop("a console consumer")?;
         let said = self.group(&group, &["--describe", "--state"])?;
         self.checks.expect_contains("it is empty once its member has left", &["Empty"], &said)
     }
@@ -285,16 +272,14 @@ impl KafkaToolSession<'_> {
         let report = self.files.join("replicas");
         let keeping = || TaskError::context("cannot keep what kafka-replica-verification says");
         let file = File::create(&report).map_err(keeping())?;
-        let _comparing = BackgroundTool(
+        let _comparing = BackgroundProcess::start(
             self.tools
                 .service(REPLICA_VERIFICATION)
                 .args(["--broker-list", &self.address, "--topics-include", "verified"])
                 .args(["--time", "-2", "--report-interval-ms", "200"])
                 .stdout(file)
-                .stderr(Stdio::null())
-                .spawn()
-                .map_err(TaskError::context("cannot run java"))?,
-        );
+                .stderr(Stdio::null()),
+        )?;
         let said = || fs::read_to_string(&report).map_err(keeping());
         let expected = "max lag is 0 for partition verified-0 at offset 1000 among 1 partitions";
         let found = poll_until(expected, TIMEOUT, || {

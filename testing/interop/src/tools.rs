@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::program::ExternalProgram;
 
 use super::classes::{
     API_VERSIONS, CLUSTER, CONFIGS, CONSUMER, DELETE_RECORDS, ELECTION, FEATURES, GROUPS, LOG_DIRS,
@@ -62,13 +63,8 @@ impl<'s> KafkaToolSession<'s> {
         files: &'s std::path::Path,
         checks: &'s mut CheckReporter,
     ) -> Self {
-        Self::with_addresses(
-            tools,
-            server.address(),
-            server.default_replication_factor(),
-            files,
-            checks,
-        )
+        let replicas = server.default_replication_factor();
+        Self::with_addresses(tools, server.address(), replicas, files, checks)
     }
 
     /// Creates a session for this number of brokers at these addresses.
@@ -80,6 +76,10 @@ impl<'s> KafkaToolSession<'s> {
         checks: &'s mut CheckReporter,
     ) -> Self {
         Self { tools, address: addresses.to_owned(), replication_factor: copies, files, checks }
+    }
+
+    fn tool(&self, class: &str) -> ExternalProgram {
+        self.tools.tool(class).args(["--bootstrap-server", &self.address])
     }
 
     /// Runs a tool that must succeed, and returns its stdout and stderr.
@@ -94,12 +94,7 @@ impl<'s> KafkaToolSession<'s> {
         arguments: &[&str],
         input: &str,
     ) -> TaskResult<String> {
-        let words = self
-            .tools
-            .tool(class)
-            .args(["--bootstrap-server", &self.address])
-            .args(arguments)
-            .output_with_input(input)?;
+        let words = self.tool(class).args(arguments).output_with_input(input)?;
         if words.is_success {
             return Ok(words.stdout + &words.stderr);
         }
@@ -112,12 +107,7 @@ impl<'s> KafkaToolSession<'s> {
         class: &str,
         arguments: &[&str],
     ) -> TaskResult<String> {
-        let words = self
-            .tools
-            .tool(class)
-            .args(["--bootstrap-server", &self.address])
-            .args(arguments)
-            .output()?;
+        let words = self.tool(class).args(arguments).output()?;
         if !words.is_success {
             return Ok(words.stdout + &words.stderr);
         }

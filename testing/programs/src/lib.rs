@@ -6,4 +6,5 @@ pub mod node;
 pub mod packages;
 pub mod parallel;
 pub mod ports;
+pub mod process;
 pub mod program;

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader};
+use std::ops::{Deref, DerefMut};
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
+
+use crate::process::BackgroundProcess;
 
 /// Appends `serve` and the settings of a test node: a data directory, a free port on loopback, and
 /// no HTTP. `settings` override them.
@@ -26,7 +29,7 @@ pub struct NodeAddresses {
 
 /// A node's process, killed on drop.
 #[derive(Debug)]
-pub struct NodeProcess(Child);
+pub struct NodeProcess(BackgroundProcess);
 
 impl NodeProcess {
     /// Runs the command of a node without waiting for it.
@@ -36,13 +39,13 @@ impl NodeProcess {
 
     /// As [`Self::spawn`], for a caller that reads the standard output itself, or not at all.
     pub fn spawn_with_output(command: &mut Command, output: impl Into<Stdio>) -> io::Result<Self> {
-        command.stdout(output).spawn().map(Self)
+        command.stdout(output).spawn().map(BackgroundProcess).map(Self)
     }
 
     /// Waits until the node prints that it has started. Returns `None` if it exits first, and on
     /// every later call.
     pub fn wait_until_ready(&mut self) -> Option<NodeAddresses> {
-        let mut lines = BufReader::new(self.0.stdout.take()?).lines().map_while(Result::ok);
+        let mut lines = BufReader::new(self.0.0.stdout.take()?).lines().map_while(Result::ok);
         let mut addresses = NodeAddresses::default();
         loop {
             let line = lines.next()?;
@@ -68,36 +71,18 @@ impl NodeProcess {
         std::thread::spawn(move || lines.for_each(drop));
         Some(addresses)
     }
+}
 
-    pub fn id(&self) -> u32 {
-        self.0.id()
-    }
+impl Deref for NodeProcess {
+    type Target = BackgroundProcess;
 
-    /// Returns the exit status if the process has exited.
-    pub fn exit_status(&mut self) -> io::Result<Option<ExitStatus>> {
-        self.0.try_wait()
-    }
-
-    /// Sends a signal such as `TERM`.
-    pub fn signal(&self, name: &str) -> io::Result<()> {
-        let status =
-            Command::new("kill").args([format!("-{name}"), self.id().to_string()]).status()?;
-        if status.success() { Ok(()) } else { Err(io::Error::other(format!("kill: {status}"))) }
-    }
-
-    /// Sends SIGKILL and waits for the process to exit.
-    ///
-    /// # Errors
-    /// When the signal or the wait fails.
-    pub fn kill(&mut self) -> io::Result<()> {
-        self.0.kill()?;
-        self.0.wait().map(drop)
+    fn deref(&self) -> &BackgroundProcess {
+        &self.0
     }
 }
 
-impl Drop for NodeProcess {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.kill();
+impl DerefMut for NodeProcess {
+    fn deref_mut(&mut self) -> &mut BackgroundProcess {
+        &mut self.0
     }
 }

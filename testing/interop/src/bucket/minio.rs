@@ -1,11 +1,12 @@
 //! A MinIO server on the loopback interface, with one bucket.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use milena_programs::check::{TaskError, TaskResult, poll_until};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::process::BackgroundProcess;
 use milena_programs::{packages, ports};
 
 pub const BUCKET: &str = "logs";
@@ -14,7 +15,7 @@ pub const SECRET: &str = "minio-secret-key";
 
 /// The server's process, killed on drop.
 pub struct Minio {
-    process: Child,
+    _process: BackgroundProcess,
     pub address: String,
     /// The directory of the bucket, which has a directory for each object.
     pub bucket: PathBuf,
@@ -35,7 +36,7 @@ impl Minio {
             .stdout(Stdio::null())
             .spawn()
             .map_err(TaskError::context("cannot start MinIO"))?;
-        let minio = Self { process, address, bucket };
+        let minio = Self { _process: BackgroundProcess(process), address, bucket };
         let connect = || {
             let connected = std::net::TcpStream::connect(&minio.address);
             connected.map(|_| String::new()).map_err(TaskError::context("MinIO does not listen"))
@@ -44,12 +45,5 @@ impl Minio {
             failure if failure.is_empty() => Ok(minio),
             failure => Err(TaskError::new(failure)),
         }
-    }
-}
-
-impl Drop for Minio {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

@@ -3,12 +3,13 @@
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::node::NodeProcess;
 
 /// How long a node may take to start or to reject its configuration.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -18,7 +19,7 @@ pub type ResolvedSettings = Vec<(String, String)>;
 
 /// A node that was started; killed when it is dropped.
 pub struct StartedNode {
-    child: Child,
+    process: NodeProcess,
     screen: Receiver<String>,
     log: std::path::PathBuf,
 }
@@ -53,23 +54,17 @@ impl StartedNode {
             fs::write(&path, lines.concat()).map_err(making())?;
             command.arg("--config").arg(path);
         }
-        let mut child = command
-            // Kafka has no HTTP, so its configurations set no port for it.
-            .args(["--set", "http.listeners=", "--log-level", "warn"])
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(File::create(&log).map_err(making())?)
-            .spawn()
-            .map_err(TaskError::context(format!("cannot run {}", place.binary.display())))?;
-        let (say, screen) = mpsc::channel();
-        if let Some(out) = child.stdout.take() {
-            std::thread::spawn(move || {
-                // The whole output is read, so that the node never writes to a closed pipe.
-                let lines = BufReader::new(out).lines().map_while(Result::ok);
-                lines.for_each(|line| drop(say.send(line)));
-            });
-        }
-        Ok(Self { child, screen, log })
+        // Kafka has no HTTP, so its configurations set no port for it.
+        command.args(["--set", "http.listeners=", "--log-level", "warn"]);
+        command.stdin(Stdio::null()).stderr(File::create(&log).map_err(making())?);
+        let running = || TaskError::context(format!("cannot run {}", place.binary.display()));
+        let (output, writer) = std::io::pipe().map_err(running())?;
+        let process = NodeProcess::spawn_with_output(&mut command, writer).map_err(running())?;
+        let (sender, screen) = mpsc::channel();
+        // The whole output is read, so that the node never writes to a closed pipe.
+        let lines = BufReader::new(output).lines().map_while(Result::ok);
+        std::thread::spawn(move || lines.for_each(|line| drop(sender.send(line))));
+        Ok(Self { process, screen, log })
     }
 
     /// Waits until the node serves.
@@ -100,8 +95,8 @@ impl StartedNode {
             return Err(TaskError::new(format!("the node started: {line}")));
         }
         let ended = self
-            .child
-            .try_wait()
+            .process
+            .exit_status()
             .map_err(TaskError::context("cannot get the state of the node"))?;
         if ended.is_some_and(|status| status.success()) {
             return Err(TaskError::new("the node ended without an error"));
@@ -111,13 +106,5 @@ impl StartedNode {
 
     fn log_text(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
-    }
-}
-
-impl Drop for StartedNode {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

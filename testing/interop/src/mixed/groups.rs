@@ -1,8 +1,9 @@
 //! Tests groups whose coordinator moves between nodes of both kinds, including when one is killed.
 
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::process::BackgroundProcess;
 
 use super::cluster::MixedCluster;
 use super::partitions::{expect_all_in_sync, move_leadership};
@@ -39,15 +40,7 @@ struct GroupFailover<'g, 'c> {
 /// A member of a group; killed when it is dropped.
 struct ConsoleGroupMember {
     group: String,
-    process: Child,
-}
-
-impl Drop for ConsoleGroupMember {
-    fn drop(&mut self) {
-        // It may have exited on its own, which the checks detect.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+    _process: BackgroundProcess,
 }
 
 impl GroupFailover<'_, '_> {
@@ -94,7 +87,7 @@ impl GroupFailover<'_, '_> {
             .stderr(Stdio::null())
             .spawn()
             .map_err(TaskError::context("cannot run java"))?;
-        Ok(ConsoleGroupMember { group: group.to_owned(), process })
+        Ok(ConsoleGroupMember { group: group.to_owned(), _process: BackgroundProcess(process) })
     }
 
     /// Sends records, with Kafka's producer.

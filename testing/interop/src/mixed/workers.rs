@@ -2,10 +2,11 @@
 //! over between nodes of both kinds.
 
 use std::io::{BufRead, BufReader, Lines, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::process::{ChildStdin, ChildStdout, Stdio};
 
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
+use milena_programs::process::BackgroundProcess;
 
 use super::cluster::{IDS, MixedCluster};
 use super::partitions::expect_all_in_sync;
@@ -30,7 +31,7 @@ pub fn run(cluster: &mut MixedCluster<'_>, place: &TestEnvironment) -> TaskResul
         return Err(TaskError::new("java has no pipes"));
     };
     let lines = BufReader::new(output).lines();
-    let mut workers = Workers { process, input, lines };
+    let mut workers = Workers { _process: BackgroundProcess(process), input, lines };
     workers.check(cluster, None, "at first")?;
     for (leader, coordinator) in [(1, 2), (2, 1)] {
         let (leads, coordinates) = (cluster.kind(leader)?, cluster.kind(coordinator)?);
@@ -56,7 +57,7 @@ pub fn run(cluster: &mut MixedCluster<'_>, place: &TestEnvironment) -> TaskResul
 
 /// The program with the members of both groups; killed when it is dropped.
 struct Workers {
-    process: Child,
+    _process: BackgroundProcess,
     input: ChildStdin,
     lines: Lines<BufReader<ChildStdout>>,
 }
@@ -80,13 +81,5 @@ impl Workers {
             cluster.checks.take_line(&line);
         }
         Err(TaskError::new(format!("the workers failed: {name}")))
-    }
-}
-
-impl Drop for Workers {
-    fn drop(&mut self) {
-        // It may have exited on its own, which the checks detect.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

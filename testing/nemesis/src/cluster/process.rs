@@ -9,9 +9,10 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use milena_programs::process::BackgroundProcess;
 use rustix::process::{Pid, Signal};
 
 /// The interval at which a new process is polled until it has exec'd.
@@ -20,7 +21,7 @@ const EXEC_POLL: Duration = Duration::from_micros(200);
 /// A child process, killed on drop.
 #[derive(Debug)]
 pub struct ChildProcess {
-    child: Child,
+    child: BackgroundProcess,
 }
 
 impl ChildProcess {
@@ -29,7 +30,7 @@ impl ChildProcess {
         let out = File::options().create(true).append(true).open(log)?;
         let mut command = with_parent_death_signal(program)?;
         command.stdin(Stdio::null()).stderr(out.try_clone()?).stdout(out);
-        Ok(Self { child: command.spawn()? })
+        Ok(Self { child: BackgroundProcess(command.spawn()?) })
     }
 
     /// Returns the process id.
@@ -56,7 +57,7 @@ impl ChildProcess {
     /// # Errors
     /// When the process's status cannot be queried.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
-        self.child.try_wait()
+        self.child.exit_status()
     }
 
     /// Sends SIGKILL and waits for the process to exit.
@@ -64,9 +65,7 @@ impl ChildProcess {
     /// # Errors
     /// When the kill or the wait fails.
     pub fn kill(&mut self) -> io::Result<()> {
-        self.child.kill()?;
-        self.child.wait()?;
-        Ok(())
+        self.child.kill()
     }
 
     /// Suspends the process with SIGSTOP.
@@ -114,13 +113,6 @@ impl ChildProcess {
         let id = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         let id = id.ok_or_else(|| io::Error::other("no such process"))?;
         Ok(rustix::process::kill_process(id, signal)?)
-    }
-}
-
-impl Drop for ChildProcess {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.kill();
     }
 }
 
