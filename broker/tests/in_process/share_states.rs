@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use milena_broker::api::Broker;
 use milena_broker::server::{Node, NodeEnvironment};
 use milena_broker::settings::{Config, ConfigSources, Secret};
@@ -83,13 +84,7 @@ fn start(config: Config) -> RunningNode {
         let node = runtime.block_on(node).unwrap();
         let controller = node.broker().controllers.local.clone();
         started.send(Arc::clone(node.broker())).unwrap();
-        let stopped = || {
-            let stopped = ends(reported.clone(), NodeEnd::Stop);
-            async move {
-                stopped.await;
-                Ok(())
-            }
-        };
+        let stopped = || ends(reported.clone(), NodeEnd::Stop).map(Ok);
         runtime.block_on(async {
             tokio::select! {
                 served = node.serve_until(stopped, |_| {}) => served.unwrap(),

@@ -30,29 +30,15 @@ use milena_protocol::message::Message;
 
 use crate::cases::Names;
 use crate::cases::records::{fetch, produce};
-use crate::node::{RunningNode, frame};
+use crate::node::{RunningNode, frame, new_topic};
 use crate::response::text;
 
 fn create(node: &RunningNode, names: &[&str]) -> Vec<Names> {
-    let topic = |name: &&str| CreateTopicsTopic {
-        name: (*name).into(),
-        num_partitions: 2,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let topics = names.iter().map(topic).collect();
-    let request = CreateTopicsRequest { topics, timeout_ms: 10_000, validate_only: false };
-    let made = node.admin().ask(7, &request);
-    assert!(made.topics.iter().all(|topic| topic.error_code.is_none()), "{made:?}");
-    made.topics
-        .into_iter()
-        .map(|topic| Names {
-            name: topic.name,
-            topic_id: topic.topic_id,
-            readers: Text::default(),
-            sharers: Text::default(),
-        })
-        .collect()
+    names.iter().zip(node.create_topics(names, 2)).map(|(name, id)| topic_names(name, id)).collect()
+}
+
+fn topic_names(name: &str, topic_id: Uuid) -> Names {
+    Names { name: name.into(), topic_id, readers: Text::default(), sharers: Text::default() }
 }
 
 /// A client must not be able to depose the active controller.
@@ -165,12 +151,7 @@ fn a_consumer_moves_no_high_watermark() {
         CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
     let made = node.admin().ask(7, &request).topics.remove(0);
     assert!(made.error_code.is_none(), "{made:?}");
-    let topic = Names {
-        name: made.name,
-        topic_id: made.topic_id,
-        readers: Text::default(),
-        sharers: Text::default(),
-    };
+    let topic = topic_names(&made.name, made.topic_id);
     let produced = node.admin().ask(12, &produce(&topic, None));
     assert!(produced.responses[0].partition_responses[0].error_code.is_none(), "{produced:?}");
     let partition = node.broker.replicas.leading(&topic.topic_id, PartitionIndex(0)).unwrap();
@@ -284,12 +265,7 @@ fn regular_expressions_match_no_hidden_topics() {
 fn forwarded_requests_are_decided_for_their_clients() {
     let node = RunningNode::start();
     node.allow("creator", &[(AclOperation::Create, AclResourceType::Cluster)]);
-    let topic = CreateTopicsTopic {
-        name: "forwarded".into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
+    let topic = new_topic("forwarded", 1);
     let request =
         CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: true };
     let envelope = |user: &str, address: &'static [u8], request_data| EnvelopeRequest {

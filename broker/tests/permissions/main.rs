@@ -18,7 +18,6 @@ use milena_protocol::api::add_partitions_to_txn::{
 };
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::api::create_delegation_token::CreateDelegationTokenRequest;
-use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -96,16 +95,7 @@ fn includes(given: Permission, needed: Permission) -> bool {
 fn prepare(node: &RunningNode) -> Names {
     node.begin_coordinators();
     let admin = node.admin();
-    let topic = |name: &str| CreateTopicsTopic {
-        name: name.into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let topics = vec![topic(EXISTING), topic(OFFSET_TOPIC)];
-    let request = CreateTopicsRequest { topics, timeout_ms: 10_000, validate_only: false };
-    let made = admin.ask(7, &request);
-    assert!(made.topics.iter().all(|topic| topic.error_code.is_none()), "{made:?}");
+    let topic_ids = node.create_topics(&[EXISTING, OFFSET_TOPIC], 1);
 
     let request = InitProducerIdRequest {
         transactional_id: Some(EXISTING.into()),
@@ -152,7 +142,7 @@ fn prepare(node: &RunningNode) -> Names {
     for response in responses {
         assert_eq!(errors(&response), BTreeSet::new(), "{response}");
     }
-    let names = existing(made.topics[0].topic_id);
+    let names = existing(topic_ids[0]);
     let altered = admin.ask(0, &share_groups::alteration(&names));
     assert!(altered.responses[0].partitions[0].error_code.is_none(), "{altered:?}");
     names

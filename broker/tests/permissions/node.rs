@@ -16,10 +16,12 @@ use milena_broker::server::{Node, NodeEnvironment};
 use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_protocol::acl::{AclPatternType, AclPermission};
+use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::header::{RequestHeader, ResponseHeader};
 use milena_protocol::api::{Request, request_header_version, response_header_version};
 use milena_protocol::codec::{Reader, Writer};
+use milena_protocol::ids::Uuid;
 use milena_protocol::message::Message;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
 use tokio::runtime::{Builder, Runtime};
@@ -80,6 +82,15 @@ impl RunningNode {
         self.user("admin")
     }
 
+    /// Creates topics with one replica of each partition, and returns their ids.
+    pub fn create_topics(&self, names: &[&str], partitions: i32) -> Vec<Uuid> {
+        let topics = names.iter().map(|name| new_topic(name, partitions)).collect();
+        let request = CreateTopicsRequest { topics, timeout_ms: 10_000, validate_only: false };
+        let created = self.admin().ask(7, &request).topics;
+        assert!(created.iter().all(|topic| topic.error_code.is_none()), "{created:?}");
+        created.iter().map(|topic| topic.topic_id).collect()
+    }
+
     /// Creates the topics of the coordinators, as the first client that looks for them does.
     pub fn begin_coordinators(&self) {
         for key_type in [0, 1] {
@@ -111,6 +122,11 @@ impl RunningNode {
         let add = move |_: &Controller, _| ControllerDecision { records, response: () };
         self.runtime.block_on(self.broker.controllers.local.call(add)).unwrap();
     }
+}
+
+pub fn new_topic(name: &str, num_partitions: i32) -> CreateTopicsTopic {
+    let name = name.into();
+    CreateTopicsTopic { name, num_partitions, replication_factor: 1, ..Default::default() }
 }
 
 /// Builds an ACL that allows an operation.

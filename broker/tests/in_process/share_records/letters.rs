@@ -20,8 +20,8 @@ type Letter = (BTreeMap<String, String>, Option<String>, Option<String>);
 
 /// A node with dead letters, and a group that names their topic.
 async fn start(group: &str, settings: &[&str]) -> QueueNode {
-    let node = QueueNode::start(settings).await;
-    configure(&node.servers(), group, "share.auto.offset.reset", "earliest").await;
+    let node = QueueNode::with_group(group, settings).await;
+
     configure(&node.servers(), group, "errors.deadletterqueue.topic.name", LETTERS).await;
     node
 }
@@ -100,11 +100,9 @@ async fn letters_wait_until_their_topic_is_fit_for_them() {
     node.produce(2).await;
     let mut member = node.join("waiting", "one").await;
     respond(&mut member, REJECT).await;
-    let QueueNode { node, _directory: directory, .. } = node;
-    node.stop().unwrap();
+    let node = node.restart().await;
 
     // The next leader knows that they have not been dead-lettered.
-    let node = QueueNode::start_in(directory, &[]).await;
     let mut member = node.join("waiting", "one").await;
     assert_eq!(member.look().await, []);
     node.client().await.topic(LETTERS, true).await.unwrap();
@@ -131,10 +129,8 @@ async fn letters_that_a_broker_has_left_need_no_member() {
     node.produce(2).await;
     let mut member = node.join("gone", "one").await;
     respond(&mut member, REJECT).await;
-    let QueueNode { node, _directory: directory, .. } = node;
-    node.stop().unwrap();
+    let node = node.restart().await;
 
-    let node = QueueNode::start_in(directory, &[]).await;
     node.client().await.topic(LETTERS, true).await.unwrap();
     let enable = "errors.deadletterqueue.group.enable";
     configure_resource(&node.servers(), (TOPICS, LETTERS), enable, "true").await;

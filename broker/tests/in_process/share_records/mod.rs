@@ -23,7 +23,7 @@ const TOPIC: &str = "jobs";
 struct QueueNode {
     node: EmbeddedNode,
     producer: Producer,
-    _directory: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl QueueNode {
@@ -38,7 +38,19 @@ impl QueueNode {
         let client = Client::connect(ClientOptions::new(node.bootstrap_servers())).await.unwrap();
         client.topic(TOPIC, true).await.unwrap();
         let producer = Producer::new(client, ProducerOptions::default());
-        Self { node, producer, _directory: directory }
+        Self { node, producer, directory }
+    }
+
+    /// Starts a node on which a new group reads from the first record.
+    async fn with_group(group: &str, settings: &[&str]) -> Self {
+        let node = Self::start(settings).await;
+        configure(&node.servers(), group, "share.auto.offset.reset", "earliest").await;
+        node
+    }
+
+    async fn restart(self) -> Self {
+        self.node.stop().unwrap();
+        Self::start_in(self.directory, &[]).await
     }
 
     fn servers(&self) -> String {
@@ -68,8 +80,8 @@ impl QueueNode {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_record_goes_to_one_member_until_it_is_accepted() {
-    let node = QueueNode::start(&[]).await;
-    configure(&node.servers(), "workers", "share.auto.offset.reset", "earliest").await;
+    let node = QueueNode::with_group("workers", &[]).await;
+
     node.produce(10).await;
     let mut one = node.join("workers", "one").await;
     let mut other = node.join("workers", "other").await;
@@ -130,8 +142,8 @@ async fn fetches_and_acknowledgements_count_in_one_session() {
 /// A crashed consumer's records are released without waiting for their locks to expire.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_free_when_a_connection_or_a_session_ends() {
-    let node = QueueNode::start(&[]).await;
-    configure(&node.servers(), "crashing", "share.auto.offset.reset", "earliest").await;
+    let node = QueueNode::with_group("crashing", &[]).await;
+
     node.produce(3).await;
     let mut one = node.join("crashing", "one").await;
     assert_eq!(one.fetch().await, [(0, 2, 1)]);
@@ -152,9 +164,9 @@ async fn records_are_free_when_a_connection_or_a_session_ends() {
 /// A hung consumer loses its records, while a slow one can keep them.
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_end_and_can_be_renewed() {
-    let node = QueueNode::start(&["group.share.min.record.lock.duration.ms=1000"]).await;
+    let node =
+        QueueNode::with_group("slow", &["group.share.min.record.lock.duration.ms=1000"]).await;
     let servers = node.servers();
-    configure(&servers, "slow", "share.auto.offset.reset", "earliest").await;
     configure(&servers, "slow", "share.record.lock.duration.ms", "1000").await;
     node.produce(2).await;
     let mut one = node.join("slow", "one").await;
@@ -181,8 +193,8 @@ async fn locks_end_and_can_be_renewed() {
 /// A record that no consumer can process is abandoned without its neighbours.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_poison_record_is_given_up_alone() {
-    let node = QueueNode::start(&[]).await;
-    configure(&node.servers(), "poisoned", "share.auto.offset.reset", "earliest").await;
+    let node = QueueNode::with_group("poisoned", &[]).await;
+
     node.produce(4).await;
     let mut member = node.join("poisoned", "one").await;
     let mut seen = Vec::new();
@@ -202,9 +214,8 @@ async fn a_poison_record_is_given_up_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_record_does_not_stop_the_others() {
-    let node = QueueNode::start(&[]).await;
+    let node = QueueNode::with_group("busy", &[]).await;
     let servers = node.servers();
-    configure(&servers, "busy", "share.auto.offset.reset", "earliest").await;
     configure(&servers, "busy", "share.partition.max.record.locks", "100").await;
     for _ in 0..10 {
         node.produce(50).await;
@@ -234,18 +245,15 @@ async fn a_restart_changes_nothing_for_a_group() {
     // The group starts with the next record, although there is none yet.
     assert_eq!(member.look().await, []);
     while member.stored_start().await != Offset(5) {}
-    let QueueNode { node, _directory: directory, .. } = node;
-    node.stop().unwrap();
+    let node = node.restart().await;
     drop(member);
-    let node = QueueNode::start_in(directory, &[]).await;
     node.produce(2).await;
     let mut member = node.join("lasting", "one").await;
     assert_eq!(member.fetch().await, [(5, 6, 1)]);
     assert_eq!(member.acknowledge(&[(5, 6, &[ACCEPT, RELEASE])]).await, ErrorCode::NONE);
 
-    let QueueNode { node, _directory: directory, .. } = node;
-    node.stop().unwrap();
-    let node = QueueNode::start_in(directory, &[]).await;
+    let node = node.restart().await;
+
     let mut member = node.join("lasting", "other").await;
     assert_eq!(member.fetch().await, [(6, 6, 2)]);
 }
@@ -253,8 +261,8 @@ async fn a_restart_changes_nothing_for_a_group() {
 /// Consumers must not wait for deleted records.
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_records_are_passed() {
-    let node = QueueNode::start(&[]).await;
-    configure(&node.servers(), "late", "share.auto.offset.reset", "earliest").await;
+    let node = QueueNode::with_group("late", &[]).await;
+
     node.produce(5).await;
     node.produce(5).await;
     let mut member = node.join("late", "one").await;

@@ -23,7 +23,9 @@ use milena_protocol::api::offset_fetch::{
 };
 use milena_protocol::api::sync_group::SyncGroupRequest;
 
-use super::{Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Rejection, TOPIC, TRANSACTION};
+use super::{
+    Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Rejection, TOPIC, TRANSACTION, heartbeat,
+};
 use crate::response::error;
 
 /// As [`super::cases`].
@@ -75,27 +77,14 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             let (describe_group, describe_topic) = ([(Describe, Group)], [(Describe, Topic)]);
             let place = "topics.partitions.error_code";
             let in_group = "groups.topics.partitions.error_code";
+            let named_topics = |case: Case, of_group, of_topic| {
+                case.needs(&describe_group, of_group, GROUP).needs(&describe_topic, of_topic, TOPIC)
+            };
             vec![
-                Case::new(1, first).needs(&describe_group, place, GROUP).needs(
-                    &describe_topic,
-                    place,
-                    TOPIC,
-                ),
-                Case::new(7, first).needs(&describe_group, "error_code", GROUP).needs(
-                    &describe_topic,
-                    place,
-                    TOPIC,
-                ),
-                Case::new(9, named).needs(&describe_group, "groups.error_code", GROUP).needs(
-                    &describe_topic,
-                    in_group,
-                    TOPIC,
-                ),
-                Case::new(10, named).needs(&describe_group, "groups.error_code", GROUP).needs(
-                    &describe_topic,
-                    in_group,
-                    TOPIC,
-                ),
+                named_topics(Case::new(1, first), place, place),
+                named_topics(Case::new(7, first), "error_code", place),
+                named_topics(Case::new(9, named), "groups.error_code", in_group),
+                named_topics(Case::new(10, named), "groups.error_code", in_group),
                 Case::new(9, move |names| group(names, None))
                     .when("for all topics")
                     .needs(&describe_group, "groups.error_code", GROUP)
@@ -111,16 +100,13 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 }
             };
             let (group, transaction) = ([(Describe, Group)], [(Describe, TransactionalId)]);
+            let in_list = "coordinators.error_code";
             vec![
                 Case::new(3, request(0)).when("of a group").needs(&group, "error_code", GROUP),
-                Case::new(4, request(0)).when("of a group").needs(
-                    &group,
-                    "coordinators.error_code",
-                    GROUP,
-                ),
+                Case::new(4, request(0)).when("of a group").needs(&group, in_list, GROUP),
                 Case::new(4, request(1)).when("of a transactional id").needs(
                     &transaction,
-                    "coordinators.error_code",
+                    in_list,
                     TRANSACTION,
                 ),
             ]
@@ -202,12 +188,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 topic_partitions: Some(Vec::new()),
                 ..Default::default()
             };
-            vec![
-                Case::new(1, request)
-                    .needs(&[(Read, Group)], "error_code", GROUP)
-                    .needs(&[(Describe, Topic)], "error_code", TOPIC)
-                    .destroys(),
-            ]
+            vec![heartbeat(request).destroys()]
         }
         ApiKey::ConsumerGroupDescribe => {
             let request = |names: &Names| ConsumerGroupDescribeRequest {

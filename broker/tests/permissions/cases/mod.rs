@@ -14,8 +14,8 @@ mod users;
 
 use std::fmt::Debug;
 
-use milena_broker::access::AclOperation::{ClusterAction, Describe};
-use milena_broker::access::AclResourceType::Cluster;
+use milena_broker::access::AclOperation::{ClusterAction, Describe, Read};
+use milena_broker::access::AclResourceType::{Cluster, Group, Topic};
 use milena_broker::api::api_table::ServedApi;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
@@ -112,6 +112,14 @@ impl Case {
     }
 }
 
+/// The heartbeat of a member that subscribes to the topic.
+fn heartbeat<R: Request<Response: Debug> + 'static>(
+    request: impl Fn(&Names) -> R + 'static,
+) -> Case {
+    let case = Case::new(1, request).needs(&[(Read, Group)], "error_code", GROUP);
+    case.needs(&[(Describe, Topic)], "error_code", TOPIC)
+}
+
 /// A request between nodes. It is malformed or from another cluster, so that it changes nothing.
 fn node<R: Request<Response: Debug> + 'static>() -> Vec<Case> {
     let needs = [(ClusterAction, Cluster)];
@@ -143,101 +151,16 @@ pub fn named_cases(api: &ServedApi) -> (String, Vec<Case>) {
 
 /// Returns the requests that test an API's permissions; none for an API that is not served.
 pub fn cases(api: ApiKey) -> Vec<Case> {
-    match api {
-        ApiKey::Produce
-        | ApiKey::Fetch
-        | ApiKey::ListOffsets
-        | ApiKey::DeleteRecords
-        | ApiKey::OffsetForLeaderEpoch
-        | ApiKey::DescribeProducers => records::cases(api),
-        ApiKey::Metadata
-        | ApiKey::CreateTopics
-        | ApiKey::DeleteTopics
-        | ApiKey::DescribeConfigs
-        | ApiKey::AlterConfigs
-        | ApiKey::IncrementalAlterConfigs
-        | ApiKey::CreatePartitions
-        | ApiKey::DescribeTopicPartitions => topics::cases(api),
-        ApiKey::OffsetCommit
-        | ApiKey::OffsetFetch
-        | ApiKey::FindCoordinator
-        | ApiKey::JoinGroup
-        | ApiKey::Heartbeat
-        | ApiKey::LeaveGroup
-        | ApiKey::SyncGroup
-        | ApiKey::DescribeGroups
-        | ApiKey::ListGroups
-        | ApiKey::DeleteGroups
-        | ApiKey::OffsetDelete
-        | ApiKey::ConsumerGroupHeartbeat
-        | ApiKey::ConsumerGroupDescribe => groups::cases(api),
-        ApiKey::ShareGroupHeartbeat
-        | ApiKey::ShareGroupDescribe
-        | ApiKey::ShareFetch
-        | ApiKey::ShareAcknowledge
-        | ApiKey::DescribeShareGroupOffsets
-        | ApiKey::AlterShareGroupOffsets
-        | ApiKey::DeleteShareGroupOffsets => share_groups::cases(api),
-        ApiKey::InitProducerId
-        | ApiKey::AddPartitionsToTxn
-        | ApiKey::AddOffsetsToTxn
-        | ApiKey::EndTxn
-        | ApiKey::WriteTxnMarkers
-        | ApiKey::TxnOffsetCommit
-        | ApiKey::DescribeTransactions
-        | ApiKey::ListTransactions => transactions::cases(api),
-        ApiKey::SaslHandshake
-        | ApiKey::SaslAuthenticate
-        | ApiKey::DescribeAcls
-        | ApiKey::CreateAcls
-        | ApiKey::DeleteAcls
-        | ApiKey::CreateDelegationToken
-        | ApiKey::RenewDelegationToken
-        | ApiKey::ExpireDelegationToken
-        | ApiKey::DescribeDelegationToken
-        | ApiKey::DescribeClientQuotas
-        | ApiKey::AlterClientQuotas
-        | ApiKey::DescribeUserScramCredentials
-        | ApiKey::AlterUserScramCredentials => users::cases(api),
-        ApiKey::ApiVersions
-        | ApiKey::AlterReplicaLogDirs
-        | ApiKey::DescribeLogDirs
-        | ApiKey::ElectLeaders
-        | ApiKey::AlterPartitionReassignments
-        | ApiKey::ListPartitionReassignments
-        | ApiKey::Vote
-        | ApiKey::BeginQuorumEpoch
-        | ApiKey::EndQuorumEpoch
-        | ApiKey::FetchSnapshot
-        | ApiKey::UpdateRaftVoter
-        | ApiKey::AlterPartition
-        | ApiKey::Envelope
-        | ApiKey::BrokerRegistration
-        | ApiKey::BrokerHeartbeat
-        | ApiKey::AllocateProducerIds
-        | ApiKey::ControllerRegistration
-        | ApiKey::AssignReplicasToDirs
-        | ApiKey::DescribeQuorum
-        | ApiKey::UpdateFeatures
-        | ApiKey::UnregisterBroker
-        | ApiKey::AddRaftVoter
-        | ApiKey::RemoveRaftVoter
-        | ApiKey::ListConfigResources
-        | ApiKey::UnregisterController
-        | ApiKey::GetTelemetrySubscriptions
-        | ApiKey::PushTelemetry
-        | ApiKey::DescribeCluster => cluster::cases(api),
-        ApiKey::InitializeShareGroupState
-        | ApiKey::ReadShareGroupState
-        | ApiKey::WriteShareGroupState
-        | ApiKey::DeleteShareGroupState
-        | ApiKey::ReadShareGroupStateSummary => share_states::cases(api),
-        ApiKey::StreamsGroupHeartbeat
-        | ApiKey::StreamsGroupDescribe
-        | ApiKey::StreamsGroupTopologyDescriptionUpdate => streams_groups::cases(api),
-        ApiKey::LeaderAndIsr
-        | ApiKey::StopReplica
-        | ApiKey::UpdateMetadata
-        | ApiKey::ControlledShutdown => Vec::new(),
-    }
+    let areas = [
+        cluster::cases,
+        groups::cases,
+        records::cases,
+        share_groups::cases,
+        share_states::cases,
+        streams_groups::cases,
+        topics::cases,
+        transactions::cases,
+        users::cases,
+    ];
+    areas.into_iter().flat_map(|cases| cases(api)).collect()
 }

@@ -22,7 +22,7 @@ use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 
-use super::{Case, GROUP, Names, PARTITION, Rejection, TOPIC};
+use super::{Case, GROUP, Names, PARTITION, Rejection, TOPIC, heartbeat};
 use crate::node::Client;
 use crate::response::error;
 
@@ -79,12 +79,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 subscribed_topic_names: Some(vec![names.name.clone()]),
                 ..Default::default()
             };
-            vec![
-                Case::new(1, request)
-                    .needs(&[(Read, Group)], "error_code", GROUP)
-                    .needs(&[(Describe, Topic)], "error_code", TOPIC)
-                    .destroys(),
-            ]
+            vec![heartbeat(request).destroys()]
         }
         ApiKey::ShareFetch => {
             vec![Case::new(1, first_fetch).needs(&[(Read, Group)], "error_code", GROUP).needs(

@@ -9,7 +9,7 @@ use milena_protocol::api::streams_group_heartbeat::{
 };
 use milena_protocol::api::streams_group_topology_description_update as topology_update;
 
-use super::{Case, GROUP, Names, Rejection, TOPIC};
+use super::{Case, GROUP, Names, Rejection, heartbeat};
 
 /// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
@@ -27,9 +27,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 ..Default::default()
             };
             vec![
-                Case::new(1, request)
-                    .needs(&[(Read, Group)], "error_code", GROUP)
-                    .needs(&[(Describe, Topic)], "error_code", TOPIC)
+                heartbeat(request)
                     // Which internal topics are missing, and why, is in the status of the group.
                     .or(&[(Create, Cluster), (Create, Topic)], Rejection::Errors(Vec::new())),
             ]

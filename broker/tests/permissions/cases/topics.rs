@@ -7,7 +7,7 @@ use milena_broker::access::AclResourceType::{Cluster, Group, Topic};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResource};
 use milena_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
-use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
+use milena_protocol::api::create_topics::CreateTopicsRequest;
 use milena_protocol::api::delete_topics::{DeleteTopicsRequest, DeleteTopicsTopic};
 use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use milena_protocol::api::describe_topic_partitions::{
@@ -20,6 +20,7 @@ use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::codec::Text;
 
 use super::{CLUSTER, Case, GROUP, Names, Rejection, TOPIC};
+use crate::node::new_topic;
 use crate::response::error;
 
 /// As [`super::cases`].
@@ -57,12 +58,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
         }
         ApiKey::CreateTopics => {
             let request = |names: &Names| CreateTopicsRequest {
-                topics: vec![CreateTopicsTopic {
-                    name: names.name.clone(),
-                    num_partitions: 1,
-                    replication_factor: 1,
-                    ..Default::default()
-                }],
+                topics: vec![new_topic(&names.name, 1)],
                 timeout_ms: 1_000,
                 validate_only: true,
             };

@@ -24,6 +24,23 @@ use milena_replication::replicas::partition::{NotAcknowledged, ProduceError};
 const DURABLE: (&str, &str) = ("flush.messages", "1");
 const MIN_TWO: (&str, &str) = ("min.insync.replicas", "2");
 
+fn have_replicas(cluster: &ReplicationCluster, nodes: &[i32], isr: Option<&[i32]>) {
+    let of = |nodes: &[i32]| nodes.iter().copied().map(NodeId).collect::<Vec<_>>();
+    cluster.change(PartitionChangeRecord {
+        replicas: Some(of(nodes)),
+        isr: isr.map(of),
+        directories: Some(vec![Uuid::UNASSIGNED_DIRECTORY; nodes.len()]),
+        ..Default::default()
+    });
+}
+
+/// A cluster whose first record is acknowledged.
+async fn with_record(configs: &[(&str, &str)]) -> ReplicationCluster {
+    let cluster = ReplicationCluster::new(configs);
+    cluster.produce(1, "first").await;
+    cluster
+}
+
 async fn is_copied(cluster: &ReplicationCluster, nodes: &[i32]) {
     let ends = || nodes.iter().map(|node| cluster.ends(*node)).collect::<Vec<_>>();
     let what = || format!("all logs end and are acknowledged at the same offset: {:?}", ends());
@@ -96,8 +113,7 @@ async fn a_stuck_lock_holds_up_only_its_partition() {
 /// A deposed leader must not keep and serve records that no other replica has.
 #[tokio::test(start_paused = true)]
 async fn what_the_next_leader_does_not_have_is_cut_off() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "kept").await;
+    let cluster = with_record(&[]).await;
     cluster.cut_off(1);
     cluster.append(1, "lost", 1);
     cluster.append(1, "lost too", 1);
@@ -116,8 +132,7 @@ async fn what_the_next_leader_does_not_have_is_cut_off() {
 /// next leader kept.
 #[tokio::test(start_paused = true)]
 async fn an_epoch_in_which_nothing_was_written_does_no_harm() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "kept").await;
+    let cluster = with_record(&[]).await;
     is_copied(&cluster, &[1, 2, 3]).await;
     cluster.cut_off(2);
     cluster.append(1, "kept though not acknowledged", 1);
@@ -167,8 +182,7 @@ async fn a_new_leader_lets_a_producer_retry_its_first_gap() {
 /// Producers must not wait for a former leader until they time out.
 #[tokio::test(start_paused = true)]
 async fn requests_to_a_deposed_leader_are_rejected() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
+    let cluster = with_record(&[]).await;
     cluster.cut_off(2);
     cluster.cut_off(3);
     let placed = cluster.append(1, "second", -1);
@@ -193,8 +207,7 @@ async fn requests_to_a_deposed_leader_are_rejected() {
 /// partitions.
 #[tokio::test(start_paused = true)]
 async fn what_was_cut_off_is_not_acknowledged_by_what_took_its_place() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
+    let cluster = with_record(&[]).await;
     cluster.cut_off(2);
     cluster.cut_off(3);
     let placed = cluster.append(1, "second", -1);
@@ -213,8 +226,7 @@ async fn what_was_cut_off_is_not_acknowledged_by_what_took_its_place() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_lags_leaves_and_comes_back() {
-    let cluster = ReplicationCluster::new(&[MIN_TWO]);
-    cluster.produce(1, "first").await;
+    let cluster = with_record(&[MIN_TWO]).await;
     cluster.cut_off(3);
     let before = tokio::time::Instant::now();
     cluster.produce(1, "second").await;
@@ -232,8 +244,7 @@ async fn a_replica_that_lags_leaves_and_comes_back() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_of_an_idle_partition_lags_only_from_the_next_append() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
+    let cluster = with_record(&[]).await;
     cluster.cut_off(3);
     tokio::time::advance(MAX_LAG / 2).await;
     cluster.append(1, "second", 1);
@@ -243,8 +254,7 @@ async fn a_follower_of_an_idle_partition_lags_only_from_the_next_append() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_rejoins_the_isr_of_an_idle_partition_without_a_sweep() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
+    let cluster = with_record(&[]).await;
     cluster.cut_off(3);
     let mut request = FetchRequest { max_wait_ms: 1, min_bytes: 1, ..consume("", 1) };
     (request.replica_state.replica_id, request.session_epoch) = (NodeId(3), 0);
@@ -266,8 +276,7 @@ async fn a_follower_rejoins_the_isr_of_an_idle_partition_without_a_sweep() {
 /// No write is acknowledged with fewer replicas than `min.insync.replicas`.
 #[tokio::test(start_paused = true)]
 async fn too_few_in_sync_reject_writes() {
-    let cluster = ReplicationCluster::new(&[MIN_TWO]);
-    cluster.produce(1, "first").await;
+    let cluster = with_record(&[MIN_TWO]).await;
     cluster.cut_off(2);
     cluster.cut_off(3);
     cluster.append(1, "second", 1);
@@ -283,15 +292,8 @@ async fn too_few_in_sync_reject_writes() {
 /// A reassignment deletes exactly the logs that are no longer needed.
 #[tokio::test(start_paused = true)]
 async fn who_is_no_replica_any_more_deletes_its_log() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
-    let nodes = Some([1, 2].map(NodeId).to_vec());
-    cluster.change(PartitionChangeRecord {
-        replicas: nodes.clone(),
-        isr: nodes,
-        directories: Some(vec![Uuid::UNASSIGNED_DIRECTORY; 2]),
-        ..Default::default()
-    });
+    let cluster = with_record(&[]).await;
+    have_replicas(&cluster, &[1, 2], Some(&[1, 2]));
     let hosted = cluster.broker(3).replicas.hosting(&TOPIC_ID, PARTITION);
     assert_eq!(hosted.unwrap_err(), ErrorCode::NOT_LEADER_OR_FOLLOWER);
     assert!(!cluster.log_path(3).exists() && cluster.log_path(2).exists());
@@ -303,21 +305,11 @@ async fn who_is_no_replica_any_more_deletes_its_log() {
 #[tokio::test(start_paused = true)]
 async fn who_becomes_a_replica_gets_everything() {
     let cluster = ReplicationCluster::new(&[]);
-    let of = |nodes: &[i32]| Some(nodes.iter().copied().map(NodeId).collect::<Vec<_>>());
-    cluster.change(PartitionChangeRecord {
-        replicas: of(&[1, 2]),
-        isr: of(&[1, 2]),
-        directories: Some(vec![Uuid::UNASSIGNED_DIRECTORY; 2]),
-        ..Default::default()
-    });
+    have_replicas(&cluster, &[1, 2], Some(&[1, 2]));
     for number in 0..20 {
         cluster.produce(1, &format!("value {number}")).await;
     }
-    cluster.change(PartitionChangeRecord {
-        replicas: of(&[1, 2, 3]),
-        directories: Some(vec![Uuid::UNASSIGNED_DIRECTORY; 3]),
-        ..Default::default()
-    });
+    have_replicas(&cluster, &[1, 2, 3], None);
     eventually("it is in sync", || cluster.isr() == [1, 2, 3]).await;
     is_copied(&cluster, &[1, 2, 3]).await;
 }
@@ -325,8 +317,7 @@ async fn who_becomes_a_replica_gets_everything() {
 /// A crash loses no acknowledged records and leaves no replica behind.
 #[tokio::test(start_paused = true)]
 async fn nothing_is_lost_over_kills() {
-    let mut cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
+    let mut cluster = with_record(&[]).await;
     cluster.kill(1).await;
     cluster.elect(2, &[2, 3]);
     cluster.produce(2, "second").await;
@@ -412,8 +403,7 @@ fn consume(rack: &str, offset: i64) -> FetchRequest {
 /// KIP-392: consumers read from a nearby replica, and see only acknowledged records.
 #[tokio::test(start_paused = true)]
 async fn consumers_read_from_the_replica_in_their_rack() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
+    let cluster = with_record(&[]).await;
     is_copied(&cluster, &[1, 2, 3]).await;
     let ask = async |node: i32, rack: &str, offset: i64| {
         let response = fetch(cluster.broker(node), consume(rack, offset)).await;
@@ -454,8 +444,7 @@ async fn clients_of_the_wrong_broker_are_sent_the_leader() {
 /// KIP-903: a follower's progress from before its restart does not count.
 #[tokio::test(start_paused = true)]
 async fn an_earlier_incarnation_of_a_follower_does_not_count() {
-    let mut cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
+    let mut cluster = with_record(&[]).await;
     cluster.kill(3).await;
     cluster.start(3);
     let mut request = consume("", 1);
@@ -483,8 +472,7 @@ async fn followers_fetch_over_the_wire() {
 /// election.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_returns_is_fetched_from_immediately() {
-    let cluster = ReplicationCluster::new(&[]);
-    cluster.produce(1, "first").await;
+    let cluster = with_record(&[]).await;
     // Broker 2 learns of the election before the new leader does.
     cluster.cut_off(3);
     cluster.elect(3, &[1, 2, 3]);

@@ -6,6 +6,7 @@ use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_protocol::metadata_record::{ConfigRecord, PartitionRecord, TopicRecord};
 use tokio::time::{Instant, interval_at};
 
+use super::have_replicas;
 use super::*;
 
 const OF_LEADER: (&str, &str) = ("leader.replication.throttled.replicas", "0:1,0:2");
@@ -37,16 +38,6 @@ fn set_for_all_brokers(cluster: &ReplicationCluster, name: &str, value: Option<&
 
 fn set_for_topic(cluster: &ReplicationCluster, name: &str, value: Option<&str>) {
     set(cluster, (ConfigResource::TOPIC, TOPIC), name, value);
-}
-
-fn have_replicas(cluster: &ReplicationCluster, nodes: &[i32], isr: Option<&[i32]>) {
-    let of = |nodes: &[i32]| nodes.iter().copied().map(NodeId).collect::<Vec<_>>();
-    cluster.change(PartitionChangeRecord {
-        replicas: Some(of(nodes)),
-        isr: isr.map(of),
-        directories: Some(vec![Uuid::UNASSIGNED_DIRECTORY; nodes.len()]),
-        ..Default::default()
-    });
 }
 
 /// Creates a cluster in which nodes 1 and 2 have `records` records, and 3 has no replica.
