@@ -174,9 +174,6 @@ fn encode<Q: ServedQuery>(
 
 /// Requests a report from any broker, including this one. The query runs as this node, so the
 /// caller must filter the report. Returns `None` if the broker does not have the report.
-///
-/// # Errors
-/// If the broker does not respond.
 pub async fn query_status<Q: ServedQuery>(
     broker: &Broker,
     node: NodeId,

@@ -26,9 +26,6 @@ const GROUP_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a decision on the active controller for a client. Returns once it is committed and has
 /// taken effect on this node's broker.
-///
-/// # Errors
-/// As [`ControllerHandle::call`](crate::controller::ControllerHandle::call).
 pub async fn decide<A: Send + 'static>(
     broker: &Broker,
     context: &RequestContext,
@@ -39,9 +36,6 @@ pub async fn decide<A: Send + 'static>(
 }
 
 /// As [`decide`], for decisions that also need the brokers' sessions.
-///
-/// # Errors
-/// As [`decide`].
 pub async fn decide_with<A: Send + 'static>(
     broker: &Broker,
     context: &RequestContext,
@@ -109,7 +103,6 @@ pub fn audit_outcome(
     }
 }
 
-/// Whether a record changes the settings of a group.
 fn is_about_group(record: &MetadataRecord) -> bool {
     let MetadataRecord::Config(change) = record else { return false };
     change.resource_type == ConfigResource::GROUP

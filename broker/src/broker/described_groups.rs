@@ -20,7 +20,6 @@ pub trait DescribedGroup: Default + TryFrom<Reply, Error = Reply> {
     /// The fields that all types have.
     fn head(&mut self) -> DescriptionHead<'_>;
 
-    /// The topics that it names.
     fn topics(&self) -> BTreeSet<&Text>;
 }
 

@@ -104,9 +104,6 @@ pub async fn authorize_and_call<T: TryFrom<Reply, Error = Reply>>(
 
 /// As [`authorize_and_call`] with the operation Read, for a request that waits for other members.
 /// It fails as soon as the ACLs no longer allow it.
-///
-/// # Errors
-/// As [`authorize_and_call`].
 pub async fn request_while_allowed<T: TryFrom<Reply, Error = Reply>>(
     broker: &Broker,
     context: &RequestContext,
@@ -126,9 +123,6 @@ pub async fn request_while_allowed<T: TryFrom<Reply, Error = Reply>>(
 }
 
 /// Sends an already authorized request to a group's coordinator, and returns the matching response.
-///
-/// # Errors
-/// Why the coordinator is unavailable.
 pub async fn call_group_coordinator<T: TryFrom<Reply, Error = Reply>>(
     broker: &Broker,
     group: &str,
@@ -139,9 +133,6 @@ pub async fn call_group_coordinator<T: TryFrom<Reply, Error = Reply>>(
 
 /// As [`call_group_coordinator`], for a change that the caller audits if it succeeds. If it is not
 /// confirmed and may still be committed, this audits it with the text `unconfirmed`.
-///
-/// # Errors
-/// Why the coordinator is unavailable.
 pub async fn change_group<T: TryFrom<Reply, Error = Reply>>(
     broker: &Broker,
     context: &RequestContext,

@@ -27,7 +27,6 @@ impl<'a> TopicKey<'a> {
     }
 }
 
-/// A topic that exists.
 #[derive(Clone, Debug)]
 pub struct ResolvedTopic {
     pub name: Text,

@@ -61,7 +61,6 @@ pub fn partition(
     broker.replicas.leading(&topic.id, index)
 }
 
-/// Builds the key of a share partition.
 pub fn key(
     member: &ShareMember,
     TopicIdPartition { topic_id, partition }: TopicIdPartition,

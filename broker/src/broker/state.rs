@@ -73,7 +73,6 @@ pub struct Subsystems {
     pub share: ShareGroups,
     /// The tree, sessions and watches of ZooKeeper clients.
     pub zookeeper: Arc<ZooKeeperService>,
-    /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessionCache,
     /// The broker addresses advertised to clients.
     pub endpoints: AdvertisedEndpoints,
@@ -93,7 +92,6 @@ pub struct Subsystems {
 }
 
 impl Broker {
-    /// Creates a broker from its subsystems.
     pub fn new(subsystems: Subsystems) -> Arc<Self> {
         Arc::new(Self(Box::new(subsystems)))
     }

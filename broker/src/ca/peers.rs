@@ -27,7 +27,6 @@ const MAX_PEERS: usize = 12;
 
 /// The nodes that this one can call.
 pub struct CaPeers<'a> {
-    /// This node.
     pub broker: &'a Broker,
     pub files: &'a SecureFiles,
     /// The certificate in these files.

@@ -38,7 +38,6 @@ pub struct CaCaller {
 /// `Err` is a response that ends the request early.
 type Outcome<T = CaResponse> = Result<T, CaResponse>;
 
-/// Handles a request.
 pub async fn handle(broker: &Broker, caller: &CaCaller, request: CaRequest) -> CaResponse {
     let Some(files) = &broker.config.secure else { return rejected("this node has no CA") };
     let service = Service { broker, files, caller };

@@ -37,11 +37,9 @@ thread_local! {
     static CIPHER_TEXT: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(READ_BYTES));
 }
 
-/// A client's connection.
 pub enum ClientStream {
     /// Without encryption.
     Plain(TcpStream),
-    /// With TLS.
     Tls(Box<TlsServerStream>),
 }
 
@@ -134,7 +132,6 @@ impl ClientStream {
     }
 }
 
-/// A connection with TLS.
 pub struct TlsServerStream {
     socket: TcpStream,
     tls: ServerConnection,

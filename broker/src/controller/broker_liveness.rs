@@ -21,7 +21,6 @@ use super::handle::{ControllerHandle, DecisionContext};
 const PROBES: usize = 5;
 /// The pause between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
-/// The timeout for probing one address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Probes all brokers whenever this node's controller becomes active, because a broker may have

@@ -119,7 +119,6 @@ impl ControllerDriver {
         self.quorum.is_leading()
     }
 
-    /// The state of the quorum.
     pub fn quorum(&self) -> QuorumView {
         self.quorum.view()
     }
@@ -183,7 +182,6 @@ impl ControllerDriver {
         self.commit()
     }
 
-    /// Writes a snapshot if one is due.
     pub fn snapshot_if_due(&mut self) -> Result<(), FatalError> {
         if let Some(taken) = self.quorum.write_due_snapshot() {
             self.step(taken)?;

@@ -27,7 +27,6 @@ use crate::controller::active_controller::listener_address;
 /// distinguished from an error.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The peers that this node watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum WatchedPeers {
     None,

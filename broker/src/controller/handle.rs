@@ -30,7 +30,6 @@ pub struct DecisionContext<'a> {
     pub controller: &'a Controller,
     /// The time of each broker's last contact.
     pub sessions: &'a mut BrokerSessions,
-    /// The time of the decision.
     pub now: ClockReading,
 }
 
@@ -64,7 +63,6 @@ pub(super) enum ReplyTiming {
 /// Sends the reply to a decision, or the reason why there is none.
 pub(super) type DecisionReply = Box<dyn FnOnce(Result<(), ErrorCode>) + Send>;
 
-/// An event for the controller's thread.
 pub(super) enum ControllerEvent {
     /// A task requests a decision, which only the active controller makes.
     Decide(DecisionJob, ReplyTiming),
@@ -100,7 +98,6 @@ pub struct QuorumView {
     pub leader: NodeId,
     /// The leader's endpoints, as far as they are known.
     pub leader_endpoints: Vec<QuorumEndpoint>,
-    /// Whether this node leads.
     pub is_leading: bool,
     /// The role of this node, by Kafka's name.
     pub role: &'static str,
@@ -110,7 +107,6 @@ pub struct QuorumView {
     pub high_watermark: Offset,
     /// The high watermark that all live nodes know, if this node leads.
     pub known_high_watermark: Offset,
-    /// The end of this node's log.
     pub log_end_offset: Offset,
     /// The voters with their endpoints.
     pub members: Vec<Voter>,
@@ -220,7 +216,6 @@ impl ControllerHandle {
         }
     }
 
-    /// The metadata log of this node.
     pub fn metadata_log(&self) -> Option<&LogReader> {
         self.log.as_deref()
     }
@@ -250,9 +245,6 @@ impl ControllerHandle {
     }
 
     /// As [`ControllerHandle::call`], for decisions that also need the brokers' sessions.
-    ///
-    /// # Errors
-    /// As [`ControllerHandle::call`].
     pub async fn call_with<A: Send + 'static>(
         &self,
         decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
@@ -263,9 +255,6 @@ impl ControllerHandle {
     /// As [`ControllerHandle::call_with`], for requests from brokers and controllers: returns as
     /// soon as the decision is committed. Another node should not wait while this one opens logs,
     /// since it sends no further heartbeat until it has the response.
-    ///
-    /// # Errors
-    /// As [`ControllerHandle::call`].
     pub async fn call_for_node<A: Send + 'static>(
         &self,
         decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
@@ -356,7 +345,6 @@ impl ControllerHandle {
         self.view.borrow().kraft_version
     }
 
-    /// The state of the quorum.
     pub fn quorum(&self) -> QuorumView {
         self.view.borrow().clone()
     }
@@ -371,7 +359,6 @@ impl ControllerHandle {
         self.view.borrow().leader != NodeId::NONE
     }
 
-    /// Whether this node's controller is the active one.
     pub fn is_active(&self) -> bool {
         self.view.borrow().is_leading
     }

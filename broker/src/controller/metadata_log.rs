@@ -19,7 +19,6 @@ use milena_storage::disk::{Disk, OpenMode};
 
 /// The metadata log's name as a topic.
 pub const TOPIC: &str = "__cluster_metadata";
-/// The directory of the log.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
 
 const QUORUM_STATE: &str = "quorum-state";
@@ -143,9 +142,6 @@ impl QuorumFiles {
     }
 
     /// Removes the snapshots that end before an offset.
-    ///
-    /// # Errors
-    /// On a disk error.
     pub fn remove_snapshots_before(&self, end_offset: Offset) -> io::Result<()> {
         for (found, _, path) in self.snapshots()? {
             if found < end_offset {
@@ -185,7 +181,6 @@ impl QuorumFiles {
         self.disk.write_at(&file, bytes, position)
     }
 
-    /// The bytes of a downloaded snapshot.
     pub fn read_download(&self, snapshot: SnapshotId) -> io::Result<Vec<u8>> {
         fs::read(self.download(snapshot))
     }

@@ -24,9 +24,7 @@ pub struct PublishTargets {
     pub replicas: Arc<ReplicaManager>,
     /// The image that handlers read.
     pub metadata: Arc<MetadataCache>,
-    /// Connection limits.
     pub limits: Arc<ClientLimits>,
-    /// The authenticated sessions.
     pub users: Arc<Sessions>,
     pub metrics: Metrics,
 }

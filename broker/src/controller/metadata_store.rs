@@ -122,7 +122,6 @@ impl MetadataStore {
         self.metadata.append(appended).map_err(self::fatal)
     }
 
-    /// Truncates the log.
     pub fn truncate(&mut self, end: Offset, now: Timestamp) -> Result<(), FatalError> {
         // This comes before the log, because it fails on an attempt to remove committed records.
         self.metadata.truncate(end).map_err(fatal)?;

@@ -27,7 +27,6 @@ impl PendingCalls {
         correlation
     }
 
-    /// Completes a call with its response.
     pub(super) fn respond(&mut self, correlation: CorrelationId, response: QuorumResponse) {
         if let Some(reply) = self.waiting.remove(&correlation) {
             // The caller may have stopped waiting.

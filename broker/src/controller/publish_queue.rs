@@ -24,7 +24,6 @@ pub type PublishCallback = Box<dyn FnMut(&Arc<MetadataImage>, &MetadataChanges) 
 pub(super) struct CommittedUpdate {
     /// The image and its changes, if it is new.
     pub image: Option<(Arc<MetadataImage>, MetadataChanges)>,
-    /// The replies to decisions.
     pub responses: Vec<DecisionReply>,
 }
 
@@ -33,7 +32,6 @@ pub(super) struct CommittedUpdate {
 pub(super) struct PublishQueue(Option<WorkSender<CommittedUpdate>>);
 
 impl PublishQueue {
-    /// Starts the thread.
     pub fn open(mut publish: PublishCallback, threads: ThreadingMode) -> std::io::Result<Self> {
         let (sender, updates) = work_queue::open(threads);
         match updates {

@@ -93,7 +93,6 @@ impl QuorumDriver {
         matches!(self.member.role(), QuorumRole::Leader(_))
     }
 
-    /// The state of the quorum.
     pub(super) fn view(&self) -> QuorumView {
         self.view.borrow().clone()
     }

@@ -51,22 +51,17 @@ pub struct RestoreOptions<'a> {
     pub seed: u64,
     /// The broker's own configuration.
     pub static_values: &'a StaticValues,
-    /// The number of bootstrap servers.
     pub bootstrap_count: usize,
     /// When snapshots are written.
     pub rules: SnapshotRules,
     /// When the active controller appends and syncs.
     pub append_timing: AppendTiming,
     pub clock: fn() -> Timestamp,
-    /// The environment in which this node runs.
     pub machine: NodeEnvironment,
 }
 
 /// Replays the snapshot and the log, and restores the quorum member. The committed image is the
 /// snapshot's until the quorum reports how much of the later log is committed.
-///
-/// # Errors
-/// When something on disk cannot be read or is inconsistent.
 pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalError> {
     let damaged = |error: &dyn fmt::Display| FatalError(error.to_string());
     let directory = options.directory;
@@ -152,7 +147,6 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
     Ok(driver)
 }
 
-/// Opens the metadata log of a directory.
 pub(super) fn open_log(
     directory: &LogDirectory,
     segment_bytes: u32,

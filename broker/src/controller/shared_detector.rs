@@ -20,7 +20,6 @@ impl SharedDetector {
         self.machine.lock().record_contact(self.clock.now(), peer);
     }
 
-    /// Steps the detector, and returns its outputs.
     pub fn step(&self, input: DetectorInput) -> Vec<DetectorOutput> {
         let mut outputs = Vec::new();
         self.machine.lock().step(self.clock.now(), input, &mut outputs);

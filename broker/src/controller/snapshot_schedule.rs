@@ -40,7 +40,6 @@ impl SnapshotSchedule {
         self.rules.retention
     }
 
-    /// Restarts the interval.
     pub(super) fn restart(&mut self) {
         self.last_at = Instant::now();
     }

@@ -39,7 +39,6 @@ impl StallDetector {
 }
 
 impl ControllerDriver {
-    /// Starts the thread.
     pub fn spawn(mut self, node: NodeId) -> std::io::Result<ControllerHandle> {
         let events = self.events.take().expect("a driver is started once");
         let handle = ControllerHandle {

@@ -33,7 +33,6 @@ pub(super) enum ReceiveOutcome<T> {
     Closed,
 }
 
-/// Opens a queue.
 pub(super) fn open<T>(threads: ThreadingMode) -> (WorkSender<T>, WorkReceiver<T>) {
     match threads {
         ThreadingMode::Own => {
@@ -75,7 +74,6 @@ pub(super) fn wait<T>(work: &mpsc::Receiver<T>, limit: Duration) -> ReceiveOutco
     }
 }
 
-/// Waits for an item in a task.
 pub(super) async fn wait_as_task<T>(
     work: &mut UnboundedReceiver<T>,
     limit: Duration,

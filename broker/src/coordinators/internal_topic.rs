@@ -16,7 +16,6 @@ use super::resources::CoordinatorResources;
 #[derive(Clone, Debug)]
 pub struct InternalTopic {
     pub name: &'static str,
-    /// The number of partitions to create it with.
     pub partitions: i32,
     /// The replication factor, if there are enough brokers.
     pub replication_factor: i16,

@@ -28,9 +28,6 @@ pub(super) fn read_log(
 }
 
 /// Visits the entries of a batch. `plain` is a buffer for decompression.
-///
-/// # Errors
-/// When the batch is malformed.
 pub(super) fn each_entry(
     batch: &Batch<'_>,
     plain: &mut Vec<u8>,

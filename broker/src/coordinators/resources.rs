@@ -10,10 +10,8 @@ use crate::controller::active_controller::ActiveController;
 /// The parts of a broker that coordinators use.
 #[derive(Clone)]
 pub struct CoordinatorResources {
-    /// The metadata image.
     pub metadata: Arc<MetadataCache>,
     /// The partitions that this broker hosts.
     pub replicas: Arc<ReplicaManager>,
-    /// The active controller, which creates the coordinators' topics.
     pub controller: Arc<ActiveController>,
 }

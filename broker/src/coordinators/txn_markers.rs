@@ -127,7 +127,6 @@ fn leader_of(image: &MetadataImage, at: &TopicPartition) -> Option<(NodeId, Lead
 }
 
 impl MarkerWriter {
-    /// Writes the markers of partitions that this broker leads.
     async fn write_local(&self, partitions: Vec<TopicPartition>) -> MarkerOutcomes {
         let deadline = Instant::now() + MARKER_TIMEOUT;
         let mut outcomes = Vec::with_capacity(partitions.len());

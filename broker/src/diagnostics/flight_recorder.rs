@@ -32,7 +32,6 @@ const CLIENT_BYTES: usize = CLIENT_WORDS * 8;
 /// The timeout for acquiring the connection registry's lock.
 const TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A completed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedRequest {
     pub api: ApiKey,
@@ -57,7 +56,6 @@ pub enum Stage {
     Sending,
 }
 
-/// An in-flight request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenRequest {
     pub api: ApiKey,
@@ -87,7 +85,6 @@ impl RequestMark {
     }
 }
 
-/// The current activity of one connection.
 #[derive(Debug, Default)]
 pub struct ConnectionActivity {
     request: AtomicU64,

@@ -10,9 +10,7 @@ use super::flight_recorder::FlightRecorder;
 /// What a node records about its own activity.
 #[derive(Default)]
 pub struct Diagnostics {
-    /// The connected clients.
     pub clients: ClientRegistry,
-    /// Recent and in-flight requests.
     pub requests: Arc<FlightRecorder>,
     /// The tasks that run for the lifetime of the node.
     pub tasks: TaskBoard,

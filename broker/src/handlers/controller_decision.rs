@@ -77,7 +77,6 @@ pub async fn heartbeat(
     decide_for_node(&broker, request).await
 }
 
-/// Registers a broker.
 pub async fn registration(
     broker: Arc<Broker>,
     context: RequestContext,

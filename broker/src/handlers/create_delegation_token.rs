@@ -26,7 +26,6 @@ const NO_TIME: Timestamp = Timestamp(-1);
 /// How long the response waits for a new token to appear in this node's metadata.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Creates a token.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

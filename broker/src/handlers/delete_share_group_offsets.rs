@@ -19,7 +19,6 @@ use milena_replication::security::AclOperation;
 
 use crate::broker::{Broker, client_change, groups, resolve};
 
-/// Deletes the offsets of topics.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -23,7 +23,6 @@ use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change, throttle};
 
-/// Deletes topics.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -15,7 +15,6 @@ use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 
-/// Describes the quotas that match.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

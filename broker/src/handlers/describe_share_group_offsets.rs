@@ -27,7 +27,6 @@ use crate::status::share_lag;
 /// The first version with the lag.
 const HAS_LAG: i16 = 1;
 
-/// Describes the offsets of groups.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

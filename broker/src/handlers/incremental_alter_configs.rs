@@ -254,9 +254,6 @@ pub(super) fn may_alter(
 }
 
 /// Authorizes an operation on the configuration of a topic, a group, or else the cluster.
-///
-/// # Errors
-/// As [`may_alter`].
 pub(super) fn check_config_permission(
     broker: &Broker,
     context: &RequestContext,

@@ -22,7 +22,6 @@ use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
 /// The first version that has topics by id.
 const FIRST_BY_ID: i16 = 10;
 
-/// Stores offsets.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -55,7 +55,6 @@ pub async fn fetch_snapshot(
     relay(broker, context, request, QuorumRequest::FetchSnapshot).await
 }
 
-/// Updates the endpoints of a voter.
 pub async fn update_voter(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -13,9 +13,6 @@ use milena_replication::security::{AclOperation, AclResource};
 use crate::broker::Broker;
 
 /// Passes inputs to the server at once, or starts to wait for its outputs.
-///
-/// # Errors
-/// When the request is malformed.
 pub fn start(
     broker: &Arc<Broker>,
     request: IncomingRequest,

@@ -9,7 +9,6 @@ use milena_replication::request::RequestContext;
 
 use crate::broker::Broker;
 
-/// Rejects SaslHandshake.
 pub fn reject_handshake(
     _: &Broker,
     _: &RequestContext,
@@ -18,7 +17,6 @@ pub fn reject_handshake(
     SaslHandshakeResponse { error_code: ErrorCode::ILLEGAL_SASL_STATE, ..Default::default() }
 }
 
-/// Rejects SaslAuthenticate.
 pub fn reject_authenticate(
     _: &Broker,
     _: &RequestContext,

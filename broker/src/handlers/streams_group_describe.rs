@@ -62,7 +62,6 @@ impl DescribedGroup for StreamsGroupDescribeGroup {
     }
 }
 
-/// The topics that a description names.
 fn described_topics(
     description: &StreamsGroupDescribeTopologyDescription,
 ) -> impl Iterator<Item = &Text> {

@@ -37,7 +37,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Adds a voter.
 pub async fn add(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -54,7 +53,6 @@ pub async fn add(
     change::<AddVoterRequest>(broker, context, request, to_request, what).await
 }
 
-/// Removes a voter.
 pub async fn remove(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -45,7 +45,6 @@ pub enum JoinError {
         /// The last error.
         why: String,
     },
-    /// The data directory belongs to another cluster.
     #[error(
         "cannot join: {server} belongs to cluster {theirs}, but this data directory belongs to \
          cluster {ours}; set log.dirs to an empty directory, or specify a server of {ours}"
@@ -74,7 +73,6 @@ pub enum JoinError {
         /// An unused node id.
         free: NodeId,
     },
-    /// Another live node with this id is already a voter.
     #[error(
         "cannot join: another node with node.id={id} is a live voter of the metadata quorum; give \
          this one an unused node.id, and empty log.dirs"
@@ -106,7 +104,6 @@ pub(super) struct DiscoveredCluster {
     pub free_id: NodeId,
 }
 
-/// Queries a server for its cluster id.
 pub(super) async fn cluster_id(
     dialer: &NodeDialer,
     server: &HostPort,
@@ -193,11 +190,9 @@ async fn describe_quorum(connection: &Connection) -> Result<DescribeQuorumRespon
 pub(super) struct BrokerApplicant<'a> {
     pub endpoints: &'a [EndpointImage],
     pub rack: Option<Text>,
-    /// The id of this run.
     pub incarnation_id: Uuid,
 }
 
-/// The outcome of a registration.
 pub(super) enum RegistrationOutcome {
     /// The broker is registered with this id.
     Taken(NodeId),

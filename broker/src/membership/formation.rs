@@ -48,7 +48,6 @@ pub(super) struct NewNode<'a> {
 pub(super) enum FormationDecision {
     /// It bootstraps the cluster.
     Begin,
-    /// It joins a cluster.
     Join {
         /// The servers without this node; the first one belongs to the cluster.
         servers: Vec<HostPort>,
@@ -63,9 +62,6 @@ type ServerReply = Result<Option<(NodeId, FormationVote)>, String>;
 impl NewNode<'_> {
     /// Polls the servers, and responds to other nodes on the controller listeners, until this
     /// node's role is decided.
-    ///
-    /// # Errors
-    /// [`JoinError::Unreachable`], [`JoinError::NodeIdShared`], [`JoinError::Io`].
     pub(super) async fn decide(
         &self,
         bound: &mut [BoundListener],

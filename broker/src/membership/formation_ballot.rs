@@ -49,9 +49,6 @@ impl FormationBallot {
     }
 
     /// Removes the vote of a node that has joined a cluster.
-    ///
-    /// # Errors
-    /// On a disk error.
     pub(super) fn remove(directory: &Path) -> io::Result<()> {
         property_file::remove(directory, NAME)
     }

@@ -130,9 +130,6 @@ impl LoginHost for Arc<FormationDesk> {
 }
 
 /// Serves the listeners until the returned tasks are dropped.
-///
-/// # Errors
-/// When a socket cannot be registered with the runtime.
 pub(super) fn open(
     bound: &mut [BoundListener],
     desk: &Arc<FormationDesk>,

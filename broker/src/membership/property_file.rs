@@ -33,7 +33,6 @@ fn with_path(directory: &Path, name: &str, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", directory.join(name).display()))
 }
 
-/// The value of a key.
 pub(super) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     let mut lines = text.lines().filter_map(|line| line.split_once('='));
     lines.find(|(name, _)| *name == key).map(|(_, value)| value)
@@ -51,9 +50,6 @@ pub(super) fn replace(directory: &Path, name: &str, text: &str) -> io::Result<()
 }
 
 /// Removes a file, durably, if there is one.
-///
-/// # Errors
-/// On a disk error.
 pub(super) fn remove(directory: &Path, name: &str) -> io::Result<()> {
     match fs::remove_file(directory.join(name)) {
         Ok(()) => File::open(directory)?.sync_all(),

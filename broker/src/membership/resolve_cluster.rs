@@ -163,7 +163,6 @@ fn servers(config: &Config) -> Vec<HostPort> {
     }
 }
 
-/// Whether an address is one of this node's listeners.
 fn is_this_node(server: &HostPort, bound: &[BoundListener]) -> bool {
     let places = server.bind_addresses().unwrap_or_default();
     places.iter().any(|place| {

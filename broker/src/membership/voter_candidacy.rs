@@ -52,9 +52,6 @@ pub struct VoterCandidacy {
 
 /// Applies to become a voter until the node is one or no longer needs to be. `is_missed` is set
 /// while the quorum lacks a vote that it should have.
-///
-/// # Errors
-/// [`JoinError::NodeIdTaken`], [`JoinError::Io`].
 pub async fn run_candidacy(
     candidacy: VoterCandidacy,
     is_missed: &AtomicBool,
@@ -94,7 +91,6 @@ async fn apply(candidacy: VoterCandidacy, is_missed: &AtomicBool) -> Result<(), 
     }
 }
 
-/// The progress of a candidacy.
 struct CandidacyProgress {
     duplicate: DuplicateIdWatch,
     /// The end of the log when it first named this node as a voter.

@@ -79,7 +79,6 @@ pub enum AdmissionError {
     BadRequest(RequestRejection),
     /// Too many other clients are authenticating.
     OutOfMemory,
-    /// The socket failed.
     Failed(io::Error),
 }
 
@@ -152,9 +151,6 @@ pub trait LoginHost: Sync {
     fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a>;
 
     /// Responds to ApiVersions.
-    ///
-    /// # Errors
-    /// [`AdmissionError::BadRequest`].
     fn respond_to_api_versions(
         &self,
         request: IncomingRequest,
@@ -187,9 +183,6 @@ impl LoginHost for Arc<Broker> {
 
 /// Runs the handshake and authentication for a client of a new node. The caller applies the
 /// timeout.
-///
-/// # Errors
-/// As [`admit`].
 pub async fn admit_to_new_node(
     host: &impl LoginHost,
     security: &ListenerSecurity,

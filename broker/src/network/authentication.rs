@@ -45,7 +45,6 @@ pub enum LoginError {
     /// The client wants a mechanism that is not enabled.
     #[error("the mechanism is not in sasl.enabled.mechanisms")]
     Mechanism,
-    /// The exchange failed.
     #[error(transparent)]
     Exchange(SaslError),
     /// Re-authentication used a different user or mechanism than the original authentication.
@@ -209,7 +208,6 @@ fn claimed_user(mechanism: SaslMechanism, message: &[u8]) -> Option<String> {
     }
 }
 
-/// The SASL session of a connection.
 pub struct SaslSession {
     settings: Arc<SaslSettings>,
     user: AuthenticatedUser,

@@ -91,7 +91,6 @@ pub enum DisconnectReason {
     OutOfMemory,
     /// The client did not read a response, and others needed its memory.
     Evicted,
-    /// The socket failed.
     Failed(io::Error),
 }
 

@@ -149,7 +149,6 @@ macro_rules! call {
 }
 api_table::with_api_rows!(start_handler);
 
-/// A response, whatever its API.
 trait ApiResponse {
     fn error_code(&self) -> ErrorCode;
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
@@ -371,7 +370,6 @@ fn start_fetch(
     })))
 }
 
-/// Starts a fetch of a share group.
 fn start_share_fetch(
     broker: &Arc<Broker>,
     request: IncomingRequest,

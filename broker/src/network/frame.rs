@@ -18,7 +18,6 @@ const SPARE_BYTES: usize = 1024;
 /// An invalid frame length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadFrame {
-    /// A negative length.
     Negative(i32),
     /// A length above the limit.
     TooLarge(i32),
@@ -53,9 +52,6 @@ pub struct FrameBuffer {
 
 impl FrameBuffer {
     /// The next frame, without its length, if all of it has arrived.
-    ///
-    /// # Errors
-    /// [`BadFrame`] if the length is invalid.
     pub fn next_frame(&mut self, max_bytes: usize) -> Result<Option<Bytes>, BadFrame> {
         let Some(length) = self.announced(max_bytes)? else {
             return Ok(None);
@@ -132,7 +128,6 @@ impl FrameBuffer {
         self.bytes.is_empty()
     }
 
-    /// The size of the buffer.
     pub fn capacity(&self) -> usize {
         self.allocated.max(self.bytes.capacity())
     }

@@ -85,9 +85,6 @@ struct ListenerContext {
 }
 
 /// Binds a listener.
-///
-/// # Errors
-/// When the address is in use or does not belong to this machine.
 pub fn bind(
     name: &str,
     scope: ListenerScope,
@@ -116,9 +113,6 @@ pub fn bind(
 }
 
 /// Accepts connections until the runtime shuts down.
-///
-/// # Errors
-/// When the socket cannot be registered with the runtime.
 pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result<()> {
     let listener = bound.listener()?;
     let security = broker.config.listener_security.get(&*bound.name).cloned().unwrap_or_default();

@@ -54,7 +54,6 @@ impl NodeGate {
         })
     }
 
-    /// The TLS configuration for a client.
     pub fn tls_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
         let offers = |protocol: &[u8]| hello.alpn().is_some_and(|mut it| it.any(|p| p == protocol));
         let offers_shared_join = offers(SHARED_JOIN_PROTOCOL);

@@ -28,15 +28,11 @@ impl Outbox {
         self.files.extend(files);
     }
 
-    /// The number of unsent bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Sends what one system call accepts, and returns the number of bytes.
-    ///
-    /// # Errors
-    /// As [`ClientStream::try_write_vectored`].
     pub fn try_send(&mut self, stream: &mut ClientStream) -> io::Result<usize> {
         if let (Some(file), Some(chunk)) = (self.files.front(), self.chunks.front())
             && file.contains(chunk)

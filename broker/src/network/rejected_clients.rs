@@ -22,7 +22,6 @@ const INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct RejectedClients(Mutex<HashMap<IpAddr, HashMap<u64, LoggedCause>>>);
 
-/// A cause that was logged.
 #[derive(Debug)]
 struct LoggedCause {
     at: Instant,

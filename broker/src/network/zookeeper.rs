@@ -27,9 +27,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const FAILED_PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts connections until the runtime shuts down.
-///
-/// # Errors
-/// When the socket cannot be registered with the runtime.
 pub async fn accept(
     broker: Arc<Broker>,
     mut bound: BoundListener,

@@ -41,7 +41,6 @@ pub(super) struct NodePorts {
     pub(super) zookeeper: Vec<BoundListener>,
 }
 
-/// A bound socket for HTTP.
 #[derive(Debug)]
 pub struct BoundHttpListener {
     pub socket: std::net::TcpListener,

@@ -84,7 +84,6 @@ impl QuorumMember {
     }
 }
 
-/// Restores this node's quorum member and its controller from the disk.
 pub(super) fn restore(
     config: &Config,
     resources: &NodeResources,

@@ -32,7 +32,6 @@ const DEFAULT_NODE_ID: NodeId = NodeId(1);
 /// The files that the metadata log may keep open in a directory of its own.
 const METADATA_DESCRIPTORS: usize = 8;
 
-/// The resources that a node is built from.
 pub(super) struct NodeResources {
     pub(super) node_id: NodeId,
     pub(super) cluster_id: String,

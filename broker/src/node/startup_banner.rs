@@ -11,7 +11,6 @@ use milena_admin::format::counts::counted;
 use milena_protocol::ids::NodeId;
 use milena_replication::config::{HostPort, HttpListener};
 
-/// How a node started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartupMode {
     /// With an empty directory.
@@ -34,7 +33,6 @@ pub struct LoginOptions {
     pub curl: String,
 }
 
-/// The content of the startup banner.
 #[derive(Clone, Debug)]
 pub struct StartupBanner {
     pub node_id: NodeId,
@@ -47,7 +45,6 @@ pub struct StartupBanner {
     pub zookeeper: Vec<String>,
     /// The data directories.
     pub log_dirs: Vec<PathBuf>,
-    /// How the node started.
     pub start: StartupMode,
     /// The time from the start of the process until clients are served.
     pub took: Duration,

@@ -24,7 +24,6 @@ pub struct ShareContext {
     pub tiering: Arc<Tiering>,
     /// Reads and writes the states.
     pub states: Arc<SharePersister>,
-    /// Writes dead letters.
     pub letters: DeadLetterWriter,
     /// The clock of the state machines.
     pub clock: SteadyClock,
@@ -38,7 +37,6 @@ impl ShareContext {
         ConfigResolver { node: self.node, static_values: &self.static_values, image }
     }
 
-    /// The current settings of a group.
     pub fn settings(&self, group: &str) -> ShareSettings {
         ShareSettings::of(&self.resolver(&self.metadata.image()), group)
     }

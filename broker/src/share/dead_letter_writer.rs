@@ -28,7 +28,6 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum number of groups with dead-letter counters.
 const MAX_COUNTED_GROUPS: usize = 1_000;
 
-/// Writes dead letters.
 pub struct DeadLetterWriter {
     controller: Arc<ActiveController>,
     network: BrokerConnector,
@@ -42,7 +41,6 @@ pub(super) struct DeadLetterAddress<'a> {
     pub(super) from: &'a SharePartitionKey,
     /// The name of its topic.
     pub(super) topic: &'a str,
-    /// The dead-letter topic.
     pub(super) route: &'a DeadLetterRoute,
 }
 
@@ -70,9 +68,6 @@ impl DeadLetterWriter {
     }
 
     /// Creates a group's dead-letter topic.
-    ///
-    /// # Errors
-    /// Why the controller rejected it.
     pub(super) async fn create_topic(&self, route: &DeadLetterRoute) -> Result<(), String> {
         let key = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name();
         let kind = topic_keys::MESSAGE_TIMESTAMP_TYPE.name();

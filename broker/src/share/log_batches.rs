@@ -12,7 +12,6 @@ use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
 use crate::tiering::TieredSlice;
 
-/// A view of the log, and the batches in it.
 pub(super) struct LogBatches {
     records: Bytes,
     batches: Vec<LogBatch>,
@@ -21,9 +20,6 @@ pub(super) struct LogBatches {
 
 impl LogBatches {
     /// Parses the batches of a view that start before `upper`, ignoring a partial batch at the end.
-    ///
-    /// # Errors
-    /// When the aborted transactions among them cannot be determined.
     pub(super) async fn new(
         TieredSlice { slice, aborted }: TieredSlice,
         partition: &Partition,

@@ -32,7 +32,6 @@ use crate::tiering::TieredSlice;
 /// The size of a read if the size of the records is not known.
 const LEAST_READ_BYTES: usize = 256 << 10;
 
-/// A share partition that this broker leads.
 pub struct LiveSharePartition {
     key: SharePartitionKey,
     partition: Arc<Partition>,
@@ -64,10 +63,8 @@ struct LiveState {
     is_wanted: bool,
 }
 
-/// A member's limits for one fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareFetchLimits {
-    /// The maximum number of bytes.
     pub max_bytes: usize,
     /// Whether the first batch may exceed that.
     pub at_least_one_batch: bool,
@@ -77,7 +74,6 @@ pub struct ShareFetchLimits {
     pub mode: AcquireMode,
 }
 
-/// Records for a member.
 #[derive(Clone, Debug, Default)]
 pub struct AcquiredRecords {
     /// The batches from the first to the last acquired record: a view of the log.

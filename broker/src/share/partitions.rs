@@ -23,7 +23,6 @@ use super::partition::LiveSharePartition;
 /// The pause before the state of a share partition is read again after an error.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The share partitions on this broker.
 pub struct SharePartitions {
     context: Arc<ShareContext>,
     table: Mutex<ShareTable>,
@@ -62,7 +61,6 @@ impl SharePartitions {
         Self { context: Arc::new(context), table: Mutex::default(), settled: Notify::new() }
     }
 
-    /// The state shared by the share partitions.
     pub fn context(&self) -> &ShareContext {
         &self.context
     }

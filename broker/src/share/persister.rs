@@ -99,9 +99,6 @@ impl SharePersister {
 
     /// Reads a state summary for administrators. `leader_epoch` is the partition's epoch in the
     /// metadata. A missing state has no `start` and is not an error.
-    ///
-    /// # Errors
-    /// As [`SharePersister::read`].
     pub async fn summary(
         &self,
         key: &SharePartitionKey,

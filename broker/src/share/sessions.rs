@@ -22,14 +22,12 @@ pub const FINAL_EPOCH: i32 = -1;
 /// Upper bound on the partitions of all sessions together.
 const MAX_PARTITIONS: usize = 200_000;
 
-/// A member of a share group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShareMember {
     pub group: Text,
     pub id: Text,
 }
 
-/// All share sessions of a broker.
 pub struct ShareSessions {
     slots: usize,
     partitions: Arc<SharePartitions>,
@@ -54,10 +52,8 @@ struct ShareSession {
     connection: u64,
 }
 
-/// The session fields of a request.
 #[derive(Debug)]
 pub struct ShareSessionRequest<'a> {
-    /// The requesting member.
     pub member: &'a ShareMember,
     pub epoch: i32,
     /// Partitions that join the session.
@@ -68,7 +64,6 @@ pub struct ShareSessionRequest<'a> {
     pub connection: u64,
 }
 
-/// The partitions of a session.
 #[derive(Debug, Default)]
 pub struct SessionPartitions {
     /// All of them, in the order of reading.

@@ -27,9 +27,7 @@ pub struct ShareGroups {
     pub coordinators: Arc<CoordinatorShards<ShareCoordinator>>,
     /// Reads and writes that state, on whichever broker it is stored.
     pub states: Arc<SharePersister>,
-    /// The share partitions that this broker leads.
     pub partitions: Arc<SharePartitions>,
-    /// The sessions of share group members.
     pub sessions: ShareSessions,
 }
 

@@ -13,7 +13,6 @@ use milena_replication::replicas::partition::Partition;
 
 use crate::broker::Broker;
 
-/// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupOffset {
     pub topic: Text,

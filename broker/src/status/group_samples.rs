@@ -33,7 +33,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for all consumer groups, and again for all share groups.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A sample in progress.
 #[derive(Default)]
 struct Sampling {
     groups: BTreeMap<Text, GroupSample>,

@@ -48,7 +48,6 @@ static SCRAPE_PERMITS: Semaphore = Semaphore::const_new(1);
 /// The lag from each committed offset in partitions without a local replica.
 type RemoteLags = BTreeMap<(TopicPartition, Offset), PartitionLag>;
 
-/// The rows of a scrape.
 #[derive(Debug, Default)]
 struct ScrapeRows {
     rows: Vec<GroupProgress>,
@@ -123,7 +122,6 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     measured.await.unwrap_or_default()
 }
 
-/// Returns the number of group coordinators that this broker should run.
 fn expected_coordinators(broker: &Broker) -> usize {
     let image = broker.metadata.image();
     let topic = image.topic(broker.coordinators.groups.topic());

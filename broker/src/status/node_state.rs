@@ -145,7 +145,6 @@ pub fn certificates(config: &Config) -> Vec<CertificateState> {
     certificates.into_iter().collect()
 }
 
-/// Counts the partitions for which `holds` returns true.
 fn count(image: &MetadataImage, holds: impl Fn(&PartitionImage) -> bool) -> usize {
     let partitions = image.topics().flat_map(|topic| topic.partitions());
     partitions.filter(|(_, partition)| holds(partition)).count()

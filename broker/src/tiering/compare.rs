@@ -95,7 +95,6 @@ enum Comparison {
     Unknown,
 }
 
-/// Compares the batches that hold an offset.
 async fn compare_batch(
     tiering: &Tiering,
     log: &RemoteLog,

@@ -155,7 +155,6 @@ impl RemoteLog {
         Ok(deleted.map(drop)?)
     }
 
-    /// The leader epochs of the local log.
     pub(super) fn local_epochs(&self) -> Vec<EpochStart> {
         let convert = |EpochEntry { epoch, start_offset }| EpochStart { epoch, start_offset };
         self.partition.reader().epochs().into_iter().map(convert).collect()

@@ -66,9 +66,6 @@ pub struct Tiering {
 
 impl Tiering {
     /// Opens the configured store, without sending a request.
-    ///
-    /// # Errors
-    /// If the URL or the credentials are malformed.
     pub fn new(
         node: NodeId,
         config: &Config,
@@ -209,7 +206,6 @@ impl Tiering {
         read(&ConfigResolver { node: self.node, static_values: &self.static_values, image: &image })
     }
 
-    /// The current value of a broker setting.
     pub fn setting<T: ConfigValue>(&self, key: ConfigKey<T>) -> T {
         self.resolve(|resolver| resolver.broker(key))
     }

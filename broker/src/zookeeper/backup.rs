@@ -94,9 +94,6 @@ impl ZooKeeperService {
 
     /// Creates the topic with the records of a [`TreeBackup`], on the only node of a cluster that
     /// is restored for the nth time. It can be repeated until the service starts.
-    ///
-    /// # Errors
-    /// Why the records are not committed.
     pub async fn restore(&self, records: Vec<Bytes>, restore_count: u32) -> Result<(), String> {
         self.create_topic().await?;
         let leading = async {

@@ -107,7 +107,6 @@ async fn create(admin: &Admin, topic: &str) {
     assert!(created.iter().all(|(_, result)| result.is_ok()), "{created:?}");
 }
 
-/// Producers and consumers see no errors, duplicates or missing records during a move.
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_do_not_notice_a_move() {
     let mut fixture = Fixture::start(&[]);

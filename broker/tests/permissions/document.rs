@@ -20,7 +20,6 @@ listed require no permission.
 | --- | --- | --- | --- | --- |
 ";
 
-/// Renders the document.
 pub fn page() -> String {
     let mut page = HEAD.to_owned();
     for api in api_table::served() {

@@ -69,7 +69,6 @@ impl RunningNode {
         Self { broker, runtime, _directory: directory }
     }
 
-    /// Returns a client for a user.
     pub fn user(&self, name: &str) -> Client<'_> {
         let address: SocketAddr = "127.0.0.1:9".parse().unwrap();
         let listener = "PLAINTEXT".into();
@@ -112,7 +111,6 @@ impl RunningNode {
         self.create(permissions.iter().map(entry).collect());
     }
 
-    /// Grants a user a permission on one topic.
     pub fn allow_on(&self, user: &str, operation: AclOperation, topic: &str) {
         self.create(vec![entry(user, (operation, AclResourceType::Topic), topic)]);
     }

@@ -65,7 +65,6 @@ pub fn error(place: &str, code: ErrorCode) -> String {
     format!("{place} {code:?}")
 }
 
-/// Formats a response as text.
 pub fn text(response: &impl Debug) -> String {
     format!("{response:?}")
 }

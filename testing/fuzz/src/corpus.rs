@@ -6,7 +6,6 @@
 use crate::input::FuzzInput;
 use crate::target::TargetKind;
 
-/// Returns the corpus of a target.
 pub fn corpus_inputs(kind: TargetKind) -> Vec<FuzzInput> {
     let text = match kind {
         TargetKind::Frame => include_str!("../corpus/frame.txt"),
@@ -20,7 +19,6 @@ pub fn corpus_inputs(kind: TargetKind) -> Vec<FuzzInput> {
     text.lines().filter(|line| !line.starts_with('#')).filter_map(parse).collect()
 }
 
-/// Parses one line.
 pub fn parse(line: &str) -> Option<FuzzInput> {
     let (which, hex) = line.trim().split_once(' ')?;
     let digits = hex.as_bytes().chunks(2);

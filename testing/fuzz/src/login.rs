@@ -19,7 +19,6 @@ const TOKENS: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.tx
 /// An unencrypted PKCS12 truststore.
 const OPEN_TRUST_STORE: &[u8] = include_bytes!("../../../auth/tests/fixtures/open-trust.p12");
 const PRIVATE_KEY: &str = "-----BEGIN PRIVATE KEY-----\nMAA=\n-----END PRIVATE KEY-----\n";
-/// A CA certificate.
 const CERTIFICATE: &[u8] = include_bytes!("../../../auth/tests/fixtures/authority.pem");
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required // comment\n\
                     username=admin password='a\\101' /* more */ user_admin=\"a\\\"b\";";

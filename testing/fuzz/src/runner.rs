@@ -15,7 +15,6 @@ const POOL_GROWTH: usize = 1000;
 /// One in this many executions does not mutate its input.
 const UNCHANGED_EVERY: u64 = 64;
 
-/// The statistics of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FuzzReport {
     pub executions: u64,
@@ -23,7 +22,6 @@ pub struct FuzzReport {
     pub accepted: u64,
     /// A hash over all inputs and results: equal for equal seeds.
     pub trace: u64,
-    /// The duration of the run.
     pub took: Duration,
 }
 

@@ -17,7 +17,6 @@ const PEM: &str = "text\n-----BEGIN PRIVATE KEY-----\nMAA=\n-----END PRIVATE KEY
                    -----BEGIN CERTIFICATE-----\nMAMC\nAQE=\n-----END CERTIFICATE-----\n";
 const PROPERTIES: &str = "# comment\r\na.b = c\\\n  d\\u00e4\\u0000\\n\rkey:ü\n";
 
-/// A fuzz target for one parser.
 #[derive(Debug)]
 pub struct SecurityParser {
     /// The name on the command line.

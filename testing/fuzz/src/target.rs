@@ -135,7 +135,6 @@ impl TargetKind {
     }
 }
 
-/// A target, ready to run.
 pub struct FuzzTarget {
     kind: TargetKind,
     messages: Vec<(Shape, i16)>,
@@ -145,7 +144,6 @@ pub struct FuzzTarget {
 }
 
 impl FuzzTarget {
-    /// Prepares a target.
     pub fn new(kind: TargetKind) -> Self {
         let shapes: Vec<Shape> = match kind {
             TargetKind::Requests => api::ALL.iter().map(|api| api.request).collect(),

@@ -15,7 +15,6 @@ const GUARDED: [&str; 2] = [
     "super.users=User:ANONYMOUS",
 ];
 
-/// Runs the suite.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -18,7 +18,6 @@ const GROUPS_LIMIT: Duration = Duration::from_secs(400);
 const BUILD_LIMIT: Duration = Duration::from_secs(600);
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// Runs the commands.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

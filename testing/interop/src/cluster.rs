@@ -8,7 +8,6 @@ use milena_programs::ports::free_ports;
 
 use super::milena::MilenaNode;
 
-/// The number of nodes.
 const NODES: usize = 3;
 
 /// A running cluster; killed when it is dropped.

@@ -29,7 +29,6 @@ const RESPONSE: Duration = Duration::from_secs(20);
 const LINES: usize = 2000;
 /// The topic between the two files.
 const TOPIC: &str = "lines";
-/// The settings of all workers.
 const WORKER: &str = "\
 key.converter=org.apache.kafka.connect.storage.StringConverter
 value.converter=org.apache.kafka.connect.storage.StringConverter
@@ -344,7 +343,6 @@ impl ConnectWorker {
         Ok(all.join(", "))
     }
 
-    /// Returns the number of workers with a running task.
     fn active_worker_count(&self) -> TaskResult<String> {
         let mut workers = std::collections::BTreeSet::new();
         for name in ["source", "sink"] {

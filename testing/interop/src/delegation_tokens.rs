@@ -18,7 +18,6 @@ use super::tools::KafkaToolSession;
 /// How long franz-go may take.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Runs the suite.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

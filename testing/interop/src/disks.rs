@@ -13,7 +13,6 @@ use super::tools::KafkaToolSession;
 /// How long a move may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs the suite.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

@@ -23,9 +23,6 @@ const LIMIT: Duration = Duration::from_secs(120);
 const SETTINGS: [&str; 2] = ["log.cleaner.backoff.ms=200", "group.initial.rebalance.delay.ms=0"];
 
 /// Creates the logs and lets every client read them.
-///
-/// # Errors
-/// When a client reads unexpected records or takes too long.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

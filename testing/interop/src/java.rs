@@ -24,7 +24,6 @@ const TOPIC: &str = "any";
 /// Makes Java use its default archive.
 const DEFAULT_CLASS_ARCHIVE: &str = "-Xshare:auto";
 
-/// Installs and returns Kafka's tools.
 pub fn tools(place: &TestEnvironment) -> TaskResult<KafkaTools> {
     let class_path = packages::kafka(place)?;
     let archive = build_class_archive(place, &class_path)?;

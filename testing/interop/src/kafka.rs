@@ -73,7 +73,6 @@ pub struct KafkaNode {
     process: BackgroundProcess,
     /// The address for clients.
     pub address: String,
-    /// The data directory.
     pub data: PathBuf,
 }
 
@@ -105,9 +104,6 @@ impl KafkaNode {
 
     /// Writes a node's settings next to its directory, and formats the directory if necessary.
     /// `features` (`NAME=LEVEL`) replace Kafka's default levels.
-    ///
-    /// # Errors
-    /// When Kafka's formatting tool fails.
     pub fn format(
         tools: &KafkaTools,
         data: &Path,
@@ -143,9 +139,6 @@ impl KafkaNode {
     }
 
     /// Waits until the node listens, which it does once it is ready.
-    ///
-    /// # Errors
-    /// When it exits first or takes too long.
     pub fn wait_until_ready(&mut self) -> TaskResult {
         let deadline = Instant::now() + NODE_LIMIT;
         while TcpStream::connect(&self.address).is_err() {

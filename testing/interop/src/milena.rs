@@ -15,7 +15,6 @@ pub struct MilenaNode {
     is_ready: bool,
     /// The address for clients.
     pub address: String,
-    /// The data directory.
     pub data: PathBuf,
 }
 
@@ -72,9 +71,6 @@ impl MilenaNode {
     }
 
     /// Waits until the broker prints its listener and that it has started.
-    ///
-    /// # Errors
-    /// When it exits first.
     pub fn wait_until_ready(&mut self) -> TaskResult {
         if self.is_ready {
             return Ok(());

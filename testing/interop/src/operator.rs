@@ -27,7 +27,6 @@ const ALL_COMMITTED: &str = "before behind";
 /// The number of records for the groups.
 const RECORDS: usize = 500;
 
-/// Runs the suite.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -71,7 +70,6 @@ impl KafkaToolSession<'_> {
         poll_until(ALL_COMMITTED, TIMEOUT, || self.read_values(topic, "read_committed"))
     }
 
-    /// Returns the state of a transactional id.
     fn transaction_state(&self, id: &str) -> TaskResult<String> {
         let said = self.run(TRANSACTIONS, &["list"])?;
         Ok(find_row(&said, id).split(' ').next_back().unwrap_or_default().to_owned())

@@ -117,7 +117,6 @@ const NEEDS_NO_BROKER: &str = "negative test flags";
 /// The skip reason for a test that runs separately.
 const ELSEWHERE: &str = "included in TESTS_SKIP list";
 
-/// One run of the tests.
 struct LibrdkafkaTestRun {
     /// The prefix of its checks.
     name: &'static str,
@@ -243,7 +242,6 @@ impl LibrdkafkaTestRun {
     }
 }
 
-/// A row of the runner's summary.
 #[derive(Debug, PartialEq, Eq)]
 struct TestSummaryRow<'a> {
     name: &'a str,

@@ -8,7 +8,6 @@ use milena_programs::program::ExternalProgram;
 use super::classes::{PRODUCER, TOPICS};
 use super::kafka::KafkaTools;
 
-/// The codecs with which records are sent.
 pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 /// The number of records for each codec. Without compression they need more than a segment of 1
 /// MiB.
@@ -31,18 +30,12 @@ pub fn create(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
 }
 
 /// Sends records with every codec and an idempotent producer.
-///
-/// # Errors
-/// When one is rejected.
 pub fn fill(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
     send(tools, address, topic, "enable.idempotence=true")
 }
 
 /// Sends the same records without idempotence, because the producer ids of two clusters may
 /// collide.
-///
-/// # Errors
-/// When one is rejected.
 pub fn fill_without_idempotence(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
     send(tools, address, topic, "enable.idempotence=false")
 }
@@ -83,9 +76,6 @@ fn kcat(address: &str) -> ExternalProgram {
 }
 
 /// Reads the offset, timestamp, key, headers and value of every record.
-///
-/// # Errors
-/// When the partition cannot be read.
 pub fn read(address: &str, topic: &str) -> TaskResult<String> {
     kcat(address)
         .args(["-C", "-t", topic, "-p", "0", "-o", "beginning", "-e", "-q", "-f", SHOWN])
@@ -99,9 +89,6 @@ pub fn offset_for_timestamp(address: &str, topic: &str, time: &str) -> TaskResul
 }
 
 /// Returns the timestamp of the first record in the output of [`read`].
-///
-/// # Errors
-/// When there is none.
 pub fn first_timestamp(text: &str) -> TaskResult<&str> {
     let mut words = text.split(' ');
     words.nth(1).ok_or_else(|| TaskError::new("there is no first record"))

@@ -11,7 +11,6 @@ use super::milena::MilenaNode;
 /// The kind of server under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TestedBroker {
-    /// One Milena node.
     Milena,
     /// A cluster of three Milena nodes, with three replicas by default.
     Cluster,
@@ -33,7 +32,6 @@ enum ServerProcess {
 }
 
 impl TestServer {
-    /// Starts a server.
     pub fn start(place: &TestEnvironment, subject: TestedBroker, suite: &str) -> TaskResult<Self> {
         Self::start_with(place, subject, suite, &[])
     }
@@ -69,7 +67,6 @@ impl TestServer {
         }
     }
 
-    /// Returns the bootstrap servers.
     pub fn address(&self) -> &str {
         match &self.process {
             ServerProcess::Milena(milena) => &milena.address,

@@ -29,7 +29,6 @@ const KAFKA_SETTINGS: [&str; 7] = [
     "log.initial.task.delay.ms=500",
 ];
 
-/// Runs the script.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

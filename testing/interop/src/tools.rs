@@ -18,7 +18,6 @@ use super::server::{TestServer, TestedBroker};
 /// How long replicas may take to move.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs the suite.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -56,7 +55,6 @@ pub(super) struct KafkaToolSession<'s> {
 }
 
 impl<'s> KafkaToolSession<'s> {
-    /// Creates a session for this server.
     pub(super) fn new(
         tools: KafkaTools,
         server: &TestServer,

@@ -67,9 +67,6 @@ pub fn enter(with_network: bool) -> io::Error {
 
 /// Creates a network namespace and configures it with `ip` commands. It is bound to a file, so that
 /// it exists before and after the processes in it.
-///
-/// # Errors
-/// When the kernel rejects an operation, or `ip` cannot parse a line.
 pub fn make_network(file: &Path, lines: &[String]) -> io::Result<()> {
     File::create(file)?;
     let mut unshare = tool::find("unshare");
@@ -85,9 +82,6 @@ pub fn inside(file: &Path, program: &Command) -> Command {
 }
 
 /// Runs `ip` commands in this process's network namespace, or in the one bound to `file`.
-///
-/// # Errors
-/// When the kernel rejects an operation, or `ip` cannot parse a line.
 pub fn change_network(file: Option<&Path>, lines: &[String]) -> io::Result<()> {
     let mut command = file.map_or_else(ip, |file| inside(file, &ip()));
     tool::run(&mut command, &lines.join("\n"))

@@ -31,7 +31,6 @@ const PACING: &str = "--overlap 100 --fault-seconds 0.1..1.5 --rest-seconds 0..0
                       --set transaction.state.log.num.partitions=1 \
                       --set milena.log.write.buffer.bytes=33554432";
 
-/// The configuration of `nemesis pairs`.
 #[derive(Clone, Debug)]
 pub struct PairsPlan {
     /// The least number of faults in all runs together.
@@ -66,9 +65,6 @@ impl PairsOutcome {
 
 impl PairsPlan {
     /// Executes all runs, and prints a line for each.
-    ///
-    /// # Errors
-    /// When a run cannot be started.
     pub fn run(&self) -> io::Result<PairsOutcome> {
         let (runs, faults) = split(self.faults, self.clusters);
         let next = AtomicU64::new(0);

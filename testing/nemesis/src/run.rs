@@ -75,10 +75,8 @@ pub enum FaultPace {
     Rapid,
 }
 
-/// The configuration of a run.
 #[derive(Clone, Debug)]
 pub struct RunPlan {
-    /// The broker under test.
     pub broker: BrokerProgram,
     /// Its previous release, for rollbacks.
     pub previous: Option<BrokerProgram>,
@@ -86,7 +84,6 @@ pub struct RunPlan {
     pub minio: Option<PathBuf>,
     /// Whether the nodes run with `--secure`.
     pub is_secure: bool,
-    /// The number of nodes.
     pub nodes: usize,
     /// Whether each start of a node is in new mounts.
     pub has_new_mounts: bool,
@@ -94,21 +91,17 @@ pub struct RunPlan {
     pub slowdown: u32,
     /// How the nodes are connected.
     pub wiring: NetworkMode,
-    /// The kinds of faults to inject.
     pub faults: Vec<Kind>,
     /// The kinds of damage to files.
     pub damages: Vec<Damage>,
-    /// The timing of the faults.
     pub pace: FaultPace,
     /// How long to inject faults, in seconds. If `None`, until all rounds are done.
     pub seconds: Option<u64>,
     /// The maximum number of faults.
     pub rounds: usize,
-    /// The random seed.
     pub seed: u64,
     /// The total produce rate, in records per second.
     pub rate: u64,
-    /// The number of partitions of the topic.
     pub partitions: u32,
     /// The record size in bytes.
     pub size: usize,

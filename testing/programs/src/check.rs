@@ -13,7 +13,6 @@ const POLL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct TaskError(String);
 
-/// The result of a step.
 pub type TaskResult<T = ()> = Result<T, TaskError>;
 
 impl TaskError {
@@ -47,7 +46,6 @@ impl CheckReporter {
         Self { passed: 0, prefix: format!("{suite}: ") }
     }
 
-    /// Returns the number of checks that passed.
     pub fn passed(&self) -> usize {
         self.passed
     }
@@ -93,9 +91,6 @@ impl CheckReporter {
     }
 
     /// Checks that a text contains all these parts.
-    ///
-    /// # Errors
-    /// When one is missing.
     pub fn expect_contains(&mut self, name: &str, expected: &[&str], actual: &str) -> TaskResult {
         if let Some(missing) = expected.iter().find(|part| !actual.contains(**part)) {
             return Err(mismatch(name, &format!("… {missing} …"), actual));

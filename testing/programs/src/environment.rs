@@ -22,9 +22,6 @@ pub struct TestEnvironment {
 
 impl TestEnvironment {
     /// Resolves the paths for a source tree.
-    ///
-    /// # Errors
-    /// When there is no broker to test.
     pub fn of(root: &Path) -> TaskResult<Self> {
         let binary = match std::env::var_os(BINARY_VARIABLE) {
             Some(name) => PathBuf::from(name),

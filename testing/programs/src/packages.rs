@@ -15,9 +15,6 @@ use crate::program::ExternalProgram;
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// Installs Apache Kafka's jars and returns their class path.
-///
-/// # Errors
-/// When Maven is missing or cannot fetch them.
 pub fn kafka(place: &TestEnvironment) -> TaskResult<String> {
     let jars = place.installed.join("kafka");
     let pom = pom(place);
@@ -26,9 +23,6 @@ pub fn kafka(place: &TestEnvironment) -> TaskResult<String> {
 }
 
 /// Copies the dependencies of a Maven project into a directory, and returns Maven's output.
-///
-/// # Errors
-/// When Maven is missing or cannot fetch them.
 pub fn copy_jars(pom: &Path, directory: &Path) -> TaskResult<String> {
     ExternalProgram::new("mvn", LIMIT)
         .args(["--quiet", "--batch-mode", "--file"])
@@ -44,17 +38,11 @@ pub fn pom(place: &TestEnvironment) -> PathBuf {
 }
 
 /// Installs a Python environment with the client libraries.
-///
-/// # Errors
-/// When there is no Python with `venv`, or the packages cannot be fetched.
 pub fn python(place: &TestEnvironment) -> TaskResult<PathBuf> {
     python_with(place, "python")
 }
 
 /// Installs a Python environment with the `requirements.txt` of a folder of sources.
-///
-/// # Errors
-/// As [`python`].
 pub fn python_with(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf> {
     let environment = place.installed.join(folder);
     let requirements = place.sources(folder).join("requirements.txt");
@@ -73,9 +61,6 @@ pub fn python_with(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf>
 }
 
 /// Installs the MinIO server from conda-forge, and returns its program.
-///
-/// # Errors
-/// When there is no `micromamba`, or the package cannot be fetched.
 pub fn minio(place: &TestEnvironment) -> TaskResult<PathBuf> {
     const PACKAGE: &str = "minio-server=2025.01.20";
     let directory = place.installed.join("minio");
@@ -133,9 +118,6 @@ fn apt_install(package: &str) -> TaskResult {
 }
 
 /// Compiles a directory of Java sources; returns the class path with Kafka's jars.
-///
-/// # Errors
-/// When there is no Java compiler or compilation fails.
 pub fn java_classes(place: &TestEnvironment, folder: &str) -> TaskResult<String> {
     let jars = kafka(place)?;
     let classes = place.installed.join("classes").join(folder);
@@ -158,9 +140,6 @@ pub fn java_classes(place: &TestEnvironment, folder: &str) -> TaskResult<String>
 }
 
 /// Compiles the program in a directory of the Go module.
-///
-/// # Errors
-/// When there is no Go, or its modules cannot be fetched.
 pub fn go_program(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf> {
     let program = place.installed.join(format!("go-{folder}"));
     ExternalProgram::new("go", LIMIT)
@@ -173,9 +152,6 @@ pub fn go_program(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf> 
 }
 
 /// Prepares a copy of a directory of Node.js programs, with their dependencies.
-///
-/// # Errors
-/// When there is no npm, or the packages cannot be fetched.
 pub fn node(place: &TestEnvironment, name: &str) -> TaskResult<PathBuf> {
     let folder = place.installed.join(name);
     let sources = files(&place.sources(name))?;
@@ -235,7 +211,6 @@ fn lock(place: &TestEnvironment) -> TaskResult<File> {
     locked.map_err(TaskError::context(format!("cannot lock {}", path.display())))
 }
 
-/// Reads a file.
 pub fn read(path: &Path) -> TaskResult<Vec<u8>> {
     fs::read(path).map_err(TaskError::context(format!("cannot read {}", path.display())))
 }

@@ -12,9 +12,6 @@ const FIRST: u16 = 20_000;
 const COUNT: u16 = 12_000;
 
 /// Returns a free port that no other caller in this process gets.
-///
-/// # Errors
-/// When all are taken.
 pub fn free_port() -> TaskResult<u16> {
     static GIVEN: AtomicU16 = AtomicU16::new(0);
     // Spread the starting points of processes, even if they start at the same time.
@@ -32,9 +29,6 @@ pub fn free_port() -> TaskResult<u16> {
 }
 
 /// Returns `count` free ports.
-///
-/// # Errors
-/// When all are taken.
 pub fn free_ports(count: usize) -> TaskResult<Vec<u16>> {
     (0..count).map(|_| free_port()).collect()
 }

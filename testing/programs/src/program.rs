@@ -21,7 +21,6 @@ pub struct ExternalProgram {
     limit: Duration,
 }
 
-/// The output of a program.
 #[derive(Debug)]
 pub struct ProgramOutput {
     pub is_success: bool,
@@ -53,14 +52,12 @@ impl ExternalProgram {
         Self { command, name: name.to_string_lossy().into_owned(), limit }
     }
 
-    /// Adds an argument.
     #[must_use]
     pub fn arg(mut self, argument: impl AsRef<OsStr>) -> Self {
         self.command.arg(argument);
         self
     }
 
-    /// Adds arguments.
     #[must_use]
     pub fn args<A: AsRef<OsStr>>(mut self, arguments: impl IntoIterator<Item = A>) -> Self {
         self.command.args(arguments);
@@ -142,7 +139,6 @@ impl ExternalProgram {
         Ok(words)
     }
 
-    /// Runs the program and returns its stdout.
     pub fn run_for_stdout(self) -> TaskResult<String> {
         let name = self.name.clone();
         let words = self.output()?;

@@ -44,7 +44,6 @@ pub fn admitted_key(files: &SecureFiles, node: i32) -> Option<String> {
     (age < LIFETIME || is_own()).then_some(key)
 }
 
-/// Deletes the admission for a node.
 pub fn end_admission(files: &SecureFiles, node: i32) -> Result<(), AuthorityFileError> {
     remove(&files.admission(node))
 }

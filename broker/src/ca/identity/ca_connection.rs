@@ -83,16 +83,12 @@ impl CaConnection {
     }
 
     /// Sends a request and reads its response.
-    ///
-    /// # Errors
-    /// When the connection fails, or the response is malformed.
     pub fn call(&mut self, request: &CaRequest) -> io::Result<CaResponse> {
         self.send(&serde_json::to_vec(request)?)?;
         // The parser's error may quote the response, which can hold a key.
         serde_json::from_slice(&self.receive()?).map_err(|_| io::Error::other("malformed response"))
     }
 
-    /// Sends one message.
     pub(super) fn send(&mut self, message: &[u8]) -> io::Result<()> {
         let length = u32::try_from(message.len()).map_err(io::Error::other)?;
         self.0.write_all(&[&length.to_be_bytes(), message].concat())?;

@@ -22,7 +22,6 @@ pub(super) fn set_aside(path: &Path) -> Result<(), AuthorityFileError> {
     Ok(())
 }
 
-/// The names of the damaged versions of a file.
 pub fn damaged_versions(path: &Path) -> Vec<String> {
     let kept = kept_paths(path).filter(|kept| kept.exists());
     kept.filter_map(|kept| Some(kept.file_name()?.to_string_lossy().into_owned())).collect()

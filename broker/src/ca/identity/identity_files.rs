@@ -27,9 +27,6 @@ pub struct IdentityFiles<'a>(pub &'a SecureFiles);
 
 impl IdentityFiles<'_> {
     /// The trusted CAs; `None` while the nodes share one identity.
-    ///
-    /// # Errors
-    /// When the file cannot be read or is malformed.
     pub fn ca_state(self) -> Result<Option<CaState>, AuthorityFileError> {
         let path = self.0.ca_state();
         let state = read_optional(&path)?.map(|text| serde_json::from_str(&text));
@@ -150,9 +147,6 @@ impl IdentityFiles<'_> {
     }
 
     /// This node's key and certificate.
-    ///
-    /// # Errors
-    /// When the file cannot be read or is malformed.
     pub fn identity(self) -> Result<(NodeKey, NodeCertificate), AuthorityFileError> {
         let path = self.0.node_certificate();
         let text = text::read(&path).map_err(AuthorityFileError::at(&path))?;
@@ -214,9 +208,6 @@ impl IdentityFiles<'_> {
     }
 
     /// The TLS configuration with which this node calls the CA service of another one.
-    ///
-    /// # Errors
-    /// When a file cannot be read or is malformed.
     pub fn client_tls(self) -> Result<ClientConfig, AuthorityFileError> {
         let path = self.0.authority_certificate();
         let trusted =

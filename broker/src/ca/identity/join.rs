@@ -34,14 +34,12 @@ pub enum TokenJoinError {
         .0.directory().display()
     )]
     HasCluster(SecureFiles),
-    /// The node belongs to a different cluster than the token.
     #[error(
         "cannot join: {} belongs to a different cluster than the token; set log.dirs to an empty \
          directory, or omit --join to stay in that cluster",
         .0.directory().display()
     )]
     OtherCluster(SecureFiles),
-    /// The node in the token cannot be reached.
     #[error(
         "cannot join: no response from {server} ({error}); check that the node is running and that \
          no firewall blocks this port, or specify another address with `milena cluster token \
@@ -60,13 +58,11 @@ pub enum TokenJoinError {
          with `milena cluster token`"
     )]
     ForeignServer(String),
-    /// The server's certificate is not valid according to this machine's clock.
     #[error(
         "cannot join: the certificate of {0} is not valid according to this machine's clock; \
          correct the clocks of both machines (`timedatectl` shows them)"
     )]
     Clock(String),
-    /// The cluster rejects the token.
     #[error("cannot join: {server} rejects this node: {reason}")]
     Rejected {
         /// The address in the token.

@@ -6,13 +6,9 @@ use super::error::AuthorityFileError;
 
 /// The key of the directory id, which is unique to the node.
 pub(super) const DIRECTORY_ID: &str = "directory.id";
-/// The key of the cluster id.
 pub(super) const CLUSTER_ID: &str = "cluster.id";
 
 /// Reads a value from `meta.properties`.
-///
-/// # Errors
-/// When the file cannot be read or lacks the key.
 pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityFileError> {
     let path = files.directory().join("meta.properties");
     let mut bytes = milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;

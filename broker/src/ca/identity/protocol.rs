@@ -13,7 +13,6 @@ pub const MAX_MESSAGE_BYTES: usize = 256 << 10;
 /// The most host names and addresses in a certificate.
 pub const MAX_HOSTS: usize = 256;
 
-/// A request for a certificate.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct CertificateRequest {
     /// The certificate signing request, in PEM.
@@ -22,7 +21,6 @@ pub struct CertificateRequest {
     pub hosts: Vec<String>,
 }
 
-/// A request to the CA service.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CaRequest {
@@ -62,7 +60,6 @@ pub enum MemberRequest {
     Report(NodeReport),
 }
 
-/// A response of the CA service.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CaResponse {

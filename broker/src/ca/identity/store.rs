@@ -23,9 +23,6 @@ pub(super) const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// Creates a CA, a certificate for this node, and the password of an administrator whom the
 /// node adds as soon as it has metadata. The CA's key comes last: until it is there, the
 /// node counts as not secure, and all of this can be repeated.
-///
-/// # Errors
-/// When a file cannot be written or the system's random number generator fails.
 pub fn create(files: &SecureFiles) -> Result<(), AuthorityFileError> {
     let key = files.authority_key();
     let authority = Authority::create(SystemTime::now()).map_err(AuthorityFileError::at(&key))?;
@@ -45,9 +42,6 @@ pub(super) fn install(
 }
 
 /// Reads the CA of this node's cluster, below level 2 of `milena.version`.
-///
-/// # Errors
-/// When a file cannot be read or is corrupt.
 pub fn read(files: &SecureFiles) -> Result<Authority, AuthorityFileError> {
     let key = files.authority_key();
     let certificate = text(files.authority_certificate())?;
@@ -118,9 +112,6 @@ impl NewAdministrator {
     }
 
     /// Records that the administrator has been added to the metadata.
-    ///
-    /// # Errors
-    /// When the password file cannot be removed.
     pub fn is_added(files: &SecureFiles) -> Result<(), AuthorityFileError> {
         let path = Self::place(files);
         private_file::remove(&path).map_err(AuthorityFileError::at(&path))

@@ -33,7 +33,6 @@ pub enum TokenError {
     File(#[from] AuthorityFileError),
 }
 
-/// A new join token.
 #[derive(Debug)]
 pub struct IssuedToken {
     pub token: JoinToken,

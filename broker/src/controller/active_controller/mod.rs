@@ -63,7 +63,6 @@ impl ActiveController {
         Self::new(ControllerHandle::disconnected(node), "", &Config::default())
     }
 
-    /// The controller on this node.
     pub fn local(&self) -> &ControllerHandle {
         &self.local
     }
@@ -82,9 +81,6 @@ impl ActiveController {
     }
 
     /// As [`Self::send`]. Sets `is_sent` once the request may have reached the controller.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn send_tracked<R>(
         &self,
         request: &R,

@@ -39,7 +39,6 @@ pub struct KeyMigration {
 }
 
 impl KeyMigration {
-    /// Creates the migration for a topic with this kind of state.
     pub fn new(kind: StateKind, config: &Config, resources: &CoordinatorResources) -> Self {
         let metadata = Arc::clone(&resources.metadata);
         let connector = BrokerConnector::new(PeerPurpose::KeyMigration, config, metadata);

@@ -53,9 +53,7 @@ pub struct CoordinatorShard<M: CoordinatorMachine> {
 
 /// What all coordinators of a kind have in common.
 pub(super) struct ShardContext<M: CoordinatorMachine> {
-    /// The metadata image.
     pub metadata: Arc<MetadataCache>,
-    /// Executes effects.
     pub effects: EffectHandler<M>,
     /// The codec of the batches that are written.
     pub compression: Compression,
@@ -220,7 +218,6 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         });
     }
 
-    /// Executes the state machine's outputs in order.
     fn execute(self: &Arc<Self>, state: &mut ShardState<M>, outputs: CoordinatorOutputs<M>) {
         let mut rejected = None;
         let mut releases = Vec::new();

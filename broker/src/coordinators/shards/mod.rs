@@ -32,7 +32,6 @@ type ShardSlot<M> = Arc<OnceCell<Arc<CoordinatorShard<M>>>>;
 /// The backoff after a failed load. Requests in between are rejected immediately.
 const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The coordinators of one kind on this broker.
 pub struct CoordinatorShards<M: CoordinatorMachine> {
     topic: InternalTopic,
     resources: CoordinatorResources,
@@ -61,7 +60,6 @@ enum LoadError {
     Migration(String),
 }
 
-/// The coordinators that could be loaded.
 #[derive(Debug)]
 pub struct LoadedShards<M: CoordinatorMachine> {
     pub shards: Vec<Arc<CoordinatorShard<M>>>,
@@ -161,9 +159,6 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     }
 
     /// The coordinator of a partition.
-    ///
-    /// # Errors
-    /// As [`CoordinatorShards::of_key`].
     pub async fn of_partition(
         &self,
         index: PartitionIndex,
@@ -198,7 +193,6 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         all
     }
 
-    /// The coordinators that are loaded now.
     pub fn loaded(&self) -> Vec<Arc<CoordinatorShard<M>>> {
         let loaded: Vec<_> =
             self.slots.lock().values().filter_map(|(_, slot)| slot.get().cloned()).collect();

@@ -22,7 +22,6 @@ const MAX_PAUSES: usize = 100;
 pub struct Clocks {
     /// The wall clock, which can be adjusted.
     pub wall: SystemTime,
-    /// The monotonic clock.
     pub steady: Instant,
 }
 

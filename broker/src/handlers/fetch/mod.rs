@@ -62,11 +62,9 @@ pub fn is_for_node(request: &FetchRequest, version: i16) -> bool {
     replica_id(request, version).0 >= 0 || quorum::is_of_the_quorum(request)
 }
 
-/// The result of a fetch.
 #[derive(Debug)]
 pub struct FetchOutcome {
     pub response: FetchResponse,
-    /// The span of the fetch, if it has one.
     pub span: Option<OpenSpan>,
     /// The records of the response that are worth sending from their files, in order.
     pub files: Vec<FileView>,
@@ -295,7 +293,6 @@ struct FetchLimits {
     committed_only: bool,
 }
 
-/// The sender of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FetcherKind {
     /// A client, which sees acknowledged records only.
@@ -322,7 +319,6 @@ enum RemoteProgress {
     Failing,
 }
 
-/// The result of reading a partition.
 #[derive(Default)]
 struct PartitionReadResult {
     error_code: ErrorCode,
@@ -381,7 +377,6 @@ struct FetchOperation {
 }
 
 impl FetchOperation {
-    /// The span of the fetch, if it gets one.
     fn span(
         &self,
         times: FetchTimes,

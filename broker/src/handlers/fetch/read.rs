@@ -21,7 +21,6 @@ pub(super) enum ReadAttempt {
     Later,
 }
 
-/// The thread that reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadThread {
     /// One that serves connections: it reads only what is in memory.

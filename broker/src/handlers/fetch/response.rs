@@ -47,7 +47,6 @@ impl FetchOperation {
         ResponseAccounting::of_views(local.map(|found| found.records.len()), is_for_node)
     }
 
-    /// Builds the response from the results of all partitions.
     pub(super) fn respond(
         &self,
         session: Option<Arc<parking_lot::Mutex<FetchSession>>>,

@@ -29,7 +29,6 @@ pub(super) enum ThrottleDecision {
 }
 
 impl ResponseBudget {
-    /// Creates the budget of an empty response.
     pub(super) fn new(bytes: usize, quota: QuotaAllowance) -> Self {
         Self { bytes, is_first: true, quota, throttled_bytes: 0 }
     }

@@ -43,7 +43,6 @@ pub struct ProducedBatches {
     pub topics: Vec<TopicBatches>,
 }
 
-/// A request's batches for one topic.
 pub struct TopicBatches {
     /// The topic's name; empty if the request has its id.
     pub name: Text,
@@ -73,7 +72,6 @@ pub struct PartitionSlot {
 }
 
 impl ProducedBatches {
-    /// Parses the batches of a request of this version.
     pub fn parse(request: ProduceRequest, version: i16) -> Self {
         let ProduceRequest { transactional_id, acks, timeout_ms, topic_data, .. } = request;
         Self {
@@ -84,7 +82,6 @@ impl ProducedBatches {
         }
     }
 
-    /// The partitions of all topics.
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionBatch> {
         self.topics.iter().flat_map(|topic| &topic.partitions)
     }

@@ -51,11 +51,9 @@ pub enum VerificationStatus {
 /// The maximum number of coordinator calls if a marker overtakes every response.
 const MAX_VERIFY_ATTEMPTS: usize = 3;
 
-/// The request to the coordinator.
 pub struct VerificationRequest {
     transaction: AddPartitionsToTxnTransaction,
     producer: ProducerIdentity,
-    /// The partitions to verify.
     places: Vec<UnverifiedPartition>,
 }
 
@@ -67,7 +65,6 @@ struct UnverifiedPartition {
     guard: VerificationGuard,
 }
 
-/// The producer of a batch that belongs to a transaction.
 pub fn producer_in_transaction(batch: &Batch<'_>) -> Option<ProducerIdentity> {
     let producer = ProducerIdentity { id: batch.producer_id(), epoch: batch.producer_epoch() };
     batch.attributes().is_transactional().then_some(producer)

@@ -13,7 +13,6 @@ use crate::membership::removal_notice::RemovalNotice;
 pub enum JoinError {
     /// The controller rejected it.
     Refused(ErrorCode),
-    /// No controller responds.
     NoController(ErrorCode),
     /// Its epoch cannot be written to this data directory.
     Storage(PathBuf, StorageError),

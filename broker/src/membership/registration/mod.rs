@@ -50,9 +50,7 @@ const REASON_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Registers a broker, and keeps it registered.
 pub struct BrokerLifecycle {
-    /// The registration of this run.
     pub registration: BrokerRegistration,
-    /// The features that it supports.
     pub features: Vec<features::FeatureRange>,
     pub cluster_id: Text,
     /// The active controller, on a connection of its own, so that heartbeats do not wait for other
@@ -62,7 +60,6 @@ pub struct BrokerLifecycle {
     pub metadata: Arc<MetadataCache>,
     /// The data directories, which keep the broker's epoch for the next run.
     pub directories: Vec<Arc<LogDirectory>>,
-    /// The directory of the metadata log.
     pub metadata_directory: PathBuf,
     /// The configuration of the node, which the metadata may override.
     pub static_values: StaticValues,

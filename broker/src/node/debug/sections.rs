@@ -21,13 +21,11 @@ const DEBUG_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of rows per table.
 const MAX_ROWS: usize = 200;
 
-/// A node's debug report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
     /// The current stalls, as sentences with marked names.
     pub findings: Vec<String>,
-    /// The report's tables.
     pub sections: Vec<Section>,
 }
 

@@ -19,7 +19,6 @@ use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 use super::sections::NodeReport;
 use crate::broker::Broker;
 
-/// The socket's file name.
 const NAME: &str = "debug.sock";
 /// The listen backlog.
 const MAX_WAITING: i32 = 8;
@@ -46,9 +45,6 @@ impl Drop for DebugSocket {
 }
 
 /// Opens the socket of a node.
-///
-/// # Errors
-/// When the file system does not support sockets, or the thread cannot be spawned.
 pub fn open(directory: &Path, broker: &Arc<Broker>) -> io::Result<DebugSocket> {
     let path = directory.join(NAME);
     // An existing socket is left over from a dead process, since this one holds the directory lock.

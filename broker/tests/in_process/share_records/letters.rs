@@ -122,7 +122,6 @@ async fn letters_wait_until_their_topic_is_fit_for_them() {
     while member.stored_start().await.0 != 3 {}
 }
 
-/// Pending dead letters are written even if the group has no members.
 #[tokio::test(flavor = "multi_thread")]
 async fn letters_that_a_broker_has_left_need_no_member() {
     let node = start("gone", &[]).await;

@@ -92,7 +92,6 @@ impl Member {
         self.epoch - 1
     }
 
-    /// Sends a fetch with acknowledgements.
     pub async fn send(
         &mut self,
         request: ShareFetchRequest,
@@ -119,7 +118,6 @@ impl Member {
         self.connection.ask(&request).await.unwrap()
     }
 
-    /// Fetches and returns the partition's response.
     pub async fn fetch_with(
         &mut self,
         request: ShareFetchRequest,
@@ -139,7 +137,6 @@ impl Member {
         acquired(&self.fetch_with(request, &[]).await)
     }
 
-    /// Fetches, and returns the acquired records.
     pub async fn fetch(&mut self) -> Vec<Acquired> {
         acquired(&self.fetch_with(request(), &[]).await)
     }
@@ -186,7 +183,6 @@ impl Member {
     }
 }
 
-/// Returns the acquired records of a response.
 pub fn acquired(response: &ShareFetchPartitionResponse) -> Vec<Acquired> {
     let ranges = response.acquired_records.iter();
     ranges.map(|it| (it.first_offset.0, it.last_offset.0, it.delivery_count)).collect()

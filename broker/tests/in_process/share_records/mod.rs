@@ -190,7 +190,6 @@ async fn locks_end_and_can_be_renewed() {
     assert_eq!(rejected.acknowledge_error_code, ErrorCode::INVALID_RECORD_STATE);
 }
 
-/// A record that no consumer can process is abandoned without its neighbours.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_poison_record_is_given_up_alone() {
     let node = QueueNode::with_group("poisoned", &[]).await;
@@ -258,7 +257,6 @@ async fn a_restart_changes_nothing_for_a_group() {
     assert_eq!(member.fetch().await, [(6, 6, 2)]);
 }
 
-/// Consumers must not wait for deleted records.
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_records_are_passed() {
     let node = QueueNode::with_group("late", &[]).await;
@@ -274,7 +272,6 @@ async fn deleted_records_are_passed() {
     assert_eq!(member.fetch().await, [(7, 9, 1)]);
 }
 
-/// Consumers never get markers, and can exclude aborted transactions.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_can_leave_out_aborted_records() {
     let node = QueueNode::start(&[]).await;

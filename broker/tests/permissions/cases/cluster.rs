@@ -40,7 +40,6 @@ use milena_protocol::ids::NodeId;
 
 use super::{CLUSTER, Case, Names, PARTITION, administration, node};
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::ApiVersions => {

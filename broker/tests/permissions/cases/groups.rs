@@ -28,7 +28,6 @@ use super::{
 };
 use crate::response::error;
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::OffsetCommit => {

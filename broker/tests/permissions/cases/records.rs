@@ -24,7 +24,6 @@ use milena_protocol::record::{BatchBuilder, BatchOptions};
 
 use super::{CLUSTER, Case, Names, PARTITION, TOPIC, TRANSACTION};
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::Produce => {
@@ -131,7 +130,6 @@ pub fn produce(names: &Names, transactional_id: Option<Text>) -> ProduceRequest 
     }
 }
 
-/// A fetch of one partition.
 pub fn fetch(names: &Names, topic_id: Uuid, replica_id: NodeId) -> FetchRequest {
     let partition =
         FetchPartition { partition: PARTITION, partition_max_bytes: 1_000, ..Default::default() };

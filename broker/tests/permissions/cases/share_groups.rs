@@ -69,7 +69,6 @@ pub fn alteration(names: &Names) -> AlterShareGroupOffsetsRequest {
     }
 }
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::ShareGroupHeartbeat => {

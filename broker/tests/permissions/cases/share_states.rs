@@ -25,7 +25,6 @@ macro_rules! about_a_partition {
     }};
 }
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::InitializeShareGroupState => {

@@ -11,7 +11,6 @@ use milena_protocol::api::streams_group_topology_description_update as topology_
 
 use super::{Case, GROUP, Names, Rejection, heartbeat};
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::StreamsGroupHeartbeat => {

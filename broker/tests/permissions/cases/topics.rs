@@ -23,7 +23,6 @@ use super::{CLUSTER, Case, GROUP, Names, Rejection, TOPIC};
 use crate::node::new_topic;
 use crate::response::error;
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::Metadata => {

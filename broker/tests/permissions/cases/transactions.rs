@@ -22,7 +22,6 @@ use milena_protocol::api::write_txn_markers::{
 
 use super::{CLUSTER, Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Rejection, TOPIC, TRANSACTION};
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::InitProducerId => {

@@ -25,7 +25,6 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::{CLUSTER, Case, Names, Rejection, administration};
 
-/// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         // Both only start a session, and are rejected later.

@@ -9,7 +9,6 @@ use std::thread;
 const SLOW_DOWN: &str = "HTTP/1.1 503 Slow Down\r\nConnection: close\r\nContent-Length: 36\r\n\r\n\
                          <Error><Code>SlowDown</Code></Error>";
 
-/// How the store behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StoreFault {
     #[default]

@@ -29,9 +29,6 @@ struct Site<'a> {
 }
 
 /// Runs the suite.
-///
-/// # Errors
-/// When MinIO cannot be installed, or a check fails.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let scratch = place.scratch("tier")?;
     let minio = Minio::start(place, scratch.path())?;

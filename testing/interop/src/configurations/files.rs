@@ -2,7 +2,6 @@
 
 use super::template::{KafkaConfiguration, NONE, SettingsTemplate};
 
-/// The settings common to all these files.
 const COMMON: SettingsTemplate = &[
     ("log.dirs", "{data}"),
     ("num.partitions", "1"),
@@ -23,7 +22,6 @@ const COMMON: SettingsTemplate = &[
     ("controller.listener.names", "CONTROLLER"),
 ];
 
-/// The listeners in a broker's file.
 const LISTENERS: SettingsTemplate = &[
     ("inter.broker.listener.name", "PLAINTEXT"),
     (

@@ -69,7 +69,6 @@ const SERVERS: SettingsTemplate = &[
     ),
 ];
 
-/// The listeners of Testcontainers.
 const TESTCONTAINERS: SettingsTemplate = &[
     (
         "KAFKA_LISTENERS",

@@ -68,9 +68,6 @@ impl StartedNode {
     }
 
     /// Waits until the node serves.
-    ///
-    /// # Errors
-    /// When it exits or takes too long.
     pub fn wait_until_serving(&self) -> TaskResult<ServingNode> {
         let mut serving = ServingNode { cluster: String::new(), address: String::new() };
         while let Ok(line) = self.screen.recv_timeout(TIMEOUT) {
@@ -87,9 +84,6 @@ impl StartedNode {
     }
 
     /// Waits until the node exits without serving, and returns its error message.
-    ///
-    /// # Errors
-    /// When it serves, or takes too long.
     pub fn wait_for_startup_failure(mut self) -> TaskResult<String> {
         if let Ok(line) = self.screen.recv_timeout(TIMEOUT) {
             return Err(TaskError::new(format!("the node started: {line}")));

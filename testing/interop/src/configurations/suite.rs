@@ -28,7 +28,6 @@ const SECURITY: [&str; 5] = ["ssl.", "sasl.", "listener.name.", "KAFKA_SSL_", "K
 const IGNORED_KEYS: [&str; 6] =
     ["kraft.cluster.id", "enable.kraft", "jmx.", "opts", "rest.", "zookeeper."];
 
-/// Tests all configurations.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let cargo = ExternalProgram::new("cargo", BUILD_LIMIT).current_dir(&place.root);
     cargo
@@ -203,7 +202,6 @@ impl ConfiguredNode {
         of_file.chain(of_environment).collect()
     }
 
-    /// Returns the configured cluster id.
     fn cluster_id(&self) -> Option<&str> {
         let is_id = |name: &str| ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"].contains(&name);
         let set = self.environment.iter().find(|(name, _)| is_id(name));

@@ -8,7 +8,6 @@ pub(super) type SettingsTemplate = &'static [(&'static str, &'static str)];
 /// them.
 #[derive(Clone, Copy)]
 pub(super) struct KafkaConfiguration {
-    /// The source of the configuration.
     pub(super) name: &'static str,
     /// The settings file of every node; if it is empty, there is none.
     pub(super) file: &'static [SettingsTemplate],

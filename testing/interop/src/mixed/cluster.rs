@@ -18,7 +18,6 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The ids of the nodes.
 pub const IDS: [i32; 3] = [1, 2, 3];
 
 /// Three nodes; killed when it is dropped.
@@ -33,9 +32,6 @@ pub struct MixedCluster<'c> {
 
 impl<'c> MixedCluster<'c> {
     /// Prepares nodes 1, 2 and 3 without starting them: node 1 is of this kind, the others are not.
-    ///
-    /// # Errors
-    /// When there are no free ports, or the directory cannot be created.
     pub fn new(
         place: &'c TestEnvironment,
         tools: &'c KafkaTools,
@@ -58,18 +54,12 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Returns the node with this id.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn node(&self, id: i32) -> TaskResult<&MixedNode> {
         let found = self.nodes.iter().find(|node| node.id == id);
         found.ok_or_else(|| TaskError::new(format!("there is no node {id}")))
     }
 
     /// Returns the kind of a node.
-    ///
-    /// # Errors
-    /// When there is no node with this id.
     pub fn kind(&self, id: i32) -> TaskResult<BrokerKind> {
         Ok(self.node(id)?.kind)
     }
@@ -146,7 +136,6 @@ impl<'c> MixedCluster<'c> {
         self.run_kafka_tool_at(&["--bootstrap-server", &self.addresses()], class, arguments, "")
     }
 
-    /// Runs one of Kafka's tools with input on stdin.
     pub fn run_kafka_tool_with_input(
         &self,
         class: &str,
@@ -172,9 +161,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Runs one of Kafka's tools, which must fail, and returns its stdout and stderr.
-    ///
-    /// # Errors
-    /// When it succeeds.
     pub fn run_kafka_tool_expecting_failure(
         &self,
         class: &str,
@@ -206,9 +192,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Returns a field from the JSON output of a `milena` command.
-    ///
-    /// # Errors
-    /// When the command fails, or its output has no such field.
     pub fn query_json(&self, whom: &str, line: &str, pointer: &str) -> TaskResult<Value> {
         let said = self.run_milena_at(whom, &format!("{line} --json"), "")?;
         let reported: Value = serde_json::from_str(&said)
@@ -230,9 +213,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Returns the quorum leader, as the running nodes report it.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn quorum_leader(&self) -> TaskResult<i32> {
         let reported = self.query_json(&self.addresses(), "cluster voters", "/leader_id")?;
         let id = reported.as_i64().and_then(|id| i32::try_from(id).ok());
@@ -240,9 +220,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Returns each running voter's lag behind the leader, in records.
-    ///
-    /// # Errors
-    /// When there is no leader.
     pub fn voter_lags(&self) -> TaskResult<String> {
         let reported = self.query_json(&self.addresses(), "cluster voters", "/voters")?;
         let running = self.running();
@@ -256,9 +233,6 @@ impl<'c> MixedCluster<'c> {
     }
 
     /// Returns the topics that a node knows, without internal ones.
-    ///
-    /// # Errors
-    /// When the node does not respond.
     pub fn topics(&self, id: i32) -> TaskResult<String> {
         let reported = self.query_json(&self.node(id)?.address(), "topic list", "")?;
         let names =

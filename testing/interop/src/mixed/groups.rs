@@ -13,7 +13,6 @@ use crate::classes::{CONSUMER, PRODUCER, TOPICS};
 const TOPIC: &str = "grouped";
 /// The topic whose leader coordinates all groups.
 const OFFSETS: &str = "__consumer_offsets";
-/// The group protocols.
 const PROTOCOLS: [&str; 2] = ["classic", "consumer"];
 /// The number of records that are sent at once.
 const COUNT: usize = 50;

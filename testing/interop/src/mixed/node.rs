@@ -28,7 +28,6 @@ const SETTINGS: [&str; 12] = [
     "metadata.log.max.record.bytes.between.snapshots=1000",
 ];
 
-/// The kind of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerKind {
     Kafka,
@@ -54,7 +53,6 @@ impl Display for BrokerKind {
     }
 }
 
-/// The ports of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct NodePorts {
     /// For clients and brokers.
@@ -67,7 +65,6 @@ pub struct NodePorts {
 pub struct MixedNode {
     pub id: i32,
     pub kind: BrokerKind,
-    /// The data directory.
     pub data: PathBuf,
     ports: NodePorts,
     process: Option<NodeProcess>,
@@ -140,7 +137,6 @@ impl MixedNode {
         Ok(())
     }
 
-    /// Waits until the node serves.
     pub fn wait_until_ready(&mut self) -> TaskResult {
         match &mut self.process {
             Some(NodeProcess::Kafka(kafka)) => kafka.wait_until_ready(),

@@ -55,9 +55,6 @@ fn fail_over(cluster: &mut MixedCluster<'_>, leader: i32, follower: i32) -> Task
 
 /// Makes a node the leader of a topic's first partition: it becomes the preferred replica and is
 /// elected.
-///
-/// # Errors
-/// When it does not become the leader.
 pub fn move_leadership(cluster: &mut MixedCluster<'_>, topic: &str, id: i32) -> TaskResult {
     let mut order = vec![id.to_string()];
     order.extend(IDS.iter().filter(|other| **other != id).map(i32::to_string));

@@ -14,7 +14,6 @@ const TOPIC: &str = "across";
 /// How long the program may take.
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// Runs the test.
 pub fn run(cluster: &mut MixedCluster<'_>, place: &TestEnvironment) -> TaskResult {
     let programs = java::programs(place, "java")?;
     programs

@@ -11,15 +11,8 @@ use super::{kafka, milena};
 /// The broker implementation that the nodes run.
 #[derive(Clone, Debug)]
 pub enum BrokerProgram {
-    Milena {
-        /// The path of the `milena` binary.
-        binary: PathBuf,
-    },
-    /// Apache Kafka.
-    Kafka {
-        /// The class path of its jars.
-        class_path: String,
-    },
+    Milena { binary: PathBuf },
+    Kafka { class_path: String },
 }
 
 impl BrokerProgram {
@@ -56,17 +49,11 @@ impl BrokerProgram {
     }
 
     /// Locates Milena at the given path or in the default locations.
-    ///
-    /// # Errors
-    /// When there is no such binary.
     pub fn milena(binary: Option<&Path>) -> io::Result<Self> {
         Ok(Self::Milena { binary: milena::binary(binary)? })
     }
 
     /// Locates Apache Kafka's jars in the given directory or in the default locations.
-    ///
-    /// # Errors
-    /// When there are no jars.
     pub fn kafka(jars: Option<&Path>) -> io::Result<Self> {
         Ok(Self::Kafka { class_path: kafka::class_path(jars)? })
     }

@@ -8,9 +8,6 @@ use std::process::Command;
 use super::plan::ClusterNode;
 
 /// Finds the library. It takes effect only in a dynamically linked broker.
-///
-/// # Errors
-/// When it is not installed.
 pub fn find_library() -> io::Result<PathBuf> {
     let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
     let directories = [debian.as_str(), "/usr/lib64", "/usr/lib", "/usr/local/lib"];

@@ -19,7 +19,6 @@ use tokio_rustls::TlsConnector;
 use super::plan::ClusterNode;
 use super::secure::ClientIdentity;
 
-/// The gateways of all nodes.
 #[derive(Clone, Debug)]
 pub struct TlsGateways {
     identity: ClientIdentity,
@@ -30,9 +29,6 @@ pub struct TlsGateways {
 
 impl TlsGateways {
     /// Listens at the client address of each node, for as long as the runtime lives.
-    ///
-    /// # Errors
-    /// When a port is in use.
     pub fn begin(
         runtime: &Handle,
         identity: ClientIdentity,

@@ -17,9 +17,6 @@ const HEAP: [&str; 3] = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC"];
 const QUICK: [&str; 3] = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"];
 
 /// Returns the class path of the jars in the given directory or in the default locations.
-///
-/// # Errors
-/// When there are none.
 pub fn class_path(given: Option<&Path>) -> io::Result<String> {
     let candidates = given.map_or_else(|| JARS.map(PathBuf::from).to_vec(), |one| vec![one.into()]);
     let found = candidates.iter().find_map(|path| path.canonicalize().ok());
@@ -32,9 +29,6 @@ pub fn class_path(given: Option<&Path>) -> io::Result<String> {
 }
 
 /// Formats a node's directory, which Kafka needs before the first start.
-///
-/// # Errors
-/// When the tool cannot be run or fails.
 pub fn format(class_path: &str, node: &ClusterNode) -> io::Result<()> {
     let output = Command::new("java")
         .args(QUICK)

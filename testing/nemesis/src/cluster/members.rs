@@ -29,7 +29,6 @@ pub type NodePids = Arc<Mutex<BTreeMap<NodeId, u32>>>;
 /// How the nodes of a cluster are started.
 #[derive(Clone, Debug)]
 pub struct LaunchOptions {
-    /// The broker under test.
     pub broker: BrokerProgram,
     /// Its previous release, if nodes are rolled back.
     pub previous: Option<BrokerProgram>,
@@ -45,7 +44,6 @@ pub struct LaunchOptions {
     pub has_new_mounts: bool,
 }
 
-/// The nodes with their processes.
 #[derive(Debug)]
 pub struct NodeProcesses {
     options: LaunchOptions,
@@ -89,9 +87,6 @@ impl NodeProcesses {
     }
 
     /// Returns the node with this id.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn node(&self, id: NodeId) -> io::Result<&ClusterNode> {
         let node = self.nodes.iter().find(|node| node.id == id);
         node.ok_or_else(|| io::Error::other(format!("no node {}", id.0)))
@@ -236,15 +231,11 @@ impl NodeProcesses {
         self.ids.lock().remove(&id);
     }
 
-    /// Returns the process of a running node.
     pub fn process(&mut self, id: NodeId) -> Option<&mut ChildProcess> {
         self.running.get_mut(&id)
     }
 
     /// Removes and returns the processes that exited on their own.
-    ///
-    /// # Errors
-    /// When a process's status cannot be queried.
     pub fn take_exited(&mut self) -> io::Result<Vec<(NodeId, ExitStatus)>> {
         let mut ended = Vec::new();
         for (id, process) in &mut self.running {

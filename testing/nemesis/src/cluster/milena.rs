@@ -12,9 +12,6 @@ const BINARY_VARIABLE: &str = "MILENA_BIN";
 const BINARIES: [&str; 2] = ["target/release/milena", "target/debug/milena"];
 
 /// Finds the binary.
-///
-/// # Errors
-/// When there is none.
 pub fn binary(given: Option<&Path>) -> io::Result<PathBuf> {
     let named = given.map(Path::to_owned);
     let named = named.or_else(|| std::env::var_os(BINARY_VARIABLE).map(PathBuf::from));
@@ -37,7 +34,6 @@ pub fn command(binary: &Path, node: &ClusterNode) -> Command {
     command
 }
 
-/// Returns the settings specific to Milena.
 pub fn settings(node: &ClusterNode) -> Vec<String> {
     vec![format!("http.listeners=http://127.0.0.1:{}", node.http_port)]
 }

@@ -59,7 +59,6 @@ impl ClusterNode {
         std::mem::swap(&mut self.directory, &mut other.directory);
     }
 
-    /// Returns the data directory.
     pub fn data(&self) -> PathBuf {
         self.directory.join("data")
     }
@@ -76,9 +75,6 @@ impl ClusterNode {
 }
 
 /// Plans `count` nodes on loopback, with their files under a directory.
-///
-/// # Errors
-/// When there are no free ports.
 pub fn nodes(count: usize, below: &Path, is_behind_proxies: bool) -> io::Result<Vec<ClusterNode>> {
     let mut planned = Vec::new();
     for id in (1..).take(count) {
@@ -106,9 +102,6 @@ pub fn nodes(count: usize, below: &Path, is_behind_proxies: bool) -> io::Result<
 }
 
 /// Gives each node the port of a TLS gateway.
-///
-/// # Errors
-/// When there are no free ports.
 pub fn add_gateways(nodes: &mut [ClusterNode]) -> io::Result<()> {
     nodes.iter_mut().try_for_each(|node| free_port().map(|port| node.gateway_port = Some(port)))
 }

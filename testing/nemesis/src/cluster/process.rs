@@ -33,16 +33,12 @@ impl ChildProcess {
         Ok(Self { child: BackgroundProcess(command.spawn()?) })
     }
 
-    /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Waits until the child has exec'd its program or exited. Until then it is a copy of this
     /// binary.
-    ///
-    /// # Errors
-    /// When the process's status cannot be queried.
     pub fn wait_for_exec(&mut self) -> io::Result<()> {
         let own = std::env::current_exe()?;
         let running = format!("/proc/{}/exe", self.id());
@@ -53,33 +49,21 @@ impl ChildProcess {
     }
 
     /// Returns the exit status if the process has exited.
-    ///
-    /// # Errors
-    /// When the process's status cannot be queried.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.exit_status()
     }
 
     /// Sends SIGKILL and waits for the process to exit.
-    ///
-    /// # Errors
-    /// When the kill or the wait fails.
     pub fn kill(&mut self) -> io::Result<()> {
         self.child.kill()
     }
 
     /// Suspends the process with SIGSTOP.
-    ///
-    /// # Errors
-    /// When it has exited.
     pub fn pause(&mut self) -> io::Result<()> {
         self.signal(Signal::STOP)
     }
 
     /// Resumes the process with SIGCONT.
-    ///
-    /// # Errors
-    /// When it has exited.
     pub fn resume(&mut self) -> io::Result<()> {
         self.signal(Signal::CONT)
     }
@@ -97,9 +81,6 @@ impl ChildProcess {
     }
 
     /// Interrupts the process with SIGINT.
-    ///
-    /// # Errors
-    /// When it has exited.
     pub fn interrupt(&mut self) -> io::Result<()> {
         self.signal(Signal::INT)
     }
@@ -117,9 +98,6 @@ impl ChildProcess {
 }
 
 /// Wraps a command so that it is killed when the thread that starts it exits.
-///
-/// # Errors
-/// When the path of the current executable is unknown.
 pub fn with_parent_death_signal(program: &Command) -> io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("under").arg(std::process::id().to_string()).arg("--");

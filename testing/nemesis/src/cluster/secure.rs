@@ -17,7 +17,6 @@ const TOKEN_PAUSE: Duration = Duration::from_millis(100);
 /// The files with which the clients of a run authenticate, in PEM.
 #[derive(Clone, Debug)]
 pub struct ClientIdentity {
-    /// The private key.
     pub key: PathBuf,
     /// Its self-signed certificate, which the nodes trust.
     pub certificate: PathBuf,
@@ -25,9 +24,6 @@ pub struct ClientIdentity {
 
 impl ClientIdentity {
     /// Creates the files in a directory.
-    ///
-    /// # Errors
-    /// When `openssl` fails.
     pub fn create(directory: &Path) -> io::Result<Self> {
         let (key, certificate) = (directory.join("client.key"), directory.join("client.pem"));
         let mut openssl = tool::find("openssl");

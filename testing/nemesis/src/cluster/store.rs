@@ -24,9 +24,6 @@ const FREQUENT_TASKS: [&str; 3] = [
 ];
 
 /// Finds the MinIO server at the given path or in the default location.
-///
-/// # Errors
-/// When there is none.
 pub fn find_minio(given: Option<&Path>) -> io::Result<PathBuf> {
     let path = given.unwrap_or(Path::new(INSTALLED));
     path.canonicalize().map_err(|_| {
@@ -45,9 +42,6 @@ pub struct ObjectStore {
 
 impl ObjectStore {
     /// Creates the bucket under a directory, without starting the server.
-    ///
-    /// # Errors
-    /// When it cannot be created, or there is no free port.
     pub fn prepare(binary: &Path, below: &Path) -> io::Result<Self> {
         let directory = below.join("minio");
         std::fs::create_dir_all(directory.join("data").join(BUCKET))?;
@@ -111,9 +105,6 @@ impl ObjectStore {
     }
 
     /// Opens the bucket in this process.
-    ///
-    /// # Errors
-    /// When no HTTP client can be created.
     pub fn open(&self) -> Result<Arc<dyn Store>, TierError> {
         let keys = Credentials { key_id: Some(KEY_ID.into()), secret: Some(SECRET.into()) };
         store::open(&StoreUrl::parse(&url(self.port))?, &keys)

@@ -38,7 +38,6 @@ pub struct PartitionView {
 pub struct ClusterView {
     /// The leader of the metadata quorum.
     pub controller: Option<NodeId>,
-    /// The topic's partitions.
     pub partitions: Vec<PartitionView>,
 }
 
@@ -83,7 +82,6 @@ impl ClusterWatcher {
         }
     }
 
-    /// Returns the current views.
     pub fn views(&self) -> BTreeMap<NodeId, ClusterView> {
         self.views.lock().clone()
     }
@@ -111,7 +109,6 @@ impl ClusterWatcher {
         led.map(|partition| partition.index).collect()
     }
 
-    /// Returns the partitions that a node follows.
     pub fn followed_by(&self, id: NodeId) -> Vec<i32> {
         let views = self.views.lock();
         let partitions = views.values().next().map(|view| view.partitions.as_slice());
@@ -120,7 +117,6 @@ impl ClusterWatcher {
         copies.map(|partition| partition.index).collect()
     }
 
-    /// Returns the leader of a partition.
     pub fn leader(&self, index: i32) -> Option<NodeId> {
         let views = self.views.lock();
         let partitions = views.values().flat_map(|view| &view.partitions);

@@ -88,9 +88,6 @@ impl FaultInjector {
     }
 
     /// Injects a fault into a node, and returns details for the log of the run.
-    ///
-    /// # Errors
-    /// When the fault cannot be injected on this machine.
     pub fn inject(&mut self, planned: &PlannedFault, victim: NodeId) -> io::Result<String> {
         let mut random = Rng::from_state(planned.random_seed);
         let node = self.members.node(victim)?.clone();

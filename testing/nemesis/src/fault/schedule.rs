@@ -17,7 +17,6 @@ pub enum FaultTarget {
     Node(usize),
 }
 
-/// A scheduled fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedFault {
     pub kind: Kind,
@@ -30,23 +29,17 @@ pub struct PlannedFault {
     pub random_seed: u64,
 }
 
-/// A range from which a duration is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DurationRange {
-    /// The minimum.
     pub least: Duration,
-    /// The maximum.
     pub most: Duration,
 }
 
 /// An endless sequence of faults; the same seed gives the same ones.
 #[derive(Clone, Debug)]
 pub struct FaultSchedule {
-    /// The kinds to choose from.
     pub kinds: Vec<Kind>,
-    /// The number of nodes.
     pub nodes: usize,
-    /// The number of partitions.
     pub partitions: u32,
     /// How long faults last.
     pub fault_duration: DurationRange,

@@ -13,9 +13,6 @@ use crate::cluster::process::ChildProcess;
 const CALLS: &str = "fsync,fdatasync,msync,sync_file_range";
 
 /// Checks that this machine can make syncs fail.
-///
-/// # Errors
-/// When there is no `strace`.
 pub fn require_strace() -> io::Result<()> {
     let said = Command::new("strace").arg("--version").output();
     said.map(drop).map_err(|error| io::Error::other(format!("failing syncs need strace: {error}")))
@@ -33,9 +30,6 @@ pub fn inject_sync_errors(id: u32) -> io::Result<ChildProcess> {
 }
 
 /// Lets syncs succeed again.
-///
-/// # Errors
-/// When the tracer cannot be killed.
 pub fn stop_sync_errors(tracer: &mut ChildProcess) -> io::Result<()> {
     // The kernel releases the process when its tracer exits.
     match tracer.ended()? {

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use super::operation::ClientOperation;
 
-/// Writes a history.
 pub fn write(path: &Path, history: &[ClientOperation]) -> io::Result<()> {
     let mut out = BufWriter::new(File::create(path)?);
     for operation in history {

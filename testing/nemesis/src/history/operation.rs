@@ -45,7 +45,6 @@ pub enum OperationOutcome {
     Info,
 }
 
-/// A record that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SentRecord {
     pub key: PartitionKey,
@@ -60,17 +59,14 @@ pub struct SentRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PolledRecord(pub PartitionKey, pub Offset, pub RecordValue);
 
-/// A step of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TransactionStep {
-    /// A record was sent.
     Send(SentRecord),
     /// Records were read.
     Poll(Vec<PolledRecord>),
 }
 
-/// The request of a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientAction {
@@ -92,7 +88,6 @@ pub enum ClientAction {
 /// An operation, with everything known about it at the end of the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientOperation {
-    /// The client that did it.
     pub process: ClientProcess,
     /// When the client made the request.
     pub invoked: HistoryInstant,

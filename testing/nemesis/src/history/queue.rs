@@ -22,7 +22,6 @@ pub enum RecordFate {
     Silence,
 }
 
-/// One delivery of a record to a member.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordDelivery {
     pub member: ClientProcess,
@@ -61,7 +60,6 @@ pub struct QueueHistory {
 pub struct QueueRecorder(Arc<Mutex<Vec<RecordDelivery>>>);
 
 impl QueueRecorder {
-    /// Adds deliveries.
     pub fn record(&self, deliveries: impl IntoIterator<Item = RecordDelivery>) {
         self.0.lock().extend(deliveries);
     }

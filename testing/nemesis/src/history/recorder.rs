@@ -71,7 +71,6 @@ impl HistoryRecorder {
         self.shared.operations.lock().push(operation);
     }
 
-    /// Returns the keys that have an acknowledged record.
     pub fn acknowledged(&self) -> BTreeSet<PartitionKey> {
         let operations = self.shared.operations.lock();
         let succeeded = operations.iter().filter(|one| one.outcome == OperationOutcome::Ok);

@@ -18,7 +18,6 @@ const RETRANSMISSION: Duration = Duration::from_millis(200);
 /// How many times one packet may be lost.
 const MAX_LOSSES: u32 = 4;
 
-/// An end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkEnd {
     /// Any client.
@@ -93,7 +92,6 @@ impl LinkTable {
         }
     }
 
-    /// Heals all links.
     pub fn heal(&self) {
         for link in self.links.lock().values() {
             link.send_replace(LinkQuality::default());
@@ -124,7 +122,6 @@ mod tests {
         assert!(slow.iter().all(|latency| (delay..delay * 2).contains(latency)));
     }
 
-    /// A cut affects only one direction, and heals.
     #[test]
     fn each_direction_is_its_own() {
         let links = LinkTable::default();

@@ -12,7 +12,6 @@ use super::proxy::ListenerProxy;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::NodeId;
 
-/// A network of proxies.
 #[derive(Debug)]
 pub struct ProxyNetwork {
     links: LinkTable,
@@ -76,7 +75,6 @@ impl ProxyNetwork {
         }
     }
 
-    /// Heals all links.
     pub fn heal(&self) {
         self.links.heal();
     }

@@ -28,7 +28,6 @@ pub struct ListenerProxy {
     pub endpoint: NodeEndpoint,
     /// The links between all ends.
     pub links: LinkTable,
-    /// The process ids of the nodes.
     pub ids: NodePids,
     pub random: Rng,
 }

@@ -103,7 +103,6 @@ impl VethNetwork {
         Ok(())
     }
 
-    /// Updates the neighbour tables of all nodes.
     fn update_neighbours(&self, cuts: &[(NodeId, NodeId)]) -> io::Result<()> {
         let ends = self.ends();
         self.networks.iter().try_for_each(|(id, file)| {

@@ -12,30 +12,22 @@ use crate::history::check::table::TableVerdict;
 use crate::history::check::verdict::HistoryVerdict;
 use crate::history::operation::{ClientAction, ClientOperation, OperationOutcome};
 
-/// The parameters of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct RunParameters {
-    /// The broker under test.
     pub broker: &'static str,
-    /// The number of nodes.
     pub nodes: usize,
-    /// The network mode.
     pub network: &'static str,
-    /// The number of partitions.
     pub partitions: u32,
     /// The total target produce rate, in records per second.
     pub rate: u64,
-    /// The random seed.
     pub seed: u64,
     /// How long faults were injected, in seconds, if limited.
     pub seconds: Option<u64>,
 }
 
-/// The outcome of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct RunOutcome {
     pub setting: RunParameters,
-    /// The verdict on the history.
     pub verdict: HistoryVerdict,
     /// The verdict on the queue, if there was one.
     pub queue: Option<QueueVerdict>,
@@ -54,7 +46,6 @@ pub struct RunOutcome {
     pub ended_by_itself: usize,
     /// Recovery times, by kind of fault.
     pub figures: BTreeMap<Kind, RecoveryStats>,
-    /// The faults, in order.
     pub rounds: Vec<FaultRound>,
 }
 

@@ -6,7 +6,6 @@ use crate::cluster::plan::NodeId;
 use crate::fault::kind::Kind;
 use crate::history::operation::{HistoryInstant, PartitionKey};
 
-/// A fault and the recovery from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FaultRound {
     pub kind: Kind,

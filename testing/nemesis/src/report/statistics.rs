@@ -14,13 +14,10 @@ use crate::history::operation::{
 /// The distribution of some durations, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DurationSummary {
-    /// The number of samples.
     pub count: usize,
-    /// The median.
     pub p50_ms: u64,
     /// The 99th percentile.
     pub p99_ms: u64,
-    /// The maximum.
     pub max_ms: u64,
 }
 
@@ -44,7 +41,6 @@ fn millis(span: &Duration) -> u64 {
 /// The recovery statistics for one kind of fault.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct RecoveryStats {
-    /// The number of faults.
     pub rounds: usize,
     /// The longest time without an acknowledged write to each partition whose leader was hit.
     pub write_gap: DurationSummary,
@@ -64,7 +60,6 @@ pub struct RecoveryStats {
     pub controller_gap: DurationSummary,
 }
 
-/// The times of all acknowledgements, in order.
 #[derive(Debug, Default)]
 pub struct AcknowledgementTimes {
     /// Record acknowledgements, by partition.

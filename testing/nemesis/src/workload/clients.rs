@@ -31,10 +31,8 @@ pub struct ClientCounts {
     pub foreign: Vec<ProducerCommand>,
 }
 
-/// The result of a client.
 type ClientResult = Result<(), Box<dyn Error + Send + Sync>>;
 
-/// The running clients.
 #[derive(Debug)]
 pub struct ClientThreads {
     is_over: Arc<AtomicBool>,
@@ -121,9 +119,6 @@ impl ClientThreads {
     }
 
     /// Signals all clients to finish, and waits for them.
-    ///
-    /// # Errors
-    /// When one of them failed.
     pub fn stop(self) -> ClientResult {
         self.is_over.store(true, Ordering::Relaxed);
         let mut outcome = Ok(());

@@ -84,7 +84,6 @@ impl CompactedTable {
         Ok(())
     }
 
-    /// Audits the table until `is_over` is set.
     pub fn audit_until(&self, settings: &ClientSettings, is_over: &AtomicBool) -> KafkaResult<()> {
         while !is_over.load(Ordering::Relaxed) {
             self.audit(settings)?;

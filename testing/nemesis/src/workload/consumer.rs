@@ -57,7 +57,6 @@ pub fn run(
     Ok(())
 }
 
-/// How a poll ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PollStatus {
     /// The consumer can continue, with or without new records.
@@ -100,7 +99,6 @@ impl AssignedReader {
     }
 }
 
-/// Creates a consumer of all partitions that starts at `start`.
 pub fn assigned(settings: &ClientSettings, group: &str, start: Start) -> KafkaResult<BaseConsumer> {
     let consumer: BaseConsumer = settings.consumer(group).create()?;
     let mut list = TopicPartitionList::new();
@@ -120,10 +118,8 @@ pub fn assigned(settings: &ClientSettings, group: &str, start: Start) -> KafkaRe
     Ok(consumer)
 }
 
-/// The records of one poll.
 #[derive(Debug, Default)]
 pub struct PollBatch {
-    /// The records in order.
     pub records: Vec<PolledRecord>,
     /// Whether the next offset does not exist.
     pub is_lost: bool,

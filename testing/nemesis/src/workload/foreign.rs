@@ -46,9 +46,6 @@ pub fn fetch(language: Language) -> io::Result<()> {
 }
 
 /// Builds a producer into a directory.
-///
-/// # Errors
-/// When the compiler is missing or the build fails.
 pub fn build(
     language: Language,
     directory: &Path,

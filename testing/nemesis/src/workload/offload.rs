@@ -18,9 +18,6 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Enables tiered storage for the main and the compacted topic.
-///
-/// # Errors
-/// When the cluster rejects it.
 pub fn enable(members: &NodeProcesses) -> io::Result<()> {
     members.administer(&["cluster", "features", "upgrade", "milena.version=3"])?;
     let settings = ["--set", "remote.storage.enable=true", "--set", LOCAL_RETENTION];

@@ -51,7 +51,6 @@ pub fn run(
     Ok(())
 }
 
-/// An in-flight send.
 struct PendingSend {
     key: PartitionKey,
     value: RecordValue,

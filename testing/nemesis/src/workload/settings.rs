@@ -9,14 +9,11 @@ pub const PROBE_TOPIC: &str = "nemesis-probe";
 
 /// The compacted topic.
 pub const COMPACTED_TOPIC: &str = "nemesis-table";
-/// The number of partitions of the compacted topic.
 pub const COMPACTED_PARTITIONS: u32 = 3;
 
-/// The settings that all clients share.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
     pub bootstrap: String,
-    /// The number of partitions of the topic.
     pub partitions: u32,
     /// The record size in bytes.
     pub size: usize,
@@ -69,7 +66,6 @@ impl ClientSettings {
         config
     }
 
-    /// Returns the config of a consumer group member.
     pub fn member(&self, group: &str) -> ClientConfig {
         let mut config = self.consumer(group);
         config

@@ -235,7 +235,6 @@ fn a_cycle_of_writes_is_reported() {
     shows(&lines, &[(Anomaly::WriteCycle, 1)]);
 }
 
-/// Two transactions each read the other's records.
 #[test]
 fn a_cycle_of_reads_is_found() {
     let lines = ["0 ok txn !0=1@0 ?1=2@0", "1 ok txn !1=2@0 ?0=1@0"];

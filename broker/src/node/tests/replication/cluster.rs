@@ -123,7 +123,6 @@ impl SimulatedNetwork {
         }
     }
 
-    /// The number of fetches that a node has sent.
     pub fn fetches(&self, node: i32) -> usize {
         self.fetches.lock().get(&NodeId(node)).copied().unwrap_or_default()
     }
@@ -346,7 +345,6 @@ impl ReplicationCluster {
         cluster
     }
 
-    /// Starts a broker with a new registration.
     pub fn start(&mut self, node: i32) {
         let node = NodeId(node);
         let path = self.path(node);
@@ -468,7 +466,6 @@ impl ReplicationCluster {
         self.world.write(&[change.into()]);
     }
 
-    /// Elects a leader with this ISR.
     pub fn elect(&self, leader: i32, isr: &[i32]) {
         self.change(PartitionChangeRecord {
             leader: NodeId(leader),
@@ -483,7 +480,6 @@ impl ReplicationCluster {
         isr
     }
 
-    /// Appends a record at a node.
     pub fn append(&self, node: i32, value: &str, acks: i16) -> AppendReceipt {
         self.partition(node).append_as_leader(parsed(&batch(value)), acks, Timestamp(1)).unwrap()
     }
@@ -497,7 +493,6 @@ impl ReplicationCluster {
         placed
     }
 
-    /// All bytes of a node's log.
     pub fn bytes(&self, node: i32) -> Vec<u8> {
         let partition = self.partition(node);
         let reader = partition.reader();

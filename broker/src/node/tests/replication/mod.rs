@@ -66,7 +66,6 @@ async fn what_is_acknowledged_is_on_every_replica_in_sync() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// Acknowledged records of a durable topic survive a power cut of all nodes.
 #[tokio::test(start_paused = true)]
 async fn what_is_acknowledged_on_a_durable_topic_is_synced_everywhere() {
     let cluster = ReplicationCluster::new(&[DURABLE]);
@@ -273,7 +272,6 @@ async fn a_follower_rejoins_the_isr_of_an_idle_partition_without_a_sweep() {
     eventually("it is in sync again", || cluster.isr() == [1, 2, 3]).await;
 }
 
-/// No write is acknowledged with fewer replicas than `min.insync.replicas`.
 #[tokio::test(start_paused = true)]
 async fn too_few_in_sync_reject_writes() {
     let cluster = with_record(&[MIN_TWO]).await;
@@ -289,7 +287,6 @@ async fn too_few_in_sync_reject_writes() {
     eventually("it is acknowledged after all", || cluster.ends(1).1 == Offset(2)).await;
 }
 
-/// A reassignment deletes exactly the logs that are no longer needed.
 #[tokio::test(start_paused = true)]
 async fn who_is_no_replica_any_more_deletes_its_log() {
     let cluster = with_record(&[]).await;
@@ -314,7 +311,6 @@ async fn who_becomes_a_replica_gets_everything() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// A crash loses no acknowledged records and leaves no replica behind.
 #[tokio::test(start_paused = true)]
 async fn nothing_is_lost_over_kills() {
     let mut cluster = with_record(&[]).await;
@@ -355,7 +351,6 @@ async fn a_damaged_log_leaves_the_lead_to_whole_ones() {
     assert!(cluster.partition(1).is_leading(), "it was copied anew");
 }
 
-/// A bit flipped in transit is neither stored nor stops the replica.
 #[tokio::test(start_paused = true)]
 async fn a_corrupt_response_is_fetched_again() {
     let cluster = ReplicationCluster::new(&[]);

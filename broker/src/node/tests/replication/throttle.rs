@@ -121,7 +121,6 @@ async fn a_follower_takes_so_much_a_second() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// A throttle must not delay acknowledgements or push replicas out of sync.
 #[tokio::test(start_paused = true)]
 async fn who_is_in_sync_is_never_held_back() {
     let cluster = ReplicationCluster::new(&OF_ALL);
@@ -184,7 +183,6 @@ fn patient(node: i32, offset: i64) -> FetchRequest {
     request
 }
 
-/// Every follower that waits for the quota eventually gets a share.
 #[tokio::test(start_paused = true)]
 async fn all_waiters_get_capacity() {
     let cluster = ReplicationCluster::new(&[OF_LEADER]);
@@ -233,7 +231,6 @@ async fn who_fetches_keeps_its_connection_when_limits_change() {
     assert_eq!(cluster.partition(1).reader().offsets().high_watermark, Offset(produced));
 }
 
-/// A throttle on other replicas does not slow this one.
 #[tokio::test(start_paused = true)]
 async fn who_is_not_named_is_not_held_back() {
     let of_others = [(OF_LEADER.0, "0:2,0:3,1:1"), (OF_FOLLOWER.0, "0:1,0:2,1:3")];
@@ -247,7 +244,6 @@ async fn who_is_not_named_is_not_held_back() {
     assert!(before.elapsed() < Duration::from_secs(1), "{:?}", before.elapsed());
 }
 
-/// A throttled replica does not slow other partitions from the same leader.
 #[tokio::test(start_paused = true)]
 async fn other_partitions_of_a_lane_go_on() {
     let cluster = filled(&[], 100).await;

@@ -129,7 +129,6 @@ impl<'a> HistoryIndex<'a> {
         self.committed.get(operation as usize).copied().unwrap_or(false)
     }
 
-    /// Returns the operation at a position in the history.
     pub fn operation(&self, position: u32) -> Option<&'a ClientOperation> {
         self.history.get(position as usize)
     }
@@ -152,7 +151,6 @@ impl<'a> HistoryIndex<'a> {
         rest.get(..count).unwrap_or_default()
     }
 
-    /// Returns all positions, sorted by value.
     pub fn all_positions(&self) -> &[ValuePosition] {
         &self.places
     }

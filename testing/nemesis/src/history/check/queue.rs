@@ -12,12 +12,9 @@ use super::findings::AnomalyReport;
 use crate::history::operation::{Offset, OperationOutcome, PartitionKey, RecordValue};
 use crate::history::queue::{DeadLetter, QueueHistory, RecordDelivery, RecordFate};
 
-/// The verdict on a queue, with counts.
 #[derive(Clone, Debug, Serialize)]
 pub struct QueueVerdict {
-    /// The number of records in the topic.
     pub records: u64,
-    /// The total number of deliveries.
     pub deliveries: u64,
     /// Records that a member accepted, with confirmation from the leader.
     pub accepted: u64,

@@ -14,7 +14,6 @@ pub type TableContents = BTreeMap<u64, u64>;
 pub struct TableModel {
     /// The value of each key whose last change has a known outcome; `None` if it has no value.
     values: BTreeMap<u64, Option<u64>>,
-    /// The number of the last transaction that committed.
     pub last_committed: u64,
 }
 

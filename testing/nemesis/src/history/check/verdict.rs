@@ -9,10 +9,8 @@ use super::findings::AnomalyReport;
 use super::{aborted, cycles, duplicates, lost, offsets, polls, sends};
 use crate::history::operation::{ClientAction, ClientOperation, OperationOutcome};
 
-/// The verdict on a history, with counts.
 #[derive(Clone, Debug, Serialize)]
 pub struct HistoryVerdict {
-    /// The number of operations.
     pub operations: u64,
     /// Records that were acknowledged, or whose transaction was.
     pub acknowledged: u64,
@@ -22,14 +20,12 @@ pub struct HistoryVerdict {
     pub failed: u64,
     /// Records that were read; each counts as often as it was read.
     pub read: u64,
-    /// Transactions that committed.
     pub committed: u64,
     /// The anomalies that were found.
     pub findings: AnomalyReport,
 }
 
 impl HistoryVerdict {
-    /// Runs all checks on a history.
     pub fn of(history: &[ClientOperation]) -> Self {
         let mut findings = AnomalyReport::default();
         let facts = HistoryIndex::of(history);

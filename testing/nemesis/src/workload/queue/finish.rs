@@ -19,9 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Consumes until all records are finished or progress stops, then checks the queue. All producers
 /// must have stopped.
-///
-/// # Errors
-/// When the dead letters cannot be read.
 pub async fn run(
     settings: &ClientSettings,
     history: &HistoryRecorder,

@@ -6,7 +6,6 @@ pub mod letters;
 pub mod member;
 pub mod setup;
 
-/// The share group.
 const GROUP: &str = "nemesis-queue";
 /// The group's dead-letter topic.
 const LETTERS: &str = "dlq.nemesis";

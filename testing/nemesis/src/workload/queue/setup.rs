@@ -14,7 +14,6 @@ use milena_protocol::error_code::ErrorCode;
 use super::{GROUP, LETTERS};
 use crate::workload::settings::ClientSettings;
 
-/// The timeout for the setup.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
