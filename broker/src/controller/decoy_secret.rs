@@ -25,9 +25,7 @@ pub async fn keep_decoy_secret(controller: ControllerHandle, metadata: Arc<Metad
             let stored =
                 controller.call(|controller, _| controller.create_decoy_secret(random.into()));
             if let Err(error) = stored.await {
-                debug!(
-                    %error, "the secret for SCRAM decoys is not stored yet"
-                );
+                debug!(%error, "the secret for SCRAM decoys is not stored yet");
             }
         }
         if let Ok(Err(_)) = timeout(RETRY_INTERVAL, quorum.changed()).await {

@@ -34,9 +34,7 @@ pub async fn publish_directory_assignments(
             debug!("this metadata.version does not support directory assignments");
             continue;
         }
-        debug!(
-            %code, "the controller did not accept the directory assignments"
-        );
+        debug!(%code, "the controller did not accept the directory assignments");
         assignments.into_iter().for_each(|assignment| shared.retry_report(assignment));
         tokio::time::sleep(REPORT_RETRY_INTERVAL).await;
     }

@@ -76,9 +76,7 @@ impl KnownVoters {
         let ids: Vec<String> = self.ids.iter().map(ToString::to_string).collect();
         let (text, level) = (format!("{}\n", ids.join(",")), DurabilityLevel::PowerLoss);
         if let Err(error) = Frame::Detached.replace(&*self.disk, &self.path, &text, level) {
-            warn!(
-                path = %self.path.display(), %error, "cannot persist the voter set"
-            );
+            warn!(path = %self.path.display(), %error, "cannot persist the voter set");
         }
     }
 }

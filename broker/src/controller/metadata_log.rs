@@ -81,9 +81,7 @@ impl QuorumFiles {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(error) => {
                     let path = path.display();
-                    error!(
-                        %path, %error, "skipping a damaged metadata snapshot"
-                    );
+                    error!(%path, %error, "skipping a damaged metadata snapshot");
                 }
             }
         }

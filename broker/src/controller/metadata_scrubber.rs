@@ -40,9 +40,7 @@ pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: Contro
                 damage.append(&mut found);
                 throttle(&context, bytes).await;
             }
-            Ok(Err(error)) => warn!(
-                %error, "cannot scrub the metadata snapshots"
-            ),
+            Ok(Err(error)) => warn!(%error, "cannot scrub the metadata snapshots"),
             Err(_) => return,
         }
         let report = |range: &DamagedRange| DamageReport {
@@ -60,9 +58,7 @@ pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: Contro
         let Some(DamagedRange { path, bytes, kind, .. }) = damage.first() else { return };
         if attempt == 0 {
             let (path, position) = (path.display(), bytes.start);
-            error!(
-                %path, position, cause = %kind, "metadata is damaged on this disk"
-            );
+            error!(%path, position, cause = %kind, "metadata is damaged on this disk");
         }
         controller.replace_damaged_metadata();
         sleep(METADATA_PAUSE).await;

@@ -161,10 +161,7 @@ impl MetadataStore {
             // The replica fetches again, and then gets the snapshot that replaces these records.
             Err(error @ ReadError::Corrupt { .. }) if from <= self.image().offset() => {
                 if !self.is_damaged.replace(true) {
-                    error!(
-                        %error,
-                        "the metadata log is damaged; a snapshot replaces it"
-                    );
+                    error!(%error, "the metadata log is damaged; a snapshot replaces it");
                 }
                 return Ok(Vec::new());
             }
@@ -187,9 +184,7 @@ impl MetadataStore {
             Ok(None) => false,
             Err(error) => {
                 let end_offset = piece.snapshot.end_offset.0;
-                warn!(
-                    end_offset, %error, "cannot read a metadata snapshot"
-                );
+                warn!(end_offset, %error, "cannot read a metadata snapshot");
                 false
             }
         }
@@ -253,11 +248,7 @@ impl MetadataStore {
                 Ok(snapshot) => snapshot,
                 Err(error) => {
                     let end_offset = id.end_offset.0;
-                    warn!(
-                        end_offset,
-                        %error,
-                        "received a damaged snapshot; fetching it again"
-                    );
+                    warn!(end_offset, %error, "received a damaged snapshot; fetching it again");
                     self.files.drop_download(id).map_err(|error| fatal(&error))?;
                     return Ok(None);
                 }

@@ -163,9 +163,7 @@ pub(super) fn open_log(
         .open_log(metadata_log::TOPIC, Uuid::METADATA_TOPIC, PartitionIndex(0), config)
         .map_err(|error| FatalError(error.to_string()))?;
     if let Some(damage) = log.damage().filter(|damage| damage.may_be_missed) {
-        error!(
-            topic = metadata_log::TOPIC, %damage, "damaged metadata was removed"
-        );
+        error!(topic = metadata_log::TOPIC, %damage, "damaged metadata was removed");
     }
     Ok(log)
 }

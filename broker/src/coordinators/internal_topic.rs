@@ -87,12 +87,7 @@ impl InternalTopic {
             }
             Err(error) => {
                 let (name, reason) = (self.name, error.message);
-                error!(
-                    topic = name,
-                    reason,
-                    "cannot create a coordinator's internal \
-                        topic"
-                );
+                error!(topic = name, reason, "cannot create a coordinator's internal topic");
                 Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
             }
         }

@@ -39,10 +39,7 @@ pub async fn maintain_groups(
             if let Err(code) = requested {
                 // They are not served for a new topic with the same name, because its id differs.
                 let partition = shard.partition();
-                debug!(
-                    %partition, %code,
-                    "cannot remove the offsets of deleted topics yet"
-                );
+                debug!(%partition, %code, "cannot remove the offsets of deleted topics yet");
             }
         }
     }

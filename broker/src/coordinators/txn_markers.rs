@@ -281,8 +281,7 @@ impl MarkerWriter {
             if let MarkerOutcome::Failed(code) = outcome {
                 let partition = PartitionName(&at.topic, at.partition);
                 debug!(
-                    transactional_id = %id, %partition, %code,
-                    "cannot write a transaction marker"
+                    transactional_id = %id, %partition, %code, "cannot write a transaction marker"
                 );
             }
         }

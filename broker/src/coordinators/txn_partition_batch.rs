@@ -34,9 +34,7 @@ impl BatchedRequest for TxnPartitionBatch {
     ) -> BTreeMap<Text, Self::Reply> {
         if !response.error_code.is_none() {
             let code = response.error_code;
-            warn!(
-                %code, "a broker failed to add partitions to transactions"
-            );
+            warn!(%code, "a broker failed to add partitions to transactions");
         }
         let results = response.results_by_transaction.into_iter();
         results.map(|result| (result.transactional_id.clone(), result)).collect_btree()

@@ -145,10 +145,7 @@ fn log_closed(
             debug!(%address, listener, "connection closed: incomplete frame");
         }
         DisconnectReason::UnreadResponses => {
-            debug!(
-                %address, listener,
-                "connection closed: the client does not read its responses"
-            );
+            debug!(%address, listener, "connection closed: the client does not read its responses");
         }
         DisconnectReason::BadFrame(frame) if frame.is_tls() => {
             rejected.log(address, listener, frame);
@@ -159,10 +156,7 @@ fn log_closed(
             rejected.log(address, listener, error);
         }
         DisconnectReason::BadFrame(frame) => {
-            debug!(
-                %address, listener, %frame,
-                "connection closed: invalid request length"
-            );
+            debug!(%address, listener, %frame, "connection closed: invalid request length");
         }
         DisconnectReason::BadRequest(refusal) => {
             debug!(%address, listener, %refusal, "connection closed: bad request");

@@ -188,10 +188,7 @@ async fn start(
         && let Err(rejected) = broker.limits.quotas().connect(remote.ip())
     {
         broker.metrics.connection_refused();
-        debug!(
-            %remote,
-            "connection rejected: the address has exceeded connection_creation_rate"
-        );
+        debug!(%remote, "connection rejected: the address has exceeded connection_creation_rate");
         tasks::spawn(rejected.hold(stream));
         return;
     }

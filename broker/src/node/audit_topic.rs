@@ -77,9 +77,7 @@ impl AuditTopicWriter {
             self.producer = None;
             if self.failures.is_news() {
                 let (topic, waiting) = (&self.topic, events.len());
-                warn!(
-                    %topic, waiting, %error, "cannot write to the audit topic yet"
-                );
+                warn!(%topic, waiting, %error, "cannot write to the audit topic yet");
             }
             if Instant::now() >= deadline {
                 self.broker.metrics.audit_events_lost(events.len() as u64);
@@ -123,10 +121,7 @@ impl AuditTopicWriter {
         let lost = self.broker.metrics.lost_audit_events();
         if lost > self.reported_losses {
             let events = lost - self.reported_losses;
-            warn!(
-                topic = %self.topic, events, "events are missing from the audit \
-                    topic"
-            );
+            warn!(topic = %self.topic, events, "events are missing from the audit topic");
             self.reported_losses = lost;
         }
     }

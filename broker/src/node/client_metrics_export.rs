@@ -68,9 +68,7 @@ pub async fn write_to_topic(broker: Arc<Broker>) {
             producer = None;
             outbox.lose(batch.len());
             if failures.is_news() {
-                warn!(
-                    %topic, %error, "cannot write client metrics to their topic"
-                );
+                warn!(%topic, %error, "cannot write client metrics to their topic");
             }
         }
     }

@@ -81,10 +81,7 @@ async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) {
         error = change_delegation_token::expire(broker.clone(), context, request).await.error_code;
         match error {
             ErrorCode::NONE => {
-                info!(
-                    %owner,
-                    "expired a delegation token whose user's password was removed"
-                );
+                info!(%owner, "expired a delegation token whose user's password was removed");
                 return;
             }
             // Another node was faster.

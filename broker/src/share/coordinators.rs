@@ -56,9 +56,6 @@ pub fn share_coordinators(
 
 fn delete_records(partition: &Partition, offset: Offset) {
     if let Err(error) = partition.delete_records_before(offset) {
-        warn!(
-            %partition, ?error, "cannot reclaim the space of old share partition \
-                states"
-        );
+        warn!(%partition, ?error, "cannot reclaim the space of old share partition states");
     }
 }

@@ -63,17 +63,14 @@ async fn change(
     }
     if let Some((_, code)) = failed.first_key_value() {
         let count = failed.len();
-        warn!(
-            %group, count, %code, "cannot update share partition states"
-        );
+        warn!(%group, count, %code, "cannot update share partition states");
     }
     let report = ShareStatesReport { group, failed };
     if let Err(code) = shard.call(GroupRequest::ShareStatesChanged(report)).await {
         // The group's next coordinator repeats the change if it is still needed.
         let partition = shard.partition();
         debug!(
-            %partition, %code,
-            "the coordinator did not accept the result of a share state update"
+            %partition, %code, "the coordinator did not accept the result of a share state update"
         );
     }
 }

@@ -54,9 +54,7 @@ impl PeerSender {
                 Ok(response) => {
                     let (error, epoch) = (response.error, response.epoch.0);
                     let node = outbound.to.0;
-                    trace!(
-                        node, %error, epoch, "a quorum member responded"
-                    );
+                    trace!(node, %error, epoch, "a quorum member responded");
                     // A bootstrap server may be any node, so it cannot be verified: its name may
                     // lead to another cluster, or to this node itself.
                     if outbound.to < NodeId::NONE
@@ -72,11 +70,7 @@ impl PeerSender {
                     });
                 }
                 Err(error) => {
-                    debug!(
-                        node = outbound.to.0,
-                        %error,
-                        "a quorum member did not respond"
-                    );
+                    debug!(node = outbound.to.0, %error, "a quorum member did not respond");
                     self.connection = None;
                     self.context.inbox.on_no_response(outbound.to, outbound.correlation);
                     // At an address that nothing responds to, each probe would take this long.

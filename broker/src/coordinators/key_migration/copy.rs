@@ -105,9 +105,7 @@ impl PartitionMigration {
             self.append(&records)?;
             self.sync().await?;
             let (partition, source, records) = (&self.partition, self.paired.0, records.len());
-            info!(
-                %partition, source, records, "migrated coordinator state of 0.1.0"
-            );
+            info!(%partition, source, records, "migrated coordinator state of 0.1.0");
         }
         if is_final && let Err(reason) = self.append(&[completion_record(WallClock.now())]) {
             // If nothing was copied, a second check cannot resurrect anything.

@@ -108,7 +108,5 @@ async fn clean_up(migration: &PartitionMigration) {
 
 fn log_retry(migration: &PartitionMigration, reason: &str) {
     let partition = &migration.partition;
-    debug!(
-        %partition, reason, "the migration of coordinator state continues later"
-    );
+    debug!(%partition, reason, "the migration of coordinator state continues later");
 }

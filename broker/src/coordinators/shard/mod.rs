@@ -228,9 +228,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                     Err(code) if append.on_failure == OnFailure::Reject => rejected = Some(code),
                     Err(code) => {
                         let partition = &self.partition;
-                        warn!(
-                            %partition, %code, "reloading a coordinator"
-                        );
+                        warn!(%partition, %code, "reloading a coordinator");
                         self.stop(state);
                         return;
                     }
@@ -274,9 +272,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         let placed = self.partition.append_as_coordinator(&batch, self.epoch, now);
         let placed = placed.map_err(|error| {
             let code = produce_code(&error);
-            debug!(
-                partition = %self.partition, %code, "a coordinator cannot append"
-            );
+            debug!(partition = %self.partition, %code, "a coordinator cannot append");
             coordinator_code(code)
         })?;
         state.appended = placed.acknowledgement;
@@ -325,11 +321,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                 Ok(()) => shard.release_all(releases),
                 Err(error) => {
                     let partition = &shard.partition;
-                    warn!(
-                        %partition,
-                        %error,
-                        "a coordinator's records are not committed"
-                    );
+                    warn!(%partition, %error, "a coordinator's records are not committed");
                     reject(releases, ErrorCode::NOT_COORDINATOR);
                 }
             }

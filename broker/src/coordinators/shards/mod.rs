@@ -281,11 +281,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         let mut failed = self.failed.lock();
         if failed.get(&partition.index()).is_none_or(|before| before.reason != reason) {
             if is_waiting {
-                warn!(
-                    %partition,
-                    reason,
-                    "a coordinator is waiting to migrate state of 0.1.0"
-                );
+                warn!(%partition, reason, "a coordinator is waiting to migrate state of 0.1.0");
             } else {
                 error!(%partition, reason, "cannot load a coordinator");
             }

@@ -97,9 +97,7 @@ impl BrokerLifecycle {
         if self.cordoned().is_some_and(|cordoned| !cordoned.is_empty())
             && let Err(code) = self.send_heartbeat(epoch, false).await
         {
-            debug!(
-                %code, "the next heartbeat reports the cordoned directories"
-            );
+            debug!(%code, "the next heartbeat reports the cordoned directories");
         }
         Ok(epoch)
     }
@@ -173,9 +171,7 @@ impl BrokerLifecycle {
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION => JoinError::Refused(code),
                     code => JoinError::NoController(code),
                 };
-                warn!(
-                    %why, "the broker is not registered yet; retrying"
-                );
+                warn!(%why, "the broker is not registered yet; retrying");
                 log_at = Instant::now() + LOG_INTERVAL;
             }
             if !self.channel.back_off(deadline).await {
@@ -216,10 +212,7 @@ impl BrokerLifecycle {
                 Ok(NodeMembership::Broker(known)) if known == epoch => {}
                 Ok(NodeMembership::Broker(_) | NodeMembership::Voter) => break,
                 Err(code) => {
-                    debug!(
-                        %code, "cannot determine yet why this broker's \
-                            registration was removed"
-                    )
+                    debug!(%code, "cannot determine yet why this broker's registration was removed")
                 }
             }
             tokio::time::sleep(REASON_INTERVAL).await;
