@@ -64,11 +64,8 @@ impl KafkaToolSession<'_> {
              patternType=LITERAL)`",
             "resourceType=TOPIC, name=ord, patternType=PREFIXED",
         ];
-        self.checks.expect_contains(
-            "kafka-acls lists what applies to a topic",
-            &expected,
-            &said,
-        )?;
+        let name = "kafka-acls lists what applies to a topic";
+        self.checks.expect_contains(name, &expected, &said)?;
         let said = self.acls("--list --principal User:bob")?;
         self.checks.expect_equal("and what a user may do", 3, said.matches("host=").count())
     }

@@ -95,18 +95,12 @@ impl CliSession<'_> {
         self.checks.expect_contains("a topic is described", &["retention.ms", "600000"], &said)?;
         self.run_ok("topic alter events -p 5 --set max.message.bytes=70000 --unset retention.ms")?;
         let said = self.run_ok("topic describe events")?;
-        self.checks.expect_contains(
-            "a topic is altered",
-            &["max.message.bytes", "70000"],
-            &said,
-        )?;
+        let expected = ["max.message.bytes", "70000"];
+        self.checks.expect_contains("a topic is altered", &expected, &said)?;
         self.checks.expect_equal("a setting is removed", false, said.contains("600000"))?;
         let said = self.run_ok("topic describe events --json")?;
-        self.checks.expect_equal(
-            "it has more partitions",
-            5,
-            said.matches("\"leader\"").count(),
-        )?;
+        let name = "it has more partitions";
+        self.checks.expect_equal(name, 5, said.matches("\"leader\"").count())?;
         let said = self.run_expecting_error("topic create events", "")?;
         self.checks.expect_contains("a topic exists", &["--if-not-exists"], &said)
     }
@@ -151,26 +145,17 @@ impl CliSession<'_> {
             self.checks.expect_equal(&format!("consume {position}"), expected, said)?;
         }
         let said = self.run_ok("topic trim records --before-time 1 --json")?;
-        self.checks.expect_contains(
-            "no record is older than the time",
-            &["\"first_offset\": 0"],
-            &said,
-        )?;
+        let expected = ["\"first_offset\": 0"];
+        self.checks.expect_contains("no record is older than the time", &expected, &said)?;
         self.run_ok("topic trim records --before 9")?;
         let said = self.run_ok("topic consume records -e -f %o,")?;
         self.checks.expect_equal("trim removes records before an offset", "9,10,", said)?;
         let said = self.run_expecting_error("topic consume records -o 3 -e", "")?;
-        self.checks.expect_contains(
-            "an offset that was trimmed is refused",
-            &["milena topic describe"],
-            &said,
-        )?;
+        let expected = ["milena topic describe"];
+        self.checks.expect_contains("an offset that was trimmed is refused", &expected, &said)?;
         let said = self.run_ok("topic trim records --before-time 99999999999999 --json")?;
-        self.checks.expect_contains(
-            "all records are older than the time",
-            &["\"first_offset\": 11"],
-            &said,
-        )?;
+        let expected = ["\"first_offset\": 11"];
+        self.checks.expect_contains("all records are older than the time", &expected, &said)?;
         self.run_ok_with_input("topic produce records", "one more\n")?;
         let said = self.run_ok("topic trim records --all --json")?;
         self.checks.expect_contains("trim removes all records", &["\"first_offset\": 12"], &said)
@@ -197,11 +182,8 @@ impl CliSession<'_> {
         let said = self.run_ok("topic consume grouped --group readers -e")?;
         self.checks.expect_equal("it continues at its offset", "3\n", said)?;
         let said = self.run_ok("group describe readers")?;
-        self.checks.expect_contains(
-            "it is described",
-            &["readers: Empty", "lag 0 records"],
-            &said,
-        )?;
+        let expected = ["readers: Empty", "lag 0 records"];
+        self.checks.expect_contains("it is described", &expected, &said)?;
         self.run_ok("group seek readers --topic grouped --to 1")?;
         let said = self.run_ok("topic consume grouped --group readers -e")?;
         self.checks.expect_equal("it continues at the offset that was set", "2\n3\n", said)?;
@@ -213,11 +195,8 @@ impl CliSession<'_> {
         let said = self.run_ok("txn list")?;
         self.checks.expect_contains("there are no transactions", &["`transactional.id`"], &said)?;
         let said = self.run_expecting_error("txn describe copier", "")?;
-        self.checks.expect_contains(
-            "a transactional id is missing",
-            &["milena txn list"],
-            &said,
-        )?;
+        let expected = ["milena txn list"];
+        self.checks.expect_contains("a transactional id is missing", &expected, &said)?;
         let said = self.run_ok("txn list --hanging --open-for 0")?;
         self.checks.expect_contains("no transaction hangs", &["no hanging transactions"], &said)
     }
@@ -226,21 +205,16 @@ impl CliSession<'_> {
         let said = self.run_ok("cluster info")?;
         let addresses: Vec<&str> = self.address.split(',').collect();
         self.checks.expect_contains("all brokers are listed", &addresses, &said)?;
-        self.checks.expect_contains(
-            "with the features of the cluster",
-            &["metadata.version"],
-            &said,
-        )?;
+        let expected = ["metadata.version"];
+        self.checks.expect_contains("with the features of the cluster", &expected, &said)?;
         let said = self.run_ok("cluster info --json")?;
-        self.checks.expect_contains(
-            "every partition has a leader",
-            &["\"leaderless_partitions\": 0"],
-            &said,
-        )?;
+        let expected = ["\"leaderless_partitions\": 0"];
+        self.checks.expect_contains("every partition has a leader", &expected, &said)?;
         let said = self.run_ok("cluster leaders elect")?;
+        let expected = ["preferred leader"];
         self.checks.expect_contains(
             "every partition has its preferred leader",
-            &["preferred leader"],
+            &expected,
             &said,
         )?;
         self.run_ok("cluster config set log.cleaner.threads=2")?;

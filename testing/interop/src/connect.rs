@@ -131,11 +131,8 @@ pub fn distributed(
             .tool(TOPICS)
             .args(["--bootstrap-server", server.address(), "--describe", "--topic", topic])
             .run_for_stdout()?;
-        checks.expect_contains(
-            &format!("{topic} is compacted"),
-            &["cleanup.policy=compact"],
-            &said,
-        )?;
+        let expected = ["cleanup.policy=compact"];
+        checks.expect_contains(&format!("{topic} is compacted"), &expected, &said)?;
         let expected = format!("ReplicationFactor: {copies}\t");
         checks.expect_contains("the topic has a replica on each broker", &[&expected], &said)?;
     }
@@ -176,11 +173,8 @@ pub fn distributed(
         .args(["--partition", "0", "--offset", "earliest"])
         .args(["--isolation-level", "read_committed", "--timeout-ms", "3000"])
         .run_for_stdout()?;
-    checks.expect_equal(
-        "the source's transactions wrote no line twice",
-        files.expected_lines(),
-        said,
-    )?;
+    let name = "the source's transactions wrote no line twice";
+    checks.expect_equal(name, files.expected_lines(), said)?;
 
     third.delete("source")?;
     checks.expect_eventually("a connector is deleted", "[\"sink\"]", TIMEOUT, || {

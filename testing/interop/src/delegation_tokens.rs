@@ -60,11 +60,8 @@ impl KafkaToolSession<'_> {
         self.checks.expect_equal("kafka-delegation-tokens creates", "User:alice", owner)?;
         let list = ["--describe", "--owner-principal", "User:alice"];
         let said = self.run(DELEGATION_TOKENS, &[&as_alice[..], &list].concat())?;
-        self.checks.expect_contains(
-            "it describes",
-            &["tokens : 1", id, hmac, "User:bob"],
-            &said,
-        )?;
+        let expected = ["tokens : 1", id, hmac, "User:bob"];
+        self.checks.expect_contains("it describes", &expected, &said)?;
         let renew = ["--renew", "--renew-time-period", "3600000", "--hmac", hmac];
         let said = self.run(DELEGATION_TOKENS, &[&as_alice[..], &renew].concat())?;
         self.checks.expect_contains("it renews", &["Completed renew operation"], &said)?;
@@ -86,11 +83,8 @@ impl KafkaToolSession<'_> {
         let said =
             self.run_expecting_failure(DELEGATION_TOKENS, &[&as_program[..], &new].concat())?;
         let expected = ["UnsupportedByAuthenticationException"];
-        self.checks.expect_contains(
-            "a client with a token cannot create another",
-            &expected,
-            &said,
-        )?;
+        let name = "a client with a token cannot create another";
+        self.checks.expect_contains(name, &expected, &said)?;
         let expire = ["--expire", "--expiry-time-period", "-1", "--hmac", hmac];
         let said = self.run(DELEGATION_TOKENS, &[&as_alice[..], &expire].concat())?;
         self.checks.expect_contains("it expires", &["Completed expire operation"], &said)?;

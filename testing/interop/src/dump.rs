@@ -51,11 +51,8 @@ impl IdleBroker {
         checks.expect_equal("kafka-dump-log finds every record", self.records, found)?;
         check_absent(checks, "every batch is valid", &said, "isvalid: false")?;
         let codecs = CODECS.map(|codec| format!("compresscodec: {codec} "));
-        checks.expect_contains(
-            "batches of every codec are there",
-            &codecs.each_ref().map(String::as_str),
-            &said,
-        )?;
+        let name = "batches of every codec are there";
+        checks.expect_contains(name, &codecs.each_ref().map(String::as_str), &said)?;
         for (extension, what) in [("index", "offset"), ("timeindex", "position")] {
             let indexes = files_with_extension(&partition, extension)?;
             let said = dump(tools, &indexes, &[])?;

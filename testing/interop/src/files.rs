@@ -64,19 +64,13 @@ fn from_kafka(
     checks.expect_equal(name, digest(&written), digest(&found))?;
     checks.expect_equal("with all its records", FILLING, found.lines().count())?;
     let time = first_timestamp(&written)?;
-    checks.expect_equal(
-        "offsets are found by timestamp",
-        "0",
-        offset_for_timestamp(&broker.address, "moved", time)?,
-    )?;
+    let name = "offsets are found by timestamp";
+    checks.expect_equal(name, "0", offset_for_timestamp(&broker.address, "moved", time)?)?;
     fill_without_idempotence(tools, &broker.address, "moved")?;
     let longer = read(&broker.address, "moved")?;
     checks.expect_equal("it grows", 2 * FILLING, longer.lines().count())?;
-    checks.expect_equal(
-        "after the existing ones",
-        digest(&found),
-        digest(&first_filling(&longer)),
-    )?;
+    let name = "after the existing ones";
+    checks.expect_equal(name, digest(&found), digest(&first_filling(&longer)))?;
     broker.kill()?;
     dump::check_sealed_segments(tools, &data.join("moved-0"), checks)?;
 
@@ -93,11 +87,8 @@ fn from_kafka(
     let kafka = KafkaNode::start(tools, &theirs, &[])?;
     let name = "Kafka opens the directory again after a kill of Milena";
     checks.expect_equal(name, digest(&longer), digest(&read(&kafka.address, "moved")?))?;
-    checks.expect_equal(
-        "with the topic that Milena created",
-        "",
-        read(&kafka.address, "made-here")?,
-    )
+    let name = "with the topic that Milena created";
+    checks.expect_equal(name, "", read(&kafka.address, "made-here")?)
 }
 
 /// Keeps a new cluster at the feature levels at which Kafka can take over after a kill.

@@ -51,11 +51,8 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
 
     let milena = MilenaNode::start_with_file(place, &data, &data.with_extension("properties"))?;
     let address = format!("localhost:{port}");
-    checks.expect_equal(
-        "the records are there",
-        digest(&written),
-        digest(&read(&address, TOPIC)?),
-    )?;
+    let name = "the records are there";
+    checks.expect_equal(name, digest(&written), digest(&read(&address, TOPIC)?))?;
     check_group_offsets(&tools, &address, checks, "groups have their offsets", READ)?;
     produce_and_consume(&tools, &address, "milena")?;
     let longer = read(&address, TOPIC)?;

@@ -91,11 +91,8 @@ impl KafkaToolSession<'_> {
         let settings = self.settings(3, third)?;
         let said =
             self.run_expecting_failure(QUORUM, &["--command-config", &settings, "add-controller"])?;
-        self.checks.expect_contains(
-            "a voter is not added twice",
-            &["DuplicateVoterException"],
-            &said,
-        )?;
+        let expected = ["DuplicateVoterException"];
+        self.checks.expect_contains("a voter is not added twice", &expected, &said)?;
 
         let (own, other) = (directory_id(third)?, directory_id(second)?);
         let remove = ["remove-controller", "--controller-id=3"];
@@ -164,11 +161,8 @@ impl KafkaToolSession<'_> {
     fn unregister_dead_broker(&mut self, id: &str, address: &str) -> TaskResult {
         let expected = format!("{id} {} null fenced broker", address.replace(':', " "));
         let found = poll_until(&expected, TIMEOUT, || self.endpoint(id));
-        self.checks.expect_equal(
-            "kafka-cluster list-endpoints, of a dead broker",
-            &expected,
-            found,
-        )?;
+        let name = "kafka-cluster list-endpoints, of a dead broker";
+        self.checks.expect_equal(name, &expected, found)?;
         let said = self.cluster_tool("unregister", &["--id", id])?;
         let expected = format!("Broker {id} is no longer registered.");
         self.checks.expect_equal("kafka-cluster unregister", expected, said.trim())?;

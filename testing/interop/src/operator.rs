@@ -77,17 +77,11 @@ impl KafkaToolSession<'_> {
 
     fn open_transactions(&mut self) -> TaskResult {
         let found = self.read_values("left", "read_uncommitted")?;
-        self.checks.expect_equal(
-            "read_uncommitted returns all records",
-            "before open behind",
-            found,
-        )?;
+        let name = "read_uncommitted returns all records";
+        self.checks.expect_equal(name, "before open behind", found)?;
         let found = self.read_values("left", "read_committed")?;
-        self.checks.expect_equal(
-            "read_committed returns records up to an open transaction",
-            "before",
-            found,
-        )?;
+        let name = "read_committed returns records up to an open transaction";
+        self.checks.expect_equal(name, "before", found)?;
         let found = self.transaction_state("dead")?;
         self.checks.expect_equal("a dead producer's transaction is listed", "Ongoing", found)?;
         let said = self.run(TRANSACTIONS, &["find-hanging", "--topic", "left"])?;
@@ -112,11 +106,8 @@ impl KafkaToolSession<'_> {
         let which = ["abort", "--topic", "hanging", "--partition", "0", "--start-offset"];
         let said = self.run_expecting_failure(TRANSACTIONS, &[&which[..], &["0"]].concat())?;
         let expected = ["Could not find any open transactions starting at offset 0"];
-        self.checks.expect_contains(
-            "no transaction is found at another offset",
-            &expected,
-            &said,
-        )?;
+        let name = "no transaction is found at another offset";
+        self.checks.expect_contains(name, &expected, &said)?;
         self.run(TRANSACTIONS, &[&which[..], &["1"]].concat())?;
         let found = self.read_until_committed("hanging");
         self.checks.expect_equal("it is aborted", ALL_COMMITTED, found)?;
@@ -163,11 +154,8 @@ impl KafkaToolSession<'_> {
         });
         self.checks.expect_equal(&name, &expected, found)?;
         let said = self.group(&group, &["--describe", "--members", "--verbose"])?;
-        self.checks.expect_contains(
-            "its member has the partition",
-            &["console-consumer", "work:0"],
-            &said,
-        )?;
+        let expected = ["console-consumer", "work:0"];
+        self.checks.expect_contains("its member has the partition", &expected, &said)?;
         let said = self.group(&group, &["--describe", "--state"])?;
         self.checks.expect_contains("its state is shown", &["Stable"], &said)?;
         let said = self.group(&group, &["--delete"])?;
@@ -193,11 +181,8 @@ impl KafkaToolSession<'_> {
         self.checks.expect_equal(&format!("a plan for {group}"), "work,0,123", plan.trim())?;
         let file = self.file("plan.csv", &plan)?;
         let said = self.group(&group, &["--reset-offsets", "--from-file", &file, "--execute"])?;
-        self.checks.expect_equal(
-            "is executed",
-            format!("{group} work 0 123"),
-            find_row(&said, &group),
-        )?;
+        let name = "is executed";
+        self.checks.expect_equal(name, format!("{group} work 0 123"), find_row(&said, &group))?;
         for (how, expected) in [
             (["--by-duration", "PT1H", "--execute"], "0"),
             (["--shift-by", "-7", "--execute"], "0"),
@@ -243,11 +228,8 @@ impl KafkaToolSession<'_> {
     fn verifiable(&mut self) -> TaskResult {
         let said =
             self.run(VERIFIABLE_PRODUCER, &["--topic", "verified", "--max-messages", "1000"])?;
-        self.checks.expect_contains(
-            "kafka-verifiable-producer",
-            &["\"sent\":1000,\"acked\":1000"],
-            &said,
-        )?;
+        let expected = ["\"sent\":1000,\"acked\":1000"];
+        self.checks.expect_contains("kafka-verifiable-producer", &expected, &said)?;
         for protocol in ["classic", "consumer"] {
             let group = format!("verified-{protocol}");
             let which = ["--topic", "verified", "--group-id", &group, "--max-messages", "1000"];
@@ -286,11 +268,8 @@ impl KafkaToolSession<'_> {
             let last = text.lines().next_back().and_then(|line| line.split_once(": "));
             Ok(last.map(|(_, news)| news.to_owned()).unwrap_or_default())
         });
-        self.checks.expect_equal(
-            "kafka-replica-verification reads all replicas",
-            expected,
-            found,
-        )?;
+        let name = "kafka-replica-verification reads all replicas";
+        self.checks.expect_equal(name, expected, found)?;
         // It reports offsets or checksums that do not match.
         self.checks.expect_equal("it finds no difference", false, said()?.contains("match"))
     }
@@ -315,10 +294,7 @@ impl KafkaToolSession<'_> {
         let numbers = said.lines().filter_map(|line| line.parse::<u32>().ok());
         let expected: Vec<u32> = (0..1000).collect();
         let found: Vec<u32> = numbers.collect();
-        self.checks.expect_equal(
-            "it copies every record once and in order",
-            true,
-            found == expected,
-        )
+        let name = "it copies every record once and in order";
+        self.checks.expect_equal(name, true, found == expected)
     }
 }

@@ -147,17 +147,11 @@ impl<'s> KafkaToolSession<'s> {
         self.checks.expect_equal("every replica is in sync", 3, led.count())?;
         self.run(TOPICS, &["--alter", "--topic", "events", "--partitions", "5"])?;
         let said = self.run(TOPICS, &["--describe", "--topic", "events"])?;
-        self.checks.expect_contains(
-            "kafka-topics adds partitions",
-            &["PartitionCount: 5"],
-            &said,
-        )?;
+        let expected = ["PartitionCount: 5"];
+        self.checks.expect_contains("kafka-topics adds partitions", &expected, &said)?;
         let said = self.run_expecting_failure(TOPICS, &["--create", "--topic", "events"])?;
-        self.checks.expect_contains(
-            "a topic exists",
-            &["Error while executing topic command", "exists"],
-            &said,
-        )?;
+        let expected = ["Error while executing topic command", "exists"];
+        self.checks.expect_contains("a topic exists", &expected, &said)?;
         let said = self.run(TOPICS, &["--describe", "--under-replicated-partitions"])?;
         self.checks.expect_equal("no partition is under-replicated", "", said.trim())
     }
@@ -167,11 +161,8 @@ impl<'s> KafkaToolSession<'s> {
         let alter =
             ["--alter", "--add-config", "max.message.bytes=70000,cleanup.policy=[compact,delete]"];
         let said = self.run(CONFIGS, &[&topic[..], &alter].concat())?;
-        self.checks.expect_contains(
-            "kafka-configs alters",
-            &["Completed updating config for topic"],
-            &said,
-        )?;
+        let expected = ["Completed updating config for topic"];
+        self.checks.expect_contains("kafka-configs alters", &expected, &said)?;
         let said = self.run(CONFIGS, &[&topic[..], &["--describe"]].concat())?;
         let expected = [
             "max.message.bytes=70000 sensitive=false synonyms={\
@@ -246,11 +237,8 @@ impl<'s> KafkaToolSession<'s> {
             let until = ["--timeout-ms", "5000", "--formatter-property", "print.key=true"];
             said += &self.run(CONSUMER, &[&read[..], &until].concat())?;
         }
-        self.checks.expect_contains(
-            "the console consumer reads what the console producer wrote",
-            &["a\tone\na\tthree\n", "b\ttwo\n"],
-            &said,
-        )?;
+        let name = "the console consumer reads what the console producer wrote";
+        self.checks.expect_contains(name, &["a\tone\na\tthree\n", "b\ttwo\n"], &said)?;
         let load = ["--topic", "perf", "--num-records", "50000", "--record-size", "200"];
         let rate = ["--throughput", "-1", "--command-property", "linger.ms=5"];
         let said = self.run(PERFORMANCE, &[&load[..], &rate].concat())?;
@@ -268,11 +256,8 @@ impl<'s> KafkaToolSession<'s> {
             ("0", "perf:0:0"),
         ] {
             let said = self.run(OFFSETS, &["--topic", "perf", "--time", time])?;
-            self.checks.expect_equal(
-                &format!("kafka-get-offsets --time {time}"),
-                expected,
-                said.trim(),
-            )?;
+            let name = format!("kafka-get-offsets --time {time}");
+            self.checks.expect_equal(&name, expected, said.trim())?;
         }
         let said = self.run(OFFSETS, &["--topic", "perf", "--time", "max-timestamp"])?;
         self.checks.expect_contains("kafka-get-offsets --time max-timestamp", &["perf:0:"], &said)
@@ -346,11 +331,8 @@ impl<'s> KafkaToolSession<'s> {
             "leader.replication.throttled.replicas=0:1,0:2 sensitive",
             "follower.replication.throttled.replicas=0:3 sensitive",
         ];
-        self.checks.expect_contains(
-            "the old and the new replica are throttled",
-            &expected,
-            &said,
-        )?;
+        let name = "the old and the new replica are throttled";
+        self.checks.expect_contains(name, &expected, &said)?;
         let broker = ["--entity-type", "brokers", "--entity-name", "3", "--describe"];
         let said = self.run(CONFIGS, &broker)?;
         let expected = [
@@ -366,11 +348,8 @@ impl<'s> KafkaToolSession<'s> {
             let said = self.run(REASSIGNMENT, &[&["--verify"], &which[..]].concat())?;
             Ok(collapse_whitespace(&said))
         });
-        self.checks.expect_equal(
-            "the throttle stays until the move is verified",
-            expected,
-            found,
-        )?;
+        let name = "the throttle stays until the move is verified";
+        self.checks.expect_equal(name, expected, found)?;
         let said = [self.run(CONFIGS, &topic)?, self.run(CONFIGS, &broker)?].concat();
         self.checks.expect_equal("then it is removed", false, said.contains("throttled"))?;
         let said = self.run(TOPICS, &["--describe", "--topic", "moved"])?;
@@ -393,25 +372,20 @@ impl<'s> KafkaToolSession<'s> {
             self.checks.expect_contains(&name, &expected, &said)?;
             let said = self.run(GROUPS, &["--describe", "--group", &group])?;
             let row = find_row(&said, &group);
+            let name = format!("kafka-consumer-groups describes an empty {protocol} group");
             self.checks.expect_equal(
-                &format!("kafka-consumer-groups describes an empty {protocol} group"),
+                &name,
                 format!("{group} perf 0 49600 50000 400 - - -"),
                 row,
             )?;
             let said = self.run(GROUPS, &["--describe", "--group", &group, "--state"])?;
             let expected = ["Empty"];
-            self.checks.expect_contains(
-                &format!("the state of a {protocol} group"),
-                &expected,
-                &said,
-            )?;
+            let name = format!("the state of a {protocol} group");
+            self.checks.expect_contains(&name, &expected, &said)?;
             let said = self.run(GROUPS, &["--describe", "--group", &group, "--members"])?;
             let expected = ["has no active members"];
-            self.checks.expect_contains(
-                &format!("a {protocol} group has no members"),
-                &expected,
-                &said,
-            )?;
+            let name = format!("a {protocol} group has no members");
+            self.checks.expect_contains(&name, &expected, &said)?;
         }
         let said = self.run(GROUPS, &["--list"])?;
         let expected = ["console-classic", "console-consumer"];
@@ -426,11 +400,8 @@ impl<'s> KafkaToolSession<'s> {
                 .unwrap_or_default(),
         )?;
         let said = self.run(GROUPS, &["--list", "--state", "stable"])?;
-        self.checks.expect_equal(
-            "a group of another state is not listed",
-            false,
-            said.contains("console"),
-        )?;
+        let name = "a group of another state is not listed";
+        self.checks.expect_equal(name, false, said.contains("console"))?;
         let said = self.run(GROUPS, &["--describe", "--group", "nobody"])?;
         self.checks.expect_contains("an unknown group", &["GroupIdNotFoundException"], &said)
     }
@@ -447,11 +418,8 @@ impl<'s> KafkaToolSession<'s> {
         self.checks.expect_contains("a console share consumer", &expected, &said)?;
         let said = self.run(SHARE_GROUPS, &["--describe", "--group", group])?;
         let row = find_row(&said, group);
-        self.checks.expect_equal(
-            "kafka-share-groups tells what is left to do",
-            "400",
-            row.split(' ').next_back().unwrap_or_default(),
-        )?;
+        let name = "kafka-share-groups tells what is left to do";
+        self.checks.expect_equal(name, "400", row.split(' ').next_back().unwrap_or_default())?;
         let said = self.run(SHARE_GROUPS, &["--delete", "--group", group])?;
         self.checks.expect_contains("a share group is deleted", &["successful"], &said)
     }
@@ -483,11 +451,8 @@ impl<'s> KafkaToolSession<'s> {
             let delete = ["--delete-offsets", "--group", group, "--topic", "perf"];
             let said = self.run(GROUPS, &delete)?;
             let expected = ["Request succeeded for deleting offsets"];
-            self.checks.expect_contains(
-                &format!("offsets of {group} are deleted"),
-                &expected,
-                &said,
-            )?;
+            let name = format!("offsets of {group} are deleted");
+            self.checks.expect_contains(&name, &expected, &said)?;
             let said = self.run(GROUPS, &["--delete", "--group", group])?;
             let expected = ["Deletion of requested consumer groups"];
             self.checks.expect_contains(&format!("{group} is deleted"), &expected, &said)?;
@@ -500,9 +465,10 @@ impl<'s> KafkaToolSession<'s> {
         let load = ["--topic", "perf", "--num-records", "2000", "--record-size", "10"];
         let how = ["--throughput", "-1", "--transactional-id", "perf", "--transaction-duration-ms"];
         let said = self.run(PERFORMANCE, &[&load[..], &how, &["50"]].concat())?;
+        let expected = ["2000 records"];
         self.checks.expect_contains(
             "kafka-producer-perf-test in transactions",
-            &["2000 records"],
+            &expected,
             &said,
         )?;
         let said = self.run(TRANSACTIONS, &["list"])?;
@@ -514,24 +480,15 @@ impl<'s> KafkaToolSession<'s> {
         let state = row.split(' ').next_back().unwrap_or_default().to_owned();
         self.checks.expect_equal("kafka-transactions lists", "CompleteCommit", state)?;
         let said = self.run(TRANSACTIONS, &["describe", "--transactional-id", "perf"])?;
-        self.checks.expect_contains(
-            "kafka-transactions describes",
-            &["CompleteCommit", "60000"],
-            &said,
-        )?;
+        let expected = ["CompleteCommit", "60000"];
+        self.checks.expect_contains("kafka-transactions describes", &expected, &said)?;
         let which = ["--topic", "perf", "--partition", "0"];
         let said = self.run(TRANSACTIONS, &[&["describe-producers"][..], &which].concat())?;
-        self.checks.expect_contains(
-            "kafka-transactions describes producers",
-            &["ProducerId", "CurrentTransactionStartOffset", "None"],
-            &said,
-        )?;
+        let expected = ["ProducerId", "CurrentTransactionStartOffset", "None"];
+        self.checks.expect_contains("kafka-transactions describes producers", &expected, &said)?;
         let said = self.run(TRANSACTIONS, &["find-hanging", "--broker-id", "1"])?;
-        self.checks.expect_equal(
-            "kafka-transactions finds no hanging one",
-            1,
-            said.lines().count(),
-        )?;
+        let name = "kafka-transactions finds no hanging one";
+        self.checks.expect_equal(name, 1, said.lines().count())?;
         let until = ["--timeout-ms", "3000", "--offset", "earliest"];
         let level = ["--isolation-level", "read_committed"];
         let said = self.run(CONSUMER, &[&which[..], &until, &level].concat())?;
@@ -556,44 +513,29 @@ impl<'s> KafkaToolSession<'s> {
             said.lines().map(collapse_whitespace).find(|line| line.contains("eligible.leader"));
         let eligible = eligible.unwrap_or_default();
         let expected = ["FinalizedVersionLevel: 1 "];
-        self.checks.expect_contains(
-            "leaders are eligible in a new cluster",
-            &expected,
-            &eligible,
-        )?;
+        let name = "leaders are eligible in a new cluster";
+        self.checks.expect_contains(name, &expected, &eligible)?;
         let brokers = ["--entity-type", "brokers", "--entity-default", "--describe"];
         let said = self.run(CONFIGS, &brokers)?;
         let expected = ["DYNAMIC_DEFAULT_BROKER_CONFIG:min.insync.replicas="];
-        self.checks.expect_contains(
-            "the default of min.insync.replicas is set",
-            &expected,
-            &said,
-        )?;
+        let name = "the default of min.insync.replicas is set";
+        self.checks.expect_contains(name, &expected, &said)?;
         let said =
             self.run_expecting_failure(FEATURES, &["upgrade", "--feature", "metadata.version=99"])?;
         self.checks.expect_contains("kafka-features refuses", &["Could not upgrade"], &said)?;
         let said = self.run(FEATURES, &["downgrade", "--feature", "group.version=0"])?;
-        self.checks.expect_contains(
-            "kafka-features downgrades",
-            &["group.version was downgraded to 0."],
-            &said,
-        )?;
+        let expected = ["group.version was downgraded to 0."];
+        self.checks.expect_contains("kafka-features downgrades", &expected, &said)?;
         let said = self.run(FEATURES, &["upgrade", "--feature", "group.version=1"])?;
-        self.checks.expect_contains(
-            "kafka-features upgrades",
-            &["group.version was upgraded to 1."],
-            &said,
-        )?;
+        let expected = ["group.version was upgraded to 1."];
+        self.checks.expect_contains("kafka-features upgrades", &expected, &said)?;
         let said = self.cluster_tool("cluster-id", &[])?;
         self.checks.expect_contains("kafka-cluster knows the id", &["Cluster ID: "], &said)?;
         let said = self.cluster_tool("list-endpoints", &[])?;
         let listed =
             said.lines().map(collapse_whitespace).filter(|line| line.ends_with(" unfenced broker"));
-        self.checks.expect_equal(
-            "kafka-cluster lists all endpoints",
-            self.replication_factor,
-            listed.count(),
-        )?;
+        let name = "kafka-cluster lists all endpoints";
+        self.checks.expect_equal(name, self.replication_factor, listed.count())?;
         let said = self.run(API_VERSIONS, &[])?;
         // The nodes of a cluster have racks (see `cluster`); a single node has none.
         let rack = if self.replication_factor == 1 { "null" } else { "RACK1" };

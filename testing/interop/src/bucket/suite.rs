@@ -119,11 +119,8 @@ impl Site<'_> {
             has_failed.and(reading.join().map_err(|_| TaskError::new("the consumer has panicked"))?)
         })?;
         let is_complete = read == records(0..end + STEP);
-        checks.expect_equal(
-            "a consumer waits out the outage and is not reset",
-            true,
-            is_complete,
-        )?;
+        let name = "a consumer waits out the outage and is not reset";
+        checks.expect_equal(name, true, is_complete)?;
         Ok(new)
     }
 

@@ -14,11 +14,8 @@ const COUNT: usize = 200;
 pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
     let arguments = ["--create", "--topic", TOPIC, "--replica-assignment", "1:2:3"];
     let said = cluster.run_kafka_tool(TOPICS, &arguments)?;
-    cluster.checks.expect_contains(
-        "a topic with a replica on each node is created",
-        &["Created topic shared."],
-        &said,
-    )?;
+    let name = "a topic with a replica on each node is created";
+    cluster.checks.expect_contains(name, &["Created topic shared."], &said)?;
     let mut written = 0;
     for leader in [1, 2] {
         move_leadership(cluster, TOPIC, leader)?;
@@ -115,11 +112,8 @@ fn send(cluster: &MixedCluster<'_>, client: &str, codec: &str) -> TaskResult<usi
 /// Checks that both clients read the same records, and all of them.
 fn read(cluster: &mut MixedCluster<'_>, written: usize) -> TaskResult {
     let ours = cluster.run_milena(&format!("topic consume {TOPIC} -e -f %o|%k|%s\\n"))?;
-    cluster.checks.expect_equal(
-        "Milena's client reads all records",
-        written,
-        ours.lines().count(),
-    )?;
+    let name = "Milena's client reads all records";
+    cluster.checks.expect_equal(name, written, ours.lines().count())?;
     let which = ["--topic", TOPIC, "--partition", "0", "--offset", "earliest"];
     let count = written.to_string();
     let show = ["print.offset=true", "print.key=true", "key.separator=|"];
