@@ -39,6 +39,7 @@ impl ControllerDriver {
         let now = self.quorum.now();
         // If this controller is not active, the job is dropped, which notifies the caller.
         let Some(duties) = self.duties.as_mut() else { return Ok(()) };
+        assert_eq!(duties.epoch(), self.quorum.member.epoch(), "a decision in an earlier epoch");
         let controller = self.quorum.store.controller();
         let (records, reply) =
             job(DecisionContext { controller, sessions: &mut duties.sessions, now });

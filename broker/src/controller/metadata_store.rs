@@ -70,6 +70,7 @@ impl MetadataStore {
 
     /// Holds the records that the quorum will append next.
     pub fn propose(&mut self, records: Vec<MetadataRecord>) {
+        assert!(self.proposed.is_none(), "the previous proposal was not appended");
         self.proposed = Some(records);
     }
 
@@ -92,7 +93,11 @@ impl MetadataStore {
         assert_eq!(appended.base_offset, append.base_offset, "the log and the quorum disagree");
         self.bytes_since_snapshot += bytes.len() as u64;
         let records = match append.content {
-            BatchContent::Records(_) => self.proposed.take().expect("records that were proposed"),
+            BatchContent::Records(ref values) => {
+                let records = self.proposed.take().expect("records that were proposed");
+                assert_eq!(records.len(), values.len(), "the batch is not the proposal");
+                records
+            }
             BatchContent::LeaderChange { .. }
             | BatchContent::Membership(_)
             | BatchContent::Voters(_) => Vec::new(),

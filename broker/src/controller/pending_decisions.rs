@@ -24,8 +24,13 @@ impl PendingDecisions {
         self.publish_queue = queue;
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     /// Adds a decision whose records end at `end`.
     pub(super) fn push(&mut self, end: Offset, timing: ReplyTiming, reply: DecisionReply) {
+        assert!(self.waiting.last().is_none_or(|(last, ..)| *last <= end), "not in log order");
         self.waiting.push((end, timing, reply));
     }
 

@@ -180,9 +180,9 @@ impl QuorumDriver {
             self.member.step(self.now(), input, &mut outputs);
             self.note_completeness(end_before)?;
             for output in outputs {
+                assert!(next.is_none(), "an output follows the installation of a snapshot");
                 is_taken &= !matches!(output, QuorumOutput::Reject);
                 if let Some(input) = self.execute(output)? {
-                    // This follows a snapshot installation, which is always the last output.
                     next = Some(input);
                 }
             }
@@ -223,6 +223,7 @@ impl QuorumDriver {
                 .write_state(&state)
                 .map_err(|error| FatalError(format!("cannot persist the vote: {error}")))?,
             QuorumOutput::BecomeLeader { epoch, .. } => {
+                assert!(self.decisions.is_empty(), "decisions of an earlier epoch await replies");
                 info!(epoch = epoch.0, "leading the metadata quorum");
             }
             QuorumOutput::ResignLeader => {
@@ -247,7 +248,13 @@ impl QuorumDriver {
                 self.store.append_replicated(&batch, (self.clock)())?;
                 self.meter.fetched(batch.end_offset.0 - batch.base_offset.0);
             }
-            QuorumOutput::Truncate(end, _) => self.store.truncate(end, (self.clock)())?,
+            QuorumOutput::Truncate(end, _) => {
+                assert!(
+                    self.decisions.is_empty(),
+                    "a truncation under decisions that await replies"
+                );
+                self.store.truncate(end, (self.clock)())?;
+            }
             QuorumOutput::Commit(high_watermark) => {
                 self.meter.committed(high_watermark);
                 let changes = self.store.commit(high_watermark)?;

@@ -180,6 +180,9 @@ type PendingResponse = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;
 
 /// A produce that has started and awaits its response.
 struct PendingProduce {
+    /// Its position among the requests of the connection.
+    sequence: u64,
+
     mark: RequestMark,
     response: PendingResponse,
 }
@@ -199,6 +202,9 @@ struct ClientConnection<'a> {
     memory: MemoryReservation<'a>,
     /// Produces that wait for their acknowledgement, oldest first.
     pending: VecDeque<PendingProduce>,
+    /// The numbers of requests that have started, and whose responses have been queued.
+    started: u64,
+    responded: u64,
     /// Responses that are finished but not yet sent.
     ready: Outbox,
     /// How the responses in `ready` count towards the budgets. They include at most one fetch.
@@ -231,6 +237,8 @@ impl<'a> ClientConnection<'a> {
             buffer: FrameBuffer::default(),
             memory: MemoryReservation::new(broker.limits.requests()),
             pending: VecDeque::new(),
+            started: 0,
+            responded: 0,
             ready: Outbox::default(),
             accounting: ResponseAccounting::default(),
             traced: Vec::new(),
@@ -326,18 +334,21 @@ impl<'a> ClientConnection<'a> {
         let is_snapshot = request.key == ApiKey::FetchSnapshot;
         let mark = self.broker.diagnostics.requests.begin(&self.activity, &request.context);
         self.latest = Some(mark);
+        assert!(self.pending.len() < MAX_PENDING, "too many pending responses");
+        let sequence = self.started;
+        self.started += 1;
         let begun = dispatch::start(self.broker, request);
         match begun.map_err(DisconnectReason::BadRequest)? {
             StartedRequest::Done(response) if self.pending.is_empty() => {
-                self.queue_response(response)
+                self.queue_in_order(sequence, response)
             }
             StartedRequest::Done(response) => {
                 let response = Box::pin(std::future::ready(response));
-                self.pending.push_back(PendingProduce { mark, response });
+                self.pending.push_back(PendingProduce { sequence, mark, response });
                 Ok(())
             }
             StartedRequest::Produce(later) => {
-                self.pending.push_back(PendingProduce { mark, response: later });
+                self.pending.push_back(PendingProduce { sequence, mark, response: later });
                 Ok(())
             }
             StartedRequest::Other(later) => {
@@ -350,12 +361,13 @@ impl<'a> ClientConnection<'a> {
                 let response = self.unless_closed(later, ends_with_session).await?;
                 // Only a node gets a snapshot.
                 self.accounting.is_for_node = is_snapshot;
-                self.queue_response(response)
+                self.queue_in_order(sequence, response)
             }
         }
     }
 
     async fn renew_login(&mut self, request: IncomingRequest) -> Result<(), DisconnectReason> {
+        assert_eq!(self.started, self.responded, "authentication overtakes a response");
         let Some(session) = &mut self.session else { return Ok(()) };
         let image = self.broker.metadata.image_owned();
         let guard = self.broker.guard(&self.peer.listener, self.peer.remote.ip());
@@ -397,6 +409,16 @@ impl<'a> ClientConnection<'a> {
                 },
             }
         }
+    }
+
+    fn queue_in_order(
+        &mut self,
+        sequence: u64,
+        response: ResponseAction,
+    ) -> Result<(), DisconnectReason> {
+        assert_eq!(sequence, self.responded, "a response is out of order");
+        self.responded += 1;
+        self.queue_response(response)
     }
 
     fn queue_response(&mut self, response: ResponseAction) -> Result<(), DisconnectReason> {
@@ -442,9 +464,9 @@ impl<'a> ClientConnection<'a> {
         mut response: ResponseAction,
     ) -> Result<(), DisconnectReason> {
         loop {
-            self.pending.pop_front();
+            let oldest = self.pending.pop_front().expect("a response has a pending request");
             self.note_oldest();
-            self.queue_response(response)?;
+            self.queue_in_order(oldest.sequence, response)?;
             let Some(next) = self.pending.front_mut() else { return Ok(()) };
             match poll_fn(|context| Poll::Ready(next.response.as_mut().poll(context))).await {
                 Poll::Ready(finished) => response = finished,
@@ -522,6 +544,8 @@ impl<'a> ClientConnection<'a> {
 
     /// Waits for bytes, up to the client's timeout.
     async fn wait_readable(&mut self) -> Result<(), DisconnectReason> {
+        assert_eq!(self.started, self.responded, "a connection idles with a response to come");
+        assert_eq!(self.ready.bytes(), 0, "a connection idles with unsent responses");
         let idle = self.broker.limits.idle_timeout();
         let is_between_frames = self.buffer.is_empty();
         let time_limit = if is_between_frames {

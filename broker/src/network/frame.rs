@@ -134,7 +134,7 @@ impl FrameBuffer {
 
     /// Frees the memory of the buffer, which must be empty.
     pub fn release(&mut self) {
-        debug_assert!(self.bytes.is_empty());
+        assert!(self.bytes.is_empty(), "received bytes would be lost");
         *self = Self::default();
     }
 }

@@ -71,6 +71,7 @@ impl Outbox {
             left -= first.len();
             self.chunks.pop_front();
         }
+        assert_eq!((self.bytes, left), (0, 0), "the outbox has miscounted its bytes");
         self.files.clear();
         sent
     }

@@ -112,6 +112,7 @@ impl ShareSessions {
                 return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
             }
             table.sessions.insert(member.clone(), ShareSession::new(connection));
+            assert!(table.sessions.len() <= self.slots, "more share sessions than slots");
             self.partitions.member_came(&member.group);
         }
         let room = MAX_PARTITIONS - table.partitions;
@@ -131,7 +132,9 @@ impl ShareSessions {
         let new = added.into_iter().filter(|partition| session.add(*partition)).collect();
         forgotten.iter().for_each(|partition| session.remove(partition));
         let all: Vec<TopicIdPartition> = session.order.values().copied().collect();
+        assert_eq!(all.len(), session.places.len(), "a partition has no turn, or two");
         table.partitions = table.partitions - before + all.len();
+        assert!(table.partitions <= MAX_PARTITIONS, "too many partitions in share sessions");
         Ok(SessionPartitions { all, new })
     }
 
@@ -172,6 +175,7 @@ impl ShareSessions {
 
     /// The table stays locked, so that no other member of the group comes or leaves meanwhile.
     fn member_left(&self, table: &SessionTable, member: &ShareMember) {
+        assert!(!table.sessions.contains_key(member), "a member with a session loses its records");
         let is_last = table.of_group(&member.group).next().is_none();
         self.partitions.member_left(&member.group, &member.id, is_last);
     }
@@ -201,7 +205,11 @@ impl ShareSession {
 
     fn remove(&mut self, partition: &TopicIdPartition) {
         if let Some(place) = self.places.remove(partition) {
-            self.order.remove(&place);
+            assert_eq!(
+                self.order.remove(&place),
+                Some(*partition),
+                "the order has another partition"
+            );
         }
     }
 }
@@ -211,6 +219,7 @@ impl SessionTable {
     fn remove(&mut self, member: &ShareMember) -> bool {
         let removed = self.sessions.remove(member);
         self.partitions -= removed.as_ref().map_or(0, |session| session.places.len());
+        assert!(self.partitions == 0 || !self.sessions.is_empty(), "partitions without a session");
         removed.is_some()
     }
 

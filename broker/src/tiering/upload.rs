@@ -81,6 +81,7 @@ impl Uploader {
         else {
             return Ok(policy.check_interval());
         };
+        assert!(plan.upper <= upper, "an upload includes unsynced or undecided records");
         let _turn = tiering.admit(plan.max_bytes.min(bytes)).await;
         let wait = tiering.copy_quota.wait(rate);
         if !wait.is_zero() {
@@ -124,7 +125,9 @@ impl Uploader {
             writer.check_claim().await?;
             return Ok(0);
         }
+        let offsets = from..content.end_offset;
         let mut object = writer.upload(content).await?;
+        assert_eq!(object.base_offset..object.end_offset, offsets, "an object has other offsets");
         if !views.iter().all(|view| milena_storage::is_intact(view)) {
             return Err(TieringError::Log("a segment failed during its upload".to_owned()));
         }

@@ -219,6 +219,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     }
 
     fn execute(self: &Arc<Self>, state: &mut ShardState<M>, outputs: CoordinatorOutputs<M>) {
+        assert!(!state.is_stopped, "a stopped coordinator has outputs");
         let mut rejected = None;
         let mut releases = Vec::new();
         for output in outputs {
@@ -234,6 +235,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                     }
                 },
                 CoordinatorOutput::Reply(ticket, response) => {
+                    assert!(ticket.0 < state.next_ticket, "a response without a request");
                     if let Some(reply) = state.waiting.remove(&ticket) {
                         let response = rejected.map_or(Ok(response), Err);
                         releases.push(DeferredOutput::Reply(reply, response));
@@ -275,6 +277,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             debug!(partition = %self.partition, %code, "a coordinator cannot append");
             coordinator_code(code)
         })?;
+        assert_eq!(placed.records, append.records.len() as u64, "the replay would skip offsets");
         state.appended = placed.acknowledgement;
         for (index, record) in append.records.iter().enumerate() {
             state.machine.replay(ReplayedRecord {
@@ -382,6 +385,7 @@ async fn run_timers<M: CoordinatorMachine>(shard: Arc<CoordinatorShard<M>>) {
         let next_at = {
             let mut state = shard.state.lock();
             if state.is_stopped {
+                assert!(state.waiting.is_empty(), "a request waits for a stopped coordinator");
                 return;
             }
             state.next_timer_at = state.machine.deadline();
