@@ -12,7 +12,6 @@ use milena_protocol::ids::NodeId;
 use milena_replication::config::HostPort;
 use milena_replication::request::ConnectionPeer;
 
-/// The address of a broker for one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvertisedEndpoint {
     pub node_id: NodeId,
@@ -23,7 +22,6 @@ pub struct AdvertisedEndpoint {
     pub rack: Option<Text>,
 }
 
-/// Resolves the broker addresses to advertise to a client.
 #[derive(Clone, Debug, Default)]
 pub struct AdvertisedEndpoints {
     node_id: NodeId,

@@ -15,15 +15,12 @@ use crate::broker::Broker;
 const HIDDEN_TOPIC: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
-/// The description of a group, of any type.
 pub trait DescribedGroup: Default + TryFrom<Reply, Error = Reply> {
-    /// The fields that all types have.
     fn head(&mut self) -> DescriptionHead<'_>;
 
     fn topics(&self) -> BTreeSet<&Text>;
 }
 
-/// The fields that descriptions of all types have.
 #[derive(Debug)]
 pub struct DescriptionHead<'a> {
     /// Why there is no description, or NONE.

@@ -17,7 +17,6 @@ pub struct LeaderHints<'a> {
 }
 
 impl<'a> LeaderHints<'a> {
-    /// Creates an empty set of hints.
     pub fn new(broker: &'a Broker, peer: &'a ConnectionPeer) -> Self {
         Self { broker, peer, named: BTreeSet::new() }
     }

@@ -14,7 +14,6 @@ const CHECK_VALIDITY: Duration = Duration::from_secs(35);
 /// How long to wait for a check that is due because a broker has just registered.
 const CHECK_WAIT: Duration = Duration::from_millis(500);
 
-/// Whether the node serves clients and is connected to its cluster.
 #[derive(Debug)]
 pub struct Readiness {
     serves_clients: watch::Sender<bool>,
@@ -36,17 +35,14 @@ impl Default for Readiness {
 }
 
 impl Readiness {
-    /// Marks the node as ready to serve clients.
     pub fn declare(&self) {
         self.serves_clients.send_replace(true);
     }
 
-    /// Whether clients are served.
     pub fn is_ready(&self) -> bool {
         *self.serves_clients.borrow()
     }
 
-    /// Waits until clients are served.
     pub async fn ready(&self) {
         // Cannot fail: `self` owns the sender.
         let _ = self.serves_clients.subscribe().wait_for(|is_ready| *is_ready).await;

@@ -53,7 +53,6 @@ impl Deref for Broker {
 
 /// The subsystems of a broker. A feature adds one field.
 pub struct Subsystems {
-    /// The configuration at startup.
     pub config: Config,
     pub node_id: NodeId,
     pub cluster_id: Text,
@@ -65,16 +64,13 @@ pub struct Subsystems {
     pub tiering: Arc<Tiering>,
     /// The controller on this node, and the active one.
     pub controllers: Controllers,
-    /// Clients for requests to other brokers.
     pub peers: InterBrokerClients,
-    /// The group and transaction coordinators.
     pub coordinators: Coordinators,
     /// Share coordinators, partitions and sessions.
     pub share: ShareGroups,
     /// The tree, sessions and watches of ZooKeeper clients.
     pub zookeeper: Arc<ZooKeeperService>,
     pub fetch_sessions: FetchSessionCache,
-    /// The broker addresses advertised to clients.
     pub endpoints: AdvertisedEndpoints,
     /// Authorization, the audit log and authenticated sessions.
     pub security: SecurityState,
@@ -86,7 +82,6 @@ pub struct Subsystems {
     /// The connected clients, recent requests and running tasks.
     pub diagnostics: Diagnostics,
     pub balancer: Arc<Balancer>,
-    /// Whether clients are served.
     pub readiness: Readiness,
     pub clock: WallClock,
 }

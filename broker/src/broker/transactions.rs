@@ -169,7 +169,6 @@ fn is_being_ended(result: &AddPartitionsToTxnResult) -> bool {
     results.any(|result| result.partition_error_code == ErrorCode::CONCURRENT_TRANSACTIONS)
 }
 
-/// Builds the results with an error code for each partition.
 pub fn results(
     topics: &[AddPartitionsToTxnTopic],
     code: impl Fn(&str, PartitionIndex) -> ErrorCode,

@@ -38,7 +38,6 @@ thread_local! {
 }
 
 pub enum ClientStream {
-    /// Without encryption.
     Plain(TcpStream),
     Tls(Box<TlsServerStream>),
 }

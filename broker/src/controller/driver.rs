@@ -141,7 +141,6 @@ impl ControllerDriver {
         Ok(())
     }
 
-    /// Handles another member's response.
     pub fn on_response(&mut self, envelope: QuorumEnvelope) -> Result<(), FatalError> {
         self.detector.record_contact(envelope.peer);
         self.step(QuorumInput::Receive(envelope)).map(drop)

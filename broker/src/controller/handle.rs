@@ -24,7 +24,6 @@ use super::quorum_meter::QuorumMeter;
 use super::shared_detector::SharedDetector;
 use super::work_queue::WorkSender;
 
-/// The inputs to a decision of the active controller.
 pub struct DecisionContext<'a> {
     /// The controller, with all appended records replayed.
     pub controller: &'a Controller,
@@ -74,13 +73,11 @@ pub(super) enum ControllerEvent {
     Answered(QuorumEnvelope),
     /// Another member did not respond to a request.
     Unanswered(NodeId, CorrelationId),
-    /// Another node's process has exited.
     ProcessEnded(NodeId),
     /// A broker is frozen or partitioned.
     BrokerUnresponsive(NodeId),
     /// A voter was found at these endpoints.
     Located(ReplicaKey, Vec<QuorumEndpoint>),
-    /// A task requests the committed metadata.
     ReadCommitted(oneshot::Sender<Arc<MetadataImage>>),
     /// The metadata log or a snapshot is damaged on the disk.
     ReplaceDamagedMetadata,
@@ -172,7 +169,6 @@ impl ControllerInbox {
         let _ = self.0.send(event);
     }
 
-    /// Delivers another member's response.
     pub fn on_response(&self, envelope: QuorumEnvelope) {
         self.notify(ControllerEvent::Answered(envelope));
     }
@@ -200,7 +196,6 @@ pub struct ControllerHandle {
 }
 
 impl ControllerHandle {
-    /// Creates a handle that is not connected to a controller.
     #[cfg(test)]
     pub fn disconnected(node: NodeId) -> Self {
         let (work, _) =
@@ -354,7 +349,6 @@ impl ControllerHandle {
         self.meter.pace()
     }
 
-    /// Whether this node knows an active controller.
     pub fn knows_leader(&self) -> bool {
         self.view.borrow().leader != NodeId::NONE
     }
@@ -388,7 +382,6 @@ impl ControllerHandle {
         self.inbox.notify(ControllerEvent::Stop);
     }
 
-    /// Subscribes to the state of the quorum.
     pub fn watch(&self) -> watch::Receiver<QuorumView> {
         self.view.clone()
     }

@@ -101,7 +101,6 @@ pub(super) fn explain_damage(directory: &LogDirectory, damage: &DamagedRange) ->
     ))
 }
 
-/// Logs how the node handles an incomplete metadata log.
 pub(super) fn log_incomplete(log: &Log, cause: IncompleteLog) {
     warn!(
         path = %log.path().display(),

@@ -139,7 +139,6 @@ impl QuorumFiles {
         self.snapshots()?.into_iter().map(stored).collect()
     }
 
-    /// Removes the snapshots that end before an offset.
     pub fn remove_snapshots_before(&self, end_offset: Offset) -> io::Result<()> {
         for (found, _, path) in self.snapshots()? {
             if found < end_offset {
@@ -183,7 +182,6 @@ impl QuorumFiles {
         fs::read(self.download(snapshot))
     }
 
-    /// Deletes a downloaded snapshot that is damaged.
     pub fn drop_download(&self, snapshot: SnapshotId) -> io::Result<()> {
         self.disk.remove_file(&self.download(snapshot))
     }

@@ -18,7 +18,6 @@ use milena_replication::system::descriptors::DescriptorAllocation;
 use milena_replication::telemetry::metrics::Metrics;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The parts of a broker to which metadata is applied.
 #[derive(Clone)]
 pub struct PublishTargets {
     pub replicas: Arc<ReplicaManager>,
@@ -29,7 +28,6 @@ pub struct PublishTargets {
     pub metrics: Metrics,
 }
 
-/// Applies committed metadata to this broker.
 pub struct MetadataPublisher {
     node: NodeId,
     /// This run of the broker; none on a node that is only a controller.

@@ -28,7 +28,6 @@ use super::full_disk::append_when_there_is_space;
 use super::known_voters::KnownVoters;
 use super::metadata_log::QuorumFiles;
 
-/// The metadata log with its snapshots, and the metadata that they hold.
 pub(super) struct MetadataStore {
     pub log: Log,
     pub files: QuorumFiles,
@@ -42,7 +41,6 @@ pub(super) struct MetadataStore {
 }
 
 impl MetadataStore {
-    /// Creates a store from a log, its snapshots and the metadata read from them.
     pub fn new(
         log: Log,
         files: QuorumFiles,
@@ -111,7 +109,6 @@ impl MetadataStore {
         self.metadata.append(appended).map_err(fatal)
     }
 
-    /// Appends a batch that the leader sent.
     pub fn append_replicated(
         &mut self,
         batch: &ReplicatedBatch,

@@ -8,7 +8,6 @@ use tokio::sync::oneshot;
 /// The number of pending calls at which abandoned ones are removed.
 const CLEAN_UP_AT: usize = 256;
 
-/// Calls that await their response.
 #[derive(Default)]
 pub(super) struct PendingCalls {
     count: u64,

@@ -26,7 +26,6 @@ use super::snapshot_schedule::{SnapshotRules, SnapshotSchedule};
 /// Sends a request to another member, without waiting. The quorum retries lost requests.
 pub type QuorumOutbox = Box<dyn FnMut(OutgoingRequest) + Send>;
 
-/// A request to another member.
 #[derive(Debug)]
 pub struct OutgoingRequest {
     /// The receiver. Ids from −2 downwards stand for the bootstrap servers.
@@ -97,7 +96,6 @@ impl QuorumDriver {
         self.view.borrow().clone()
     }
 
-    /// Subscribes to the state of the quorum.
     pub(super) fn watch(&self) -> watch::Receiver<QuorumView> {
         self.view.subscribe()
     }
@@ -118,7 +116,6 @@ impl QuorumDriver {
         QuorumInput::Receive(QuorumEnvelope { peer: NodeId::NONE, correlation, message })
     }
 
-    /// Whether everything in the log is synced.
     pub(super) fn is_synced(&self) -> bool {
         let outline = self.member.log();
         outline.flushed() == outline.end()

@@ -16,7 +16,6 @@ const SPAN: Duration = Duration::from_secs(30);
 /// The maximum number of uncommitted appends whose latency is measured; further ones are skipped.
 const MAX_MEASURED_APPENDS: usize = 1024;
 
-/// Measures a member of the quorum.
 #[derive(Debug)]
 pub struct QuorumMeter {
     started_at: Instant,
@@ -42,7 +41,6 @@ impl Default for QuorumMeter {
 }
 
 impl QuorumMeter {
-    /// Returns the current metrics.
     pub fn pace(&self) -> QuorumPerformance {
         self.gauges.lock().pace(self.started_at.elapsed())
     }

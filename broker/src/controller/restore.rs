@@ -36,7 +36,6 @@ pub struct RestoreOptions<'a> {
     /// The cluster's id, from which the quorum derives the order in which voters stand for
     /// election.
     pub cluster_id: &'a str,
-    /// The directory that holds the metadata log.
     pub directory: &'a LogDirectory,
     /// The largest segment of the metadata log, in bytes.
     pub segment_bytes: u32,
@@ -49,10 +48,8 @@ pub struct RestoreOptions<'a> {
     pub timing: QuorumTimeouts,
     /// The seed of the quorum's random timeouts, different at each start.
     pub seed: u64,
-    /// The broker's own configuration.
     pub static_values: &'a StaticValues,
     pub bootstrap_count: usize,
-    /// When snapshots are written.
     pub rules: SnapshotRules,
     /// When the active controller appends and syncs.
     pub append_timing: AppendTiming,

@@ -7,7 +7,6 @@ use milena_replication::system::clock::SteadyClock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// A [`FailureDetector`] with its clock.
 #[derive(Debug, Default)]
 pub struct SharedDetector {
     machine: Mutex<FailureDetector>,

@@ -5,7 +5,6 @@ use std::time::Duration;
 use milena_cluster::quorum::SnapshotRetention;
 use tokio::time::Instant;
 
-/// When snapshots are written.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotRules {
     /// After this many bytes of records.

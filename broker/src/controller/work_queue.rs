@@ -7,13 +7,11 @@ use milena_replication::system::environment::ThreadingMode;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
-/// The sending end of a queue.
 pub(super) enum WorkSender<T> {
     Thread(mpsc::Sender<T>),
     Task(UnboundedSender<T>),
 }
 
-/// The receiving end of a queue.
 pub(super) enum WorkReceiver<T> {
     Thread(mpsc::Receiver<T>),
     Task(UnboundedReceiver<T>),
@@ -56,7 +54,6 @@ impl<T> Clone for WorkSender<T> {
 }
 
 impl<T> WorkSender<T> {
-    /// Adds an item.
     pub fn send(&self, work: T) -> Result<(), QueueClosed> {
         match self {
             Self::Thread(sender) => sender.send(work).map_err(|_| QueueClosed),
@@ -65,7 +62,6 @@ impl<T> WorkSender<T> {
     }
 }
 
-/// Waits for an item on a thread.
 pub(super) fn wait<T>(work: &mpsc::Receiver<T>, limit: Duration) -> ReceiveOutcome<T> {
     match work.recv_timeout(limit) {
         Ok(work) => ReceiveOutcome::Work(work),

@@ -20,7 +20,6 @@ pub struct InternalTopic {
     /// The replication factor, if there are enough brokers.
     pub replication_factor: i16,
     pub configs: Vec<(&'static str, String)>,
-    /// The codec of its batches.
     pub compression: Compression,
     /// How long a response may wait for its records to be committed.
     pub commit_timeout: Duration,

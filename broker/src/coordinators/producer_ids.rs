@@ -7,7 +7,6 @@ use tokio::sync::Mutex;
 
 use crate::controller::active_controller::ActiveController;
 
-/// The broker's current block of producer ids.
 #[derive(Debug, Default)]
 pub struct ProducerIds {
     /// The next id, and the end of the block.

@@ -7,11 +7,9 @@ use milena_replication::replicas::ReplicaManager;
 
 use crate::controller::active_controller::ActiveController;
 
-/// The parts of a broker that coordinators use.
 #[derive(Clone)]
 pub struct CoordinatorResources {
     pub metadata: Arc<MetadataCache>,
-    /// The partitions that this broker hosts.
     pub replicas: Arc<ReplicaManager>,
     pub controller: Arc<ActiveController>,
 }

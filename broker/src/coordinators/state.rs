@@ -23,11 +23,9 @@ use super::transactions::transaction_coordinators;
 use super::txn_markers::{self, MarkerContext};
 use super::txn_partition_batch::TxnPartitionBatch;
 
-/// The group and transaction coordinators of a broker.
 pub struct Coordinators {
     pub groups: Arc<CoordinatorShards<GroupCoordinator>>,
     pub transactions: Arc<CoordinatorShards<TransactionCoordinator>>,
-    /// The current block of producer ids.
     pub producer_ids: ProducerIds,
     /// Adds partitions to transactions whose coordinator is on another broker.
     pub txn_partitions: BatchingClient<TxnPartitionBatch>,

@@ -10,7 +10,6 @@ use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::ProducerId;
 use milena_replication::peers::BatchedRequest;
 
-/// Markers that end transactions.
 #[derive(Debug)]
 pub enum TxnMarkerBatch {}
 

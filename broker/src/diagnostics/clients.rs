@@ -26,7 +26,6 @@ pub struct ClientProgram {
     pub listener: Arc<str>,
 }
 
-/// The open connections of clients.
 #[derive(Debug, Default)]
 pub struct ClientRegistry {
     connections: Mutex<Vec<(Weak<Mute>, ClientProgram)>>,

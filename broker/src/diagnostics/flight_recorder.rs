@@ -77,7 +77,6 @@ const STAGE_SHIFT: u32 = 56;
 const API_SHIFT: u32 = 48;
 
 impl RequestMark {
-    /// The same request at another stage.
     #[must_use]
     pub fn at(self, stage: Stage) -> Self {
         let rest = self.0 & ((1 << STAGE_SHIFT) - 1);
@@ -139,7 +138,6 @@ impl Default for Ring {
     }
 }
 
-/// Keeps the last requests of a node.
 #[derive(Debug)]
 pub struct FlightRecorder {
     began: Instant,
@@ -185,7 +183,6 @@ impl FlightRecorder {
         mark
     }
 
-    /// Records a completed request.
     pub fn on_response(&self, context: &RequestContext, took: Duration, error: ErrorCode) {
         let came_at = context.received_at.saturating_duration_since(self.began);
         let (came_at_us, took_us) = (micros(came_at), micros(took));

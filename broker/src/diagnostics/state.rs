@@ -7,11 +7,9 @@ use milena_replication::system::named_task::TaskBoard;
 use super::clients::ClientRegistry;
 use super::flight_recorder::FlightRecorder;
 
-/// What a node records about its own activity.
 #[derive(Default)]
 pub struct Diagnostics {
     pub clients: ClientRegistry,
     pub requests: Arc<FlightRecorder>,
-    /// The tasks that run for the lifetime of the node.
     pub tasks: TaskBoard,
 }

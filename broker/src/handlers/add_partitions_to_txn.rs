@@ -24,7 +24,6 @@ use crate::broker::{Broker, resolve, transactions};
 /// The first version that brokers send instead of clients.
 const FIRST_OF_BROKERS: i16 = 4;
 
-/// Adds or verifies partitions.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

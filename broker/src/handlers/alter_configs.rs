@@ -15,7 +15,6 @@ use super::incremental_alter_configs::{may_alter, unknown_directory};
 use crate::broker::Broker;
 use crate::broker::{client_change, forward};
 
-/// Replaces configurations.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -47,7 +47,6 @@ fn is_from_its_node(broker: &Broker, context: &RequestContext, request: &impl No
         && context.peer.may_act_as(request.sender())
 }
 
-/// Handles a request from a broker or another controller.
 pub async fn handle_node_request<R>(
     broker: Arc<Broker>,
     context: RequestContext,

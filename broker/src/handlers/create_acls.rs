@@ -16,7 +16,6 @@ use milena_replication::system::entropy::new_uuid;
 
 use crate::broker::{Broker, client_change};
 
-/// Creates each ACL, or returns an error for it.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -24,7 +24,6 @@ use milena_replication::system::erased;
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
 
-/// Deletes the records before the offsets that are given.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

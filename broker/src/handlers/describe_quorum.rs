@@ -18,7 +18,6 @@ use milena_replication::security::{AclOperation, AclResource};
 use crate::broker::Broker;
 use crate::controller::metadata_log::TOPIC;
 
-/// Describes the metadata quorum, the only one.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -17,7 +17,6 @@ use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 
-/// Describes the users that are named, or all.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -47,7 +47,6 @@ pub fn handle(
     }
 }
 
-/// Returns the metrics that a client should push.
 pub(super) fn wanted_metrics(
     broker: &Broker,
     context: &RequestContext,

@@ -118,7 +118,6 @@ fn unknown_directory_of(
     })
 }
 
-/// Changes the levels of this broker's loggers.
 fn alter_loggers(
     broker: &Broker,
     context: &RequestContext,

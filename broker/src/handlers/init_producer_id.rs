@@ -15,7 +15,6 @@ use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, transactions};
 
-/// Responds with the producer's id and epoch.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

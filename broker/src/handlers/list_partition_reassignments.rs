@@ -15,7 +15,6 @@ use milena_replication::security::{AclOperation, AclResource};
 use crate::broker::Broker;
 use crate::controller::DecisionContext;
 
-/// Lists the reassignments that the active controller has.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

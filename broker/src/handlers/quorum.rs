@@ -19,7 +19,6 @@ use milena_replication::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 
-/// Handles a candidate's vote request.
 pub async fn vote(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -46,7 +45,6 @@ pub async fn end_epoch(
     relay(broker, context, request, QuorumRequest::EndQuorumEpoch).await
 }
 
-/// Responds with a snapshot chunk.
 pub async fn fetch_snapshot(
     broker: Arc<Broker>,
     context: RequestContext,

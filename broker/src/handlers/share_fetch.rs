@@ -177,7 +177,6 @@ fn session_request<'a>(
     }
 }
 
-/// One share fetch, with its member and its limits.
 struct ShareFetchOperation<'a> {
     broker: &'a Broker,
     context: &'a RequestContext,

@@ -33,7 +33,6 @@ const TIMEOUT_MS: i32 = 5_000;
 /// The maximum number of failures named in a response.
 const NAMED_FAILURES: usize = 3;
 
-/// Responds with the member's tasks and heartbeat interval.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

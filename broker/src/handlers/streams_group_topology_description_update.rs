@@ -13,7 +13,6 @@ use milena_replication::security::AclOperation;
 use crate::broker::Broker;
 use crate::broker::groups;
 
-/// Stores the description in the group's coordinator.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

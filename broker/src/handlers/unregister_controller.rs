@@ -16,7 +16,6 @@ use milena_replication::security::{AclOperation, AclResource};
 use super::controller_decision;
 use crate::broker::Broker;
 
-/// Removes the registration.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -108,7 +108,6 @@ async fn change(
     Ok(results)
 }
 
-/// Raises the level of `kraft.version`.
 async fn upgrade_quorum(
     broker: &Broker,
     context: &RequestContext,

@@ -18,7 +18,6 @@ use super::property_file;
 
 const NAME: &str = "bootstrap-servers";
 
-/// How to find the cluster that a node has joined.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BootstrapRecord {
     /// The controllers.

@@ -57,14 +57,12 @@ pub enum JoinError {
         /// The cluster of the directory, or the configured one.
         ours: String,
     },
-    /// The cluster rejected this node.
     #[error("cannot join: {server} rejects this node: {code}")]
     Refused {
         /// The server that was queried.
         server: String,
         code: ErrorCode,
     },
-    /// The node is not a broker, and the cluster assigns ids only to brokers.
     #[error(
         "cannot join: only brokers are assigned an id automatically, and process.roles does not \
          include broker: choose an unused id, such as --set node.id={free}"
@@ -78,7 +76,6 @@ pub enum JoinError {
          this one an unused node.id, and empty log.dirs"
     )]
     NodeIdTaken { id: NodeId },
-    /// Another new node of the same cluster has the same id.
     #[error(
         "cannot form a cluster: the node at {server} also has node.id={id}; give each node a \
          unique node.id"
@@ -93,7 +90,6 @@ pub enum JoinError {
     Io(std::io::Error),
 }
 
-/// A cluster, as one of its servers describes it.
 pub(super) struct DiscoveredCluster {
     pub id: String,
     /// Its controllers, or the server itself if no controller is known.
@@ -122,7 +118,6 @@ pub(super) async fn vote(
     Ok(wire::vote_of(&describe_quorum(&connection).await?))
 }
 
-/// Queries a server for a description of its cluster.
 pub(super) async fn discover_cluster(
     dialer: &NodeDialer,
     server: &HostPort,
@@ -198,7 +193,6 @@ pub(super) enum RegistrationOutcome {
     Taken(NodeId),
     /// No controller has decided, for this reason; the broker may try again.
     Later(String),
-    /// The cluster rejected the broker.
     Refused(ErrorCode),
 }
 

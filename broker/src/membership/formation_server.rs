@@ -42,11 +42,9 @@ use crate::network::admission::{
 use crate::network::dispatch;
 use crate::network::listener::BoundListener;
 
-/// The maximum request size.
 const MAX_REQUEST_BYTES: usize = 1024;
 /// The number of connections that are served at a time; further ones wait.
 const MAX_CONNECTIONS: usize = 64;
-/// How long a connection is served.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a connection could not be accepted, for example for lack of descriptors.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -209,7 +207,6 @@ fn respond(
     }
 }
 
-/// Builds the ApiVersions response.
 fn versions(context: &RequestContext) -> ResponseAction {
     if !ApiVersionsRequest::VERSIONS.contains(context.version) {
         let response = api_versions::unsupported_version();

@@ -16,14 +16,12 @@ use crate::controller::active_controller::ActiveController;
 
 const NAME: &str = "removed";
 
-/// The file that keeps a node out of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovalNotice {
     place: PathBuf,
 }
 
 impl RemovalNotice {
-    /// The notice in a directory, if there is one.
     pub fn find(directory: &Path) -> Option<Self> {
         let place = directory.join(NAME);
         place.exists().then_some(Self { place })

@@ -245,7 +245,6 @@ impl VoterCandidacy {
         Ok(VoterSnapshot { voters, is_leading: view.is_leading })
     }
 
-    /// The quorum, as the leader sees it.
     async fn status(&self) -> Result<QuorumStatus, ErrorCode> {
         let described = self.channel.send(&QuorumStatus::request()).await?;
         QuorumStatus::read(&described).map_err(|rejected| rejected.code)

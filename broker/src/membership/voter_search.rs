@@ -31,7 +31,6 @@ const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// The time between rounds that find nothing new.
 const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Searches for the voters on behalf of one node.
 pub struct VoterLocator {
     me: Voter,
     link: WireContext,

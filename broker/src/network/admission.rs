@@ -65,15 +65,12 @@ pub enum AdmissionError {
     Closed,
     /// The client took too long.
     TimedOut,
-    /// The TLS handshake failed.
     Tls(io::Error),
     /// No rule of `ssl.principal.mapping.rules` maps this certificate to a principal.
     NoPrincipal(String),
-    /// Authentication failed.
     Login(LoginError),
     /// The certificate with this subject is not that of a node of the cluster.
     NotANode(String),
-    /// A frame has an invalid length.
     BadFrame(BadFrame),
     /// A request that is not allowed before authentication.
     BadRequest(RequestRejection),
@@ -150,7 +147,6 @@ pub trait LoginHost: Sync {
     /// Throttles and audits the authentication of a client.
     fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a>;
 
-    /// Responds to ApiVersions.
     fn respond_to_api_versions(
         &self,
         request: IncomingRequest,
@@ -372,7 +368,6 @@ pub struct UnauthenticatedConnection<'a> {
 }
 
 impl<'a> UnauthenticatedConnection<'a> {
-    /// Continues with an admitted connection.
     pub fn new(stream: ClientStream, buffer: FrameBuffer, budget: &'a MemoryBudget) -> Self {
         Self { stream, buffer, memory: MemoryReservation::new(budget) }
     }

@@ -29,7 +29,6 @@ use tokio::time::Instant;
 /// The minimum interval between two authentications of a connection.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The result of one authentication request.
 pub enum LoginStep {
     /// Authentication continues after this response.
     Continue(ResponseAction),

@@ -64,10 +64,8 @@ const MAX_BULK_BYTES: usize = 1024 * 1024;
 /// A frame whose bytes take longer is read as it arrives.
 const BULK_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Why a connection ended.
 #[derive(Debug)]
 pub enum DisconnectReason {
-    /// The client closed it.
     ByPeer,
     /// No request came for `connections.max.idle.ms`.
     Idle,
@@ -94,7 +92,6 @@ pub enum DisconnectReason {
     Failed(io::Error),
 }
 
-/// Serves a connection until it ends.
 pub async fn serve(
     broker: Arc<Broker>,
     admitted: AdmittedConnection,
@@ -448,7 +445,6 @@ impl<'a> ClientConnection<'a> {
         self.activity.set(self.pending.front().map(|oldest| oldest.mark.at(Stage::Waiting)));
     }
 
-    /// Waits for the oldest pending response.
     async fn await_oldest_response(&mut self) -> Result<(), DisconnectReason> {
         let Some(oldest) = self.pending.front_mut() else {
             return Ok(());
@@ -613,7 +609,6 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
-    /// Sends all finished responses.
     async fn send(&mut self) -> Result<(), DisconnectReason> {
         if self.ready.bytes() == 0 {
             return Ok(());

@@ -80,7 +80,6 @@ pub async fn wait_until_ready(broker: &Broker, request: &IncomingRequest) {
     }
 }
 
-/// Whether the API of a request is served in its version.
 pub fn is_served(request: &IncomingRequest) -> bool {
     api_table::find_by_number(request.number)
         .is_some_and(|api| api.versions.contains(request.context.version))

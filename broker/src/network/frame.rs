@@ -15,11 +15,9 @@ pub const IDLE_BYTES: usize = 16 * 1024;
 /// one.
 const SPARE_BYTES: usize = 1024;
 
-/// An invalid frame length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadFrame {
     Negative(i32),
-    /// A length above the limit.
     TooLarge(i32),
 }
 

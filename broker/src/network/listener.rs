@@ -33,7 +33,6 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A socket that is bound and listening, not yet accepting.
 #[derive(Debug)]
 pub struct BoundListener {
-    /// The listener's name, such as `PLAINTEXT`.
     pub name: Arc<str>,
     /// The APIs that it serves.
     pub scope: ListenerScope,
@@ -68,7 +67,6 @@ impl BoundListener {
     }
 }
 
-/// State shared by all connections of a listener.
 struct ListenerContext {
     name: Arc<str>,
     scope: ListenerScope,
@@ -84,7 +82,6 @@ struct ListenerContext {
     refused: RejectedClients,
 }
 
-/// Binds a listener.
 pub fn bind(
     name: &str,
     scope: ListenerScope,

@@ -9,7 +9,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The maximum number of tracked addresses.
 const MAX_ADDRESSES: usize = 1000;
 /// The maximum number of causes logged per address and minute. Clients control parts of some
 /// causes.

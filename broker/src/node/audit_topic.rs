@@ -19,11 +19,9 @@ use super::own_topic;
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
 
-/// The maximum number of events per write.
 const MAX_BATCH: usize = 500;
 /// How long events are retried: longer than a rolling restart of a cluster takes.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(600);
-/// The timeout of one write attempt.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -19,13 +19,11 @@ use super::own_topic;
 use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
 
-/// The maximum size of a batch.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 /// The pause after a small message to the collector, so that the next one batches more.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The retention of an auto-created metrics topic, in milliseconds: one day.
 const RETENTION_MS: &str = "86400000";
-/// The delivery timeout for writes to the topic.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends metrics until the runtime shuts down, if a collector is configured.

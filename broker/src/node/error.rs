@@ -11,7 +11,6 @@ use crate::membership;
 use crate::membership::registration::{EndOfLife, JoinError};
 use crate::membership::removal_notice::RemovalNotice;
 
-/// Why a node does not start.
 #[derive(Debug)]
 pub enum StartError {
     /// A data directory cannot be used.
@@ -26,11 +25,8 @@ pub enum StartError {
     },
     /// The metadata cannot be read or written.
     Metadata(String),
-    /// It cannot join its cluster.
     Join(membership::JoinError),
-    /// An operator has removed the node from its cluster.
     Removed(RemovalNotice),
-    /// The configuration is not supported.
     Unsupported(String),
     /// The operating system could not create a thread or a socket.
     System(io::Error),
@@ -78,14 +74,11 @@ impl From<FatalError> for StartError {
     }
 }
 
-/// Why a node stops serving.
 #[derive(Debug)]
 pub enum ServeError {
-    /// Its broker could not join the cluster.
     Join(JoinError),
     /// Its broker joined the cluster, but cannot continue.
     Ended(EndOfLife),
-    /// An operator has removed it from the cluster.
     Removed(RemovalNotice),
     /// It cannot take part in the metadata quorum.
     Quorum(membership::JoinError),

@@ -33,7 +33,6 @@ fn scope(config: &Config, listener: &str) -> ListenerScope {
     }
 }
 
-/// The bound sockets of a node.
 pub(super) struct NodePorts {
     pub(super) bound: Vec<BoundListener>,
     pub(super) http: Vec<BoundHttpListener>,

@@ -35,7 +35,6 @@ const ENOUGH_VOTERS: usize = 3;
 /// What a controller needs to take part in the quorum.
 pub(super) struct QuorumMember {
     registration: ControllerRegistration,
-    /// The directory that holds the metadata log.
     directory_id: Uuid,
     /// The connection on which the controller registers.
     registrar: ActiveController,

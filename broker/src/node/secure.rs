@@ -58,7 +58,6 @@ pub enum SecureError {
          prints it, then run `milena serve --join TOKEN` here"
     )]
     WithoutToken,
-    /// Its files cannot be used.
     #[error(transparent)]
     File(#[from] AuthorityFileError),
     /// It could not fetch the cluster's CA.

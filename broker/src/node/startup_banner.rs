@@ -13,7 +13,6 @@ use milena_replication::config::{HostPort, HttpListener};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartupMode {
-    /// With an empty directory.
     Fresh,
     /// With the data of an earlier run.
     Recovered {
@@ -43,7 +42,6 @@ pub struct StartupBanner {
     pub http: Vec<HttpListener>,
     /// The bound ZooKeeper listeners; empty if that service is off.
     pub zookeeper: Vec<String>,
-    /// The data directories.
     pub log_dirs: Vec<PathBuf>,
     pub start: StartupMode,
     /// The time from the start of the process until clients are served.

@@ -13,7 +13,6 @@ use super::dead_letter_writer::DeadLetterWriter;
 use super::persister::SharePersister;
 use crate::tiering::Tiering;
 
-/// State shared by all share partitions of a broker.
 pub struct ShareContext {
     pub node: NodeId,
     /// The broker's configuration at start.
@@ -32,7 +31,6 @@ pub struct ShareContext {
 }
 
 impl ShareContext {
-    /// Resolves configurations in an image.
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node, static_values: &self.static_values, image }
     }

@@ -67,7 +67,6 @@ impl DeadLetterWriter {
         of_group.failed_requests += u64::from(has_failed);
     }
 
-    /// Creates a group's dead-letter topic.
     pub(super) async fn create_topic(&self, route: &DeadLetterRoute) -> Result<(), String> {
         let key = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name();
         let kind = topic_keys::MESSAGE_TIMESTAMP_TYPE.name();

@@ -27,7 +27,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const READ_BYTES: usize = 1 << 20;
 
 impl LiveSharePartition {
-    /// Writes dead-letter records and reports the progress.
     pub(super) async fn write_letters(self: Arc<Self>, letters: Vec<DeadLetters>) {
         let mut end = Offset::ZERO;
         let result = match self.usable_route().await {

@@ -222,7 +222,6 @@ impl LiveSharePartition {
         result
     }
 
-    /// Releases the records of a member that has left.
     pub(super) fn member_left(self: &Arc<Self>, member: &Text) {
         self.step(ShareInput::MemberLeft(member.clone()));
     }

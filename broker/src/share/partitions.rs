@@ -38,7 +38,6 @@ struct ShareTable {
 }
 
 enum ShareEntry {
-    /// Its state is being read.
     Loading,
     /// Its state could not be read; it may be tried again from then on.
     Failed(ErrorCode, Instant),
@@ -56,7 +55,6 @@ impl ShareEntry {
 }
 
 impl SharePartitions {
-    /// Creates an empty set.
     pub fn new(context: ShareContext) -> Self {
         Self { context: Arc::new(context), table: Mutex::default(), settled: Notify::new() }
     }

@@ -28,10 +28,8 @@ use crate::coordinators::CoordinatorShards;
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The initial backoff for a coordinator that the metadata names but that is not ready.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// The maximum backoff.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// A client of the share coordinators, on this broker and on others.
 #[derive(Debug)]
 pub struct SharePersister {
     node: NodeId,

@@ -79,12 +79,10 @@ impl ShareSessions {
         Self { slots, partitions, table: Mutex::default() }
     }
 
-    /// How many sessions there are.
     pub fn count(&self) -> usize {
         self.table.lock().sessions.len()
     }
 
-    /// Allocates an id for a new connection.
     pub fn connection(&self) -> u64 {
         let mut table = self.table.lock();
         table.last_connection += 1;
@@ -138,7 +136,6 @@ impl ShareSessions {
         Ok(SessionPartitions { all, new })
     }
 
-    /// Whether the group has other members here.
     pub fn has_others(&self, member: &ShareMember) -> bool {
         let table = self.table.lock();
         let mut of_group = table.of_group(&member.group);

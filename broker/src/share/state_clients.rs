@@ -49,7 +49,6 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
     }
 }
 
-/// Clients of share coordinators on other brokers.
 #[derive(Debug)]
 pub struct ShareStateClients {
     pub initialize: BatchingClient<ShareStateBatch<InitializeShareGroupStateRequest>>,

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The fetches that wait for one share partition.
 #[derive(Debug, Default)]
 pub(super) struct ShareWaiters(Mutex<ShareWaiterQueue>);
 
@@ -37,13 +36,11 @@ impl ShareWaiters {
         queue.waiters.push_back(ShareWaiter { waiter: Arc::clone(waiter), reported });
     }
 
-    /// Removes a fetch.
     pub(super) fn leave(&self, waiter: &Arc<Notify>) {
         let mut queue = self.0.lock();
         queue.waiters.retain(|other| !Arc::ptr_eq(&other.waiter, waiter));
     }
 
-    /// Whether no fetch waits.
     pub(super) fn is_empty(&self) -> bool {
         self.0.lock().waiters.is_empty()
     }

@@ -10,7 +10,6 @@ use crate::broker::Broker;
 
 /// Transactions that are open for less than this are normal.
 const USUAL: Duration = Duration::from_secs(60);
-/// The maximum number of tracked partitions.
 const MAX_PARTITIONS: usize = 1_000;
 
 /// For each blocked partition, the offset at which consumers are blocked, and since when.

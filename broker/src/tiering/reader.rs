@@ -32,7 +32,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The most offsets of one partition that are being loaded. Further readers wait for one of them.
 const MAX_LOADS: usize = 64;
 
-/// Batches from either tier.
 #[derive(Clone, Debug)]
 pub struct TieredSlice {
     pub slice: ReadSlice,
@@ -40,7 +39,6 @@ pub struct TieredSlice {
     pub aborted: Option<Vec<AbortedTransaction>>,
 }
 
-/// The result of polling the remote tier.
 #[derive(Clone, Debug)]
 pub enum RemoteRead {
     Ready(TieredSlice),

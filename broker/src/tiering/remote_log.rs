@@ -109,7 +109,6 @@ impl RemoteLog {
         TierPartition { topic_id: self.partition.topic_id(), index: self.partition.index() }
     }
 
-    /// The newest manifest that this broker has seen.
     pub(super) fn manifest(&self) -> Option<Arc<Manifest>> {
         self.manifest.load_full()
     }

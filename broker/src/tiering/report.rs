@@ -19,7 +19,6 @@ use crate::zookeeper::ZooKeeperService;
 /// An upload is late when it has waited this much longer than twice the upload interval.
 const LATE_AFTER: Duration = Duration::from_secs(60);
 
-/// The parts of a broker that the report describes.
 pub struct TierSources<'a> {
     pub tiering: &'a Tiering,
     pub zookeeper: &'a ZooKeeperService,

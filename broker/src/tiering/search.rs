@@ -24,7 +24,6 @@ const AGE_SEARCH_BYTES: usize = 1 << 20;
 /// How many partitions of one request are searched in the bucket at a time.
 const CONCURRENT_REMOTE_SEARCHES: usize = 64;
 
-/// What a search looks for.
 #[derive(Clone, Copy, Debug)]
 pub enum Wanted {
     /// The first record at or after a timestamp.

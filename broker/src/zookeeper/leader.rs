@@ -20,7 +20,6 @@ use tokio::time::timeout;
 
 use super::messages::{self, ClientInput};
 
-/// How long a poll waits for output.
 const POLL_WAIT: Duration = Duration::from_millis(500);
 /// A link without a poll for this long is dropped, with its connections.
 const LINK_TIMEOUT_MS: u64 = 5000;

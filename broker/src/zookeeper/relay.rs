@@ -62,7 +62,6 @@ impl Relay {
         cause
     }
 
-    /// Closes the connections of all clients.
     pub fn close(&self) {
         *self.state.lock() = None;
     }

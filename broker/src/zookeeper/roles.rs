@@ -184,7 +184,6 @@ impl ZooKeeperService {
         }
     }
 
-    /// Creates the topic, unless it exists.
     pub(super) async fn create_topic(&self) -> Result<(), String> {
         let configs = [
             ("cleanup.policy", "delete"),

@@ -4,12 +4,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// The traffic since the node started.
 #[derive(Debug, Default)]
 pub struct Traffic {
-    /// The open client connections.
     pub connections: AtomicU64,
-    /// The request frames received.
     pub received: AtomicU64,
     /// The response and event frames sent.
     pub sent: AtomicU64,

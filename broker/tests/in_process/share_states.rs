@@ -24,7 +24,6 @@ const NODES: usize = 3;
 /// Share partitions, which are spread over all coordinators.
 const PARTITIONS: i32 = 12;
 const STATE_EPOCH: i32 = 1;
-/// The timeout for an expected event.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How a node is stopped.

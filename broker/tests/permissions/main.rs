@@ -75,12 +75,10 @@ fn all_permissions() -> impl Iterator<Item = Permission> {
     })
 }
 
-/// Returns the name of the user that has only this permission.
 fn user_with((operation, resource): Permission) -> String {
     format!("{operation:?}-{resource:?}")
 }
 
-/// Whether one permission implies another.
 fn includes(given: Permission, needed: Permission) -> bool {
     use AclOperation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     let implied = match given.0 {

@@ -55,7 +55,6 @@ fn is_error(word: &str) -> bool {
     word.contains('_') && word.chars().all(is_name)
 }
 
-/// Whether an error is an authorization failure.
 pub fn is_denial(error: &str) -> bool {
     error.ends_with("_AUTHORIZATION_FAILED")
 }

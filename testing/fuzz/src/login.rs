@@ -43,7 +43,6 @@ const FILES: [fn(&[u8]) -> bool; 6] = [
     |bytes| HttpResponse::read(bytes, true).is_ok(),
 ];
 
-/// A server's authentication state.
 pub struct LoginState {
     keys: KeySet,
     rules: TokenRules,

@@ -3,7 +3,6 @@
 
 use milena_seeds::Rng;
 
-/// The maximum size of an input.
 const MAX_BYTES: usize = 4096;
 /// The encoded numbers at which length checks are most likely to fail.
 const EXTREMES: &[&[u8]] = &[

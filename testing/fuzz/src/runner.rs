@@ -25,11 +25,9 @@ pub struct FuzzReport {
     pub took: Duration,
 }
 
-/// A bug and the input that triggers it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FuzzFinding {
     pub kind: TargetKind,
-    /// A description of the bug.
     pub what: String,
     pub input: FuzzInput,
 }

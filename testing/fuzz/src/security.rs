@@ -19,7 +19,6 @@ const PROPERTIES: &str = "# comment\r\na.b = c\\\n  d\\u00e4\\u0000\\n\rkey:ü\n
 
 #[derive(Debug)]
 pub struct SecurityParser {
-    /// The name on the command line.
     pub name: &'static str,
     /// Its share of the executions. Parsers that use cryptography get few.
     pub weight: u64,

@@ -13,7 +13,6 @@ const NODES: usize = 3;
 /// A running cluster; killed when it is dropped.
 #[derive(Debug)]
 pub struct MilenaCluster {
-    /// The bootstrap servers.
     pub addresses: String,
     nodes: Vec<MilenaNode>,
 }

@@ -257,7 +257,6 @@ impl ConnectorFiles {
             .map_err(TaskError::context("cannot write the source's file"))
     }
 
-    /// Reads the lines in the sink.
     fn read(&self) -> TaskResult<String> {
         fs::read_to_string(self.named("output"))
             .map_err(TaskError::context("cannot read the sink's file"))

@@ -10,7 +10,6 @@ use milena_programs::program::ExternalProgram;
 
 use super::server::TestedBroker;
 
-/// How long a program may run.
 const LIMIT: Duration = Duration::from_secs(1800);
 
 /// Does each job with and without permissions, and checks the accessibility of every page.

@@ -24,7 +24,6 @@ pub struct IdleBroker {
 }
 
 impl IdleBroker {
-    /// Starts the broker and fills the partition.
     pub fn start(place: &TestEnvironment, tools: &KafkaTools) -> TaskResult<Self> {
         let scratch = place.scratch("files-dump")?;
         let settings = ["metadata.log.max.record.bytes.between.snapshots=1"];
@@ -99,7 +98,6 @@ pub fn check_sealed_segments(
     check_absent(checks, "Kafka finds every batch valid", &said, "isvalid: false")
 }
 
-/// Lists the files with an extension in a directory, sorted.
 pub fn files_with_extension(directory: &Path, extension: &str) -> TaskResult<Vec<PathBuf>> {
     let entries = fs::read_dir(directory)
         .map_err(TaskError::context(format!("cannot list {}", directory.display())))?;
@@ -131,7 +129,6 @@ fn is_preallocation_trimmed(partition: &Path) -> TaskResult<bool> {
     Ok(bytes.last_chunk::<64>().is_some_and(|end| end.iter().any(|byte| *byte != 0)))
 }
 
-/// Runs Kafka's dump tool on these files and returns its output.
 pub fn dump(tools: &KafkaTools, files: &[PathBuf], options: &[&str]) -> TaskResult<String> {
     let names: Vec<String> = files.iter().map(|path| path.display().to_string()).collect();
     tools.tool(DUMP).args(["--files", &names.join(",")]).args(options).run_for_stdout()

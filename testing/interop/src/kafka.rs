@@ -34,12 +34,10 @@ pub struct KafkaTools {
 }
 
 impl KafkaTools {
-    /// Creates a launcher with this class path and class archive option.
     pub fn new(class_path: String, archive: String) -> Self {
         Self { class_path, archive }
     }
 
-    /// Prepares a tool by its main class.
     pub fn tool(&self, class: &str) -> ExternalProgram {
         self.program(class, TOOL_LIMIT)
     }

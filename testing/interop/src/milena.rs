@@ -61,7 +61,6 @@ impl MilenaNode {
         Ok(broker)
     }
 
-    /// Runs the command of a broker with this data directory.
     fn run(mut command: Command, data: &Path) -> TaskResult<Self> {
         let log = File::options().create(true).append(true).open(data.with_extension("log"));
         let log = log.map_err(TaskError::context("cannot write the broker's log"))?;
@@ -90,7 +89,6 @@ impl MilenaNode {
         self.process.id()
     }
 
-    /// Stops the broker gracefully.
     pub fn stop(mut self) -> TaskResult {
         self.process.stop("the broker")
     }

@@ -68,7 +68,6 @@ fn start(place: &TestEnvironment, directory: &Path) -> TaskResult<Vec<MilenaNode
     Ok(nodes)
 }
 
-/// Reads the id of a node's data directory.
 fn directory_id(node: &MilenaNode) -> TaskResult<String> {
     let path = node.data.join("meta.properties");
     let text = fs::read_to_string(&path)

@@ -172,7 +172,6 @@ impl KafkaToolSession<'_> {
         self.checks.expect_contains("it is empty once its member has left", &["Empty"], &said)
     }
 
-    /// Tests resetting offsets from a plan file.
     fn reset_offsets_from_plan(&mut self, protocol: &str) -> TaskResult {
         let group = format!("at-work-{protocol}");
         let reset = ["--reset-offsets", "--all-topics", "--export"];

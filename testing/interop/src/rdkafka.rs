@@ -124,7 +124,6 @@ struct LibrdkafkaTestRun {
     scenario: &'static str,
     /// The group protocol.
     groups: &'static str,
-    /// The number of tests that must pass.
     expected_passes: usize,
 }
 
@@ -167,7 +166,6 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
 }
 
 impl LibrdkafkaTestRun {
-    /// Executes the run on a new cluster.
     fn run(
         &self,
         place: &TestEnvironment,

@@ -8,7 +8,6 @@ use super::java;
 use super::kafka::KafkaNode;
 use super::milena::MilenaNode;
 
-/// The kind of server under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TestedBroker {
     Milena,

@@ -236,7 +236,6 @@ pub const SUITES: &[InteropSuite] = &[
     .on_request(),
 ];
 
-/// The arguments of the command.
 struct InteropRequest {
     names: Vec<String>,
     tested_broker: TestedBroker,

@@ -45,7 +45,6 @@ pub struct PairsPlan {
     pub arguments: Vec<OsString>,
 }
 
-/// The totals of several runs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PairsOutcome {
     pub faults: u64,

@@ -44,7 +44,6 @@ use crate::workload::queue::{finish, setup};
 use crate::workload::settings::{ClientSettings, TOPIC};
 use crate::workload::{churn, final_read, offload, topics};
 
-/// An error that prevents a run from completing.
 pub type RunError = Box<dyn Error + Send + Sync>;
 
 /// Settings for runs with damage or a compacted topic: many sealed segments, and a cleaner and a
@@ -89,7 +88,6 @@ pub struct RunPlan {
     pub has_new_mounts: bool,
     /// The factor by which the pauses, polls and backoffs of clients are longer than usual.
     pub slowdown: u32,
-    /// How the nodes are connected.
     pub wiring: NetworkMode,
     pub faults: Vec<Kind>,
     /// The kinds of damage to files.
@@ -97,15 +95,12 @@ pub struct RunPlan {
     pub pace: FaultPace,
     /// How long to inject faults, in seconds. If `None`, until all rounds are done.
     pub seconds: Option<u64>,
-    /// The maximum number of faults.
     pub rounds: usize,
     pub seed: u64,
     /// The total produce rate, in records per second.
     pub rate: u64,
     pub partitions: u32,
-    /// The record size in bytes.
     pub size: usize,
-    /// The number of clients of each kind.
     pub counts: ClientCounts,
     /// Whether topics are created and deleted continuously.
     pub has_topic_churn: bool,

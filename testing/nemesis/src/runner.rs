@@ -18,12 +18,9 @@ const POLL_PAUSE: Duration = Duration::from_millis(10);
 /// How often the health check and the check of damaged files run until they pass.
 const HEALTH_PAUSE: Duration = Duration::from_millis(200);
 
-/// A cluster under faults.
 #[derive(Debug)]
 pub struct FaultRunner {
-    /// The nodes and their faults.
     pub injector: FaultInjector,
-    /// The nodes' views of the cluster.
     pub watch: ClusterWatcher,
     /// The clock of the history.
     pub recorder: HistoryRecorder,

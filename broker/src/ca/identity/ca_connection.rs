@@ -72,7 +72,6 @@ impl CaConnection {
         self.0.sock.deadline = Instant::now() + timeout;
     }
 
-    /// The protocol that the server has chosen.
     pub fn protocol(&self) -> Option<&[u8]> {
         self.0.conn.alpn_protocol()
     }
@@ -82,7 +81,6 @@ impl CaConnection {
         NodeCertificate::from_der(self.0.conn.peer_certificates()?.first()?)
     }
 
-    /// Sends a request and reads its response.
     pub fn call(&mut self, request: &CaRequest) -> io::Result<CaResponse> {
         self.send(&serde_json::to_vec(request)?)?;
         // The parser's error may quote the response, which can hold a key.
@@ -95,7 +93,6 @@ impl CaConnection {
         self.0.flush()
     }
 
-    /// Reads one message.
     pub(super) fn receive(&mut self) -> io::Result<Vec<u8>> {
         let mut length = [0; 4];
         self.0.read_exact(&mut length)?;

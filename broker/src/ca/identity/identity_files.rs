@@ -21,7 +21,6 @@ use super::protocol::CA_PROTOCOL;
 /// Keeps an older CA state from overwriting a newer one.
 static ADOPTING: Mutex<()> = Mutex::new(());
 
-/// Reads and writes the identity of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct IdentityFiles<'a>(pub &'a SecureFiles);
 

@@ -28,7 +28,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Why a node with a token did not get a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenJoinError {
-    /// The node already belongs to a cluster.
     #[error(
         "cannot join: {} already has the data of a cluster; set log.dirs to an empty directory",
         .0.directory().display()
@@ -51,7 +50,6 @@ pub enum TokenJoinError {
         /// The underlying I/O error.
         error: io::Error,
     },
-    /// The node at the address has another CA than the token.
     #[error(
         "cannot join: the node at {0} does not have the CA that the token names: another cluster \
          runs there now, or something intercepts the connection; create a new token on that node \
@@ -70,7 +68,6 @@ pub enum TokenJoinError {
         /// Why, and what to do.
         reason: String,
     },
-    /// A file cannot be used.
     #[error("cannot join: {0}")]
     File(#[from] AuthorityFileError),
 }

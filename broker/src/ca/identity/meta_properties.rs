@@ -8,7 +8,6 @@ use super::error::AuthorityFileError;
 pub(super) const DIRECTORY_ID: &str = "directory.id";
 pub(super) const CLUSTER_ID: &str = "cluster.id";
 
-/// Reads a value from `meta.properties`.
 pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityFileError> {
     let path = files.directory().join("meta.properties");
     let mut bytes = milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;

@@ -32,14 +32,12 @@ pub enum CaRequest {
         node_id: Option<i32>,
         /// The cluster of its data directory, if it has one.
         cluster_id: Option<String>,
-        /// Its key and names.
         certificate: CertificateRequest,
     },
     /// A request of a node that authenticates with its certificate.
     Member {
         /// Its id, which the shared identity does not name.
         node_id: i32,
-        /// What it needs.
         request: MemberRequest,
     },
 }
@@ -66,12 +64,10 @@ pub enum CaResponse {
     Certificate {
         /// The certificate and those of its CAs, in PEM.
         chain: String,
-        /// The trusted CAs.
         ca: Box<CaState>,
         /// The default of `delegation.token.secret.key`, for a node that joins.
         token_secret: Option<String>,
     },
-    /// The trusted CAs.
     State(Box<CaState>),
     /// Private keys of CAs, in PEM.
     CaKeys(String),
@@ -83,9 +79,7 @@ pub enum CaResponse {
     Redirect(String),
     /// The request may succeed later or at another node, for this reason.
     Retry(String),
-    /// The request is rejected, for this reason.
     Rejected(String),
-    /// The node was removed from the cluster.
     Removed,
     /// The node is in the cluster, but not with this certificate. It needs a join token.
     NotRegistered,

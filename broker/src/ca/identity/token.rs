@@ -28,7 +28,6 @@ pub enum TokenError {
          node; create it shortly before the machine joins"
     )]
     TooLong,
-    /// A file cannot be used.
     #[error(transparent)]
     File(#[from] AuthorityFileError),
 }

@@ -44,7 +44,6 @@ impl RequestLane {
     }
 }
 
-/// Sends requests to the other members of the quorum.
 pub struct QuorumNetwork {
     runtime: Handle,
     context: SenderContext,

@@ -7,7 +7,6 @@ use milena_replication::peers::NodeDialer;
 
 use crate::controller::ControllerInbox;
 
-/// A request and the address it goes to.
 pub(super) struct OutboundRequest {
     pub(super) to: NodeId,
     pub(super) address: String,

@@ -24,10 +24,8 @@ const BOOTSTRAP_RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 enum PeerRequestError {
-    /// The connection failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The response cannot be decoded.
     #[error(transparent)]
     Reply(BadQuorumResponse),
     /// The request has no wire format between members.
@@ -35,7 +33,6 @@ enum PeerRequestError {
     NotCarried,
 }
 
-/// Sends requests to one member.
 pub(super) struct PeerSender {
     context: SenderContext,
     connection: Option<Connection>,

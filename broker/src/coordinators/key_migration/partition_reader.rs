@@ -20,7 +20,6 @@ use tokio::time::{Instant, sleep};
 
 use super::super::load::each_entry;
 
-/// The number of bytes per read.
 const CHUNK_BYTES: i32 = 1 << 20;
 /// The last version of Fetch that names topics. Every release serves it.
 const FETCH_VERSION: i16 = 12;

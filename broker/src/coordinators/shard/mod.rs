@@ -71,7 +71,6 @@ struct ShardState<M: CoordinatorMachine> {
     appended: AckRequirement,
     /// When the timer fires next.
     next_timer_at: Option<MonotonicTime>,
-    /// Whether the coordinator has stopped accepting requests.
     is_stopped: bool,
 }
 
@@ -111,7 +110,6 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         shard
     }
 
-    /// The partition that holds its records.
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
     }
@@ -122,7 +120,6 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         self.partition.is_leading() && self.partition.leader_epoch() == self.epoch
     }
 
-    /// Whether it has stopped accepting requests.
     pub fn is_stopped(&self) -> bool {
         self.state.lock().is_stopped
     }
@@ -191,7 +188,6 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         self.stopped.notify_waiters();
     }
 
-    /// Returns once the coordinator has stopped.
     pub(super) async fn ended(&self) {
         let stopped = self.stopped.notified();
         if !self.is_stopped() {

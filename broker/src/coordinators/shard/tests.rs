@@ -18,7 +18,6 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::*;
 
-/// The timeout for an expected event.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Blocks syncs until it is opened.

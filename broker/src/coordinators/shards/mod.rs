@@ -41,7 +41,6 @@ pub struct CoordinatorShards<M: CoordinatorMachine> {
     migration: Option<KeyMigration>,
     /// The coordinators, each with the placement by which it selected its keys.
     slots: Mutex<BTreeMap<PartitionIndex, (KeyPlacement, ShardSlot<M>)>>,
-    /// Partitions whose last load failed.
     failed: Mutex<BTreeMap<PartitionIndex, FailedLoad>>,
     started_at: tokio::time::Instant,
 }
@@ -52,7 +51,6 @@ struct FailedLoad {
     reason: String,
 }
 
-/// Why a load failed.
 enum LoadError {
     /// The partition's own log cannot be read.
     Unreadable(String),
@@ -158,7 +156,6 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         (self.partition_of(key, count) == index).then_some(shard).ok_or(ErrorCode::NOT_COORDINATOR)
     }
 
-    /// The coordinator of a partition.
     pub async fn of_partition(
         &self,
         index: PartitionIndex,

@@ -26,7 +26,6 @@ pub struct Clocks {
 }
 
 impl Clocks {
-    /// Reads both clocks.
     pub fn now() -> Self {
         Self { wall: SystemTime::now(), steady: Instant::now() }
     }

@@ -25,7 +25,6 @@ use self::threads::ThreadWatch;
 use crate::controller::ControllerHandle;
 use crate::diagnostics::flight_recorder::{FlightRecorder, OpenRequest};
 
-/// The interval between stall checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long without progress counts as a stall.
 const STALLED_AFTER: Duration = Duration::from_secs(7);

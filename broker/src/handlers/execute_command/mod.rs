@@ -63,7 +63,6 @@ async fn forward_legacy(
     }
 }
 
-/// The response to a command that cannot be decoded.
 pub(super) fn malformed(message: &str) -> ExecuteCommandResponse {
     let (error_code, error_message) = (ErrorCode::INVALID_REQUEST, Some(message.into()));
     ExecuteCommandResponse { error_code, error_message, ..Default::default() }

@@ -364,7 +364,6 @@ impl PartitionReadResult {
     }
 }
 
-/// One fetch, with its sender and its limits.
 #[derive(Clone)]
 struct FetchOperation {
     broker: Arc<Broker>,

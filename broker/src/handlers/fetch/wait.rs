@@ -10,7 +10,6 @@ use super::read::ReadAttempt;
 use super::remote::awaits_remote;
 use super::*;
 
-/// Why a fetch stops waiting.
 enum WaitEnd {
     Enough(Vec<PartitionReadResult>),
     /// These idle partitions have made progress.

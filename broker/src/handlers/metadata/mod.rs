@@ -32,7 +32,6 @@ const CONNECTION_LOSS_DELAY: Duration = Duration::from_millis(3);
 /// How long a response waits for new leaders.
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Describes brokers and topics.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

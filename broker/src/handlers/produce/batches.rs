@@ -31,7 +31,6 @@ const COSTLY_PARTITIONS: usize = 256;
 pub(super) const SMALL_BATCH_BYTES: usize = 4 * 1024;
 const SMALL_BATCH_RATIO: usize = 32;
 
-/// A produce request whose batches are parsed.
 pub struct ProducedBatches {
     /// The transactional id; none outside of transactions.
     pub transactional_id: Option<Text>,

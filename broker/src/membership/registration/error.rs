@@ -8,10 +8,8 @@ use milena_storage::StorageError;
 
 use crate::membership::removal_notice::RemovalNotice;
 
-/// Why a broker could not join its cluster.
 #[derive(Debug)]
 pub enum JoinError {
-    /// The controller rejected it.
     Refused(ErrorCode),
     NoController(ErrorCode),
     /// Its epoch cannot be written to this data directory.
@@ -40,7 +38,6 @@ pub enum EndOfLife {
     /// The controller does not know this run of it.
     #[error(transparent)]
     Forgotten(StaleRegistration),
-    /// An operator has removed it from the cluster.
     #[error("{0}")]
     Removed(RemovalNotice),
     /// It was removed from the cluster, and the notice cannot be written to its disk.

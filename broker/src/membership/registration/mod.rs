@@ -48,7 +48,6 @@ const REASON_TIMEOUT: Duration = Duration::from_secs(5);
 /// The polling interval of that search.
 const REASON_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Registers a broker, and keeps it registered.
 pub struct BrokerLifecycle {
     pub registration: BrokerRegistration,
     pub features: Vec<features::FeatureRange>,

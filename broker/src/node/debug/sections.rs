@@ -18,7 +18,6 @@ use crate::diagnostics::stall_watch::threads::{locked, on_disk, thread_name};
 
 /// The time between the two samples. Work that is unchanged in both has stalled, at least briefly.
 const DEBUG_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
-/// The maximum number of rows per table.
 const MAX_ROWS: usize = 200;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,11 +20,9 @@ use super::sections::NodeReport;
 use crate::broker::Broker;
 
 const NAME: &str = "debug.sock";
-/// The listen backlog.
 const MAX_WAITING: i32 = 8;
 /// The timeout for writing part of the report to a client.
 const REPORT_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum size of a report.
 const MAX_REPORT_BYTES: u64 = 64 << 20;
 /// The timeout for the node's response, which includes taking two samples a moment apart.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,7 +42,6 @@ impl Drop for DebugSocket {
     }
 }
 
-/// Opens the socket of a node.
 pub fn open(directory: &Path, broker: &Arc<Broker>) -> io::Result<DebugSocket> {
     let path = directory.join(NAME);
     // An existing socket is left over from a dead process, since this one holds the directory lock.

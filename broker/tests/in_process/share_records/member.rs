@@ -188,7 +188,6 @@ pub fn acquired(response: &ShareFetchPartitionResponse) -> Vec<Acquired> {
     ranges.map(|it| (it.first_offset.0, it.last_offset.0, it.delivery_count)).collect()
 }
 
-/// Changes a setting of a group.
 pub async fn configure(servers: &str, group: &str, name: &str, value: &str) {
     configure_resource(servers, (GROUPS, group), name, value).await;
 }

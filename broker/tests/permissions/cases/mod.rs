@@ -50,7 +50,6 @@ pub struct Names {
 /// Sends a user's request about these names, and returns the response as text.
 type Question = dyn Fn(&Client<'_>, &Names) -> String;
 
-/// A request and the permissions that it requires.
 pub struct Case {
     /// Which requests of the API this applies to; empty for all.
     pub when: &'static str,
@@ -67,7 +66,6 @@ pub struct Need {
     pub rejection: Rejection,
 }
 
-/// The result for a client that lacks the permission.
 pub enum Rejection {
     /// These errors, whether the names exist or not.
     Errors(Vec<String>),

@@ -28,7 +28,6 @@ struct Site<'a> {
     relay: Relay,
 }
 
-/// Runs the suite.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let scratch = place.scratch("tier")?;
     let minio = Minio::start(place, scratch.path())?;

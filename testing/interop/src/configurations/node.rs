@@ -24,7 +24,6 @@ pub struct StartedNode {
     log: std::path::PathBuf,
 }
 
-/// The start-up message of a node.
 pub struct ServingNode {
     pub cluster: String,
     /// The address of its first listener for clients on this machine.
@@ -67,7 +66,6 @@ impl StartedNode {
         Ok(Self { process, screen, log })
     }
 
-    /// Waits until the node serves.
     pub fn wait_until_serving(&self) -> TaskResult<ServingNode> {
         let mut serving = ServingNode { cluster: String::new(), address: String::new() };
         while let Ok(line) = self.screen.recv_timeout(TIMEOUT) {

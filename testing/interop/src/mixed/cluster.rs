@@ -53,13 +53,11 @@ impl<'c> MixedCluster<'c> {
         Ok(Self { tools, checks, place, nodes, voters, scratch })
     }
 
-    /// Returns the node with this id.
     pub fn node(&self, id: i32) -> TaskResult<&MixedNode> {
         let found = self.nodes.iter().find(|node| node.id == id);
         found.ok_or_else(|| TaskError::new(format!("there is no node {id}")))
     }
 
-    /// Returns the kind of a node.
     pub fn kind(&self, id: i32) -> TaskResult<BrokerKind> {
         Ok(self.node(id)?.kind)
     }
@@ -120,7 +118,6 @@ impl<'c> MixedCluster<'c> {
         self.nodes.iter_mut().filter(|node| ids.contains(&node.id)).try_for_each(MixedNode::kill)
     }
 
-    /// Returns the ids of the running nodes.
     pub fn running(&self) -> Vec<i32> {
         self.nodes.iter().filter(|node| node.is_running()).map(|node| node.id).collect()
     }

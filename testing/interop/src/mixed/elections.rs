@@ -100,7 +100,6 @@ fn fail_back(cluster: &mut MixedCluster<'_>) -> TaskResult {
     expect_topics_known(cluster, "all nodes know all topics", "first missed second third")
 }
 
-/// Creates a topic with Kafka's tool.
 fn create(cluster: &mut MixedCluster<'_>, topic: &str) -> TaskResult {
     let arguments = ["--create", "--topic", topic, "--partitions", "1", "--replication-factor"];
     let said = cluster.run_kafka_tool(TOPICS, &[&arguments[..], &["1"]].concat())?;

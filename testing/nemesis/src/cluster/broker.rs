@@ -8,7 +8,6 @@ use std::process::Command;
 use super::plan::ClusterNode;
 use super::{kafka, milena};
 
-/// The broker implementation that the nodes run.
 #[derive(Clone, Debug)]
 pub enum BrokerProgram {
     Milena { binary: PathBuf },
@@ -16,7 +15,6 @@ pub enum BrokerProgram {
 }
 
 impl BrokerProgram {
-    /// Returns the node settings specific to this implementation.
     pub fn settings(&self, node: &ClusterNode) -> Vec<String> {
         match self {
             Self::Milena { .. } => milena::settings(node),
@@ -33,7 +31,6 @@ impl BrokerProgram {
         }
     }
 
-    /// Builds the command that starts a node.
     pub fn command(&self, node: &ClusterNode) -> Command {
         match self {
             Self::Milena { binary } => milena::command(binary, node),

@@ -44,7 +44,6 @@ pub fn format(class_path: &str, node: &ClusterNode) -> io::Result<()> {
     Err(io::Error::other(String::from_utf8_lossy(&words).into_owned()))
 }
 
-/// Builds the command that starts a node.
 pub fn command(class_path: &str, node: &ClusterNode) -> Command {
     let mut command = Command::new("java");
     command.args(HEAP).args(["-cp", class_path, "kafka.Kafka"]).arg(node.properties());

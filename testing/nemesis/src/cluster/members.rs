@@ -26,7 +26,6 @@ const STOP_POLL: Duration = Duration::from_millis(5);
 /// The process ids of the running nodes.
 pub type NodePids = Arc<Mutex<BTreeMap<NodeId, u32>>>;
 
-/// How the nodes of a cluster are started.
 #[derive(Clone, Debug)]
 pub struct LaunchOptions {
     pub broker: BrokerProgram,
@@ -86,7 +85,6 @@ impl NodeProcesses {
         )
     }
 
-    /// Returns the node with this id.
     pub fn node(&self, id: NodeId) -> io::Result<&ClusterNode> {
         let node = self.nodes.iter().find(|node| node.id == id);
         node.ok_or_else(|| io::Error::other(format!("no node {}", id.0)))
@@ -140,7 +138,6 @@ impl NodeProcesses {
         Arc::clone(&self.ids)
     }
 
-    /// Returns the bootstrap servers for clients.
     pub fn bootstrap(&self) -> String {
         let address = |node: &ClusterNode| node.client_address().to_string();
         self.nodes.iter().chain(&self.spare).map(address).collect::<Vec<_>>().join(",")
@@ -179,7 +176,6 @@ impl NodeProcesses {
         Ok(())
     }
 
-    /// Starts all nodes that are not running.
     pub fn start_missing(&mut self) -> io::Result<()> {
         let mut ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
         // A secure node without data needs a token of the running cluster.

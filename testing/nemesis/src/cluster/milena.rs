@@ -11,7 +11,6 @@ const BINARY_VARIABLE: &str = "MILENA_BIN";
 /// The fallback locations, relative to the repository root.
 const BINARIES: [&str; 2] = ["target/release/milena", "target/debug/milena"];
 
-/// Finds the binary.
 pub fn binary(given: Option<&Path>) -> io::Result<PathBuf> {
     let named = given.map(Path::to_owned);
     let named = named.or_else(|| std::env::var_os(BINARY_VARIABLE).map(PathBuf::from));
@@ -27,7 +26,6 @@ pub fn binary(given: Option<&Path>) -> io::Result<PathBuf> {
     })
 }
 
-/// Builds the command that starts a node.
 pub fn command(binary: &Path, node: &ClusterNode) -> Command {
     let mut command = Command::new(binary);
     command.args(["serve", "--log-level", "info", "--config"]).arg(node.properties());

@@ -11,7 +11,6 @@ pub struct NodeId(pub i32);
 /// A port of a node, and the port that it advertises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeEndpoint {
-    /// The port on which the process listens.
     pub port: u16,
     /// The port that others connect to: the same one, or that of a proxy in front of it.
     pub advertised: u16,
@@ -63,7 +62,6 @@ impl ClusterNode {
         self.directory.join("data")
     }
 
-    /// Returns the path of the settings file.
     pub fn properties(&self) -> PathBuf {
         self.directory.join("server.properties")
     }

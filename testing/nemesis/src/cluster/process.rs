@@ -48,7 +48,6 @@ impl ChildProcess {
         Ok(())
     }
 
-    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.exit_status()
     }

@@ -9,7 +9,6 @@ use super::secure::ClientIdentity;
 /// restart time.
 const INTERNAL_PARTITIONS: usize = 8;
 
-/// How nodes find the metadata quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuorumKind {
     /// `controller.quorum.voters`.

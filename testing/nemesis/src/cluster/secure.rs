@@ -23,7 +23,6 @@ pub struct ClientIdentity {
 }
 
 impl ClientIdentity {
-    /// Creates the files in a directory.
     pub fn create(directory: &Path) -> io::Result<Self> {
         let (key, certificate) = (directory.join("client.key"), directory.join("client.pem"));
         let mut openssl = tool::find("openssl");

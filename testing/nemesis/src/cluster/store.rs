@@ -77,7 +77,6 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// Kills the server with SIGKILL.
     pub fn kill(&mut self) {
         self.process = None;
     }

@@ -17,7 +17,6 @@ use tokio::runtime::Handle;
 
 use super::plan::{ClusterNode, NodeId};
 
-/// The polling interval.
 const PERIOD: Duration = Duration::from_millis(20);
 /// How long to wait for a response.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -54,7 +54,6 @@ pub struct FaultInjector {
 }
 
 impl FaultInjector {
-    /// Creates an injector with no active fault.
     pub fn new(
         members: NodeProcesses,
         store: Option<ObjectStore>,

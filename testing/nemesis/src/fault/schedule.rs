@@ -23,7 +23,6 @@ pub struct PlannedFault {
     pub target: FaultTarget,
     /// The fault-free interval before this fault.
     pub rest: Duration,
-    /// How long the fault lasts.
     pub duration: Duration,
     /// The seed for the random choices within the fault.
     pub random_seed: u64,
@@ -41,7 +40,6 @@ pub struct FaultSchedule {
     pub kinds: Vec<Kind>,
     pub nodes: usize,
     pub partitions: u32,
-    /// How long faults last.
     pub fault_duration: DurationRange,
     /// The fault-free interval before each fault.
     pub rest: DurationRange,

@@ -63,7 +63,6 @@ pub struct PolledRecord(pub PartitionKey, pub Offset, pub RecordValue);
 #[serde(rename_all = "lowercase")]
 pub enum TransactionStep {
     Send(SentRecord),
-    /// Records were read.
     Poll(Vec<PolledRecord>),
 }
 
@@ -72,7 +71,6 @@ pub enum TransactionStep {
 pub enum ClientAction {
     /// Append one record.
     Send(SentRecord),
-    /// Read the next records.
     Poll(Vec<PolledRecord>),
     /// Do all of this or nothing.
     Transaction(Vec<TransactionStep>),

@@ -9,7 +9,6 @@ use super::operation::{
 };
 use crate::history::operation::Offset;
 
-/// How a member acknowledged a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordFate {
     /// The record was processed.
@@ -32,7 +31,6 @@ pub struct RecordDelivery {
     pub requested: HistoryInstant,
     /// When the member received the record.
     pub received: HistoryInstant,
-    /// How the member acknowledged the record.
     pub fate: RecordFate,
     /// When the member sent the acknowledgement.
     pub reported: HistoryInstant,

@@ -77,7 +77,6 @@ impl HistoryRecorder {
         succeeded.flat_map(|one| one.sends().map(|send| send.key)).collect()
     }
 
-    /// Takes all operations recorded so far.
     pub fn take(&self) -> Vec<ClientOperation> {
         std::mem::take(&mut *self.shared.operations.lock())
     }

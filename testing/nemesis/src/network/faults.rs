@@ -9,7 +9,6 @@ use super::proxies::ProxyNetwork;
 use super::wires::VethNetwork;
 use crate::cluster::plan::NodeId;
 
-/// A network that can be disturbed.
 #[derive(Debug)]
 pub enum FaultyNetwork {
     /// Loopback with a proxy in front of each listener.

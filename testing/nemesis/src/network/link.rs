@@ -32,7 +32,6 @@ pub struct LinkQuality {
     pub is_cut: bool,
     /// The percentage of packets that are lost and retransmitted.
     pub loss_percent: u64,
-    /// The delay of every packet.
     pub delay: Duration,
     /// The maximum additional delay.
     pub jitter: Duration,

@@ -26,7 +26,6 @@ pub struct ListenerProxy {
     pub node: NodeId,
     /// The port of the node, and the advertised one, on which the proxy listens.
     pub endpoint: NodeEndpoint,
-    /// The links between all ends.
     pub links: LinkTable,
     pub ids: NodePids,
     pub random: Rng,

@@ -15,7 +15,6 @@ const PIECE: usize = 64 << 10;
 /// The maximum number of chunks in flight. Beyond it the sender blocks, as on a full TCP window.
 const WINDOW: usize = 64;
 
-/// A chunk of data and its arrival time.
 struct DelayedChunk {
     bytes: Bytes,
     arrives_at: Instant,

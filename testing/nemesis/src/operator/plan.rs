@@ -139,7 +139,6 @@ impl std::fmt::Display for Step {
     }
 }
 
-/// What happens in a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub seed: u64,

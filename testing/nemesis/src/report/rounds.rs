@@ -21,7 +21,6 @@ pub struct FaultRound {
     pub followed: Vec<PartitionKey>,
     /// Whether the node led the metadata quorum.
     pub was_controller: bool,
-    /// When the fault started.
     pub began: HistoryInstant,
     /// When the other nodes reported a new quorum leader.
     pub elected: Option<HistoryInstant>,

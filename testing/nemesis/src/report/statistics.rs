@@ -16,13 +16,11 @@ use crate::history::operation::{
 pub struct DurationSummary {
     pub count: usize,
     pub p50_ms: u64,
-    /// The 99th percentile.
     pub p99_ms: u64,
     pub max_ms: u64,
 }
 
 impl DurationSummary {
-    /// Summarises these durations.
     pub fn of(mut spans: Vec<Duration>) -> Self {
         spans.sort_unstable();
         // The nearest-rank percentile.
@@ -38,7 +36,6 @@ fn millis(span: &Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The recovery statistics for one kind of fault.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct RecoveryStats {
     pub rounds: usize,

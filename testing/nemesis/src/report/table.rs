@@ -6,7 +6,6 @@ use super::outcome::RunOutcome;
 use super::statistics::DurationSummary;
 use crate::history::check::anomaly::Anomaly;
 
-/// The column headers.
 const HEADS: [&str; 8] = [
     "Fault",
     "Rounds",

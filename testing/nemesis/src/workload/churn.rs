@@ -9,9 +9,7 @@ use tokio::runtime::Handle;
 
 /// The pause between deleting a topic and creating the next.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The timeout for creating and deleting one topic.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of partitions per topic.
 const PARTITIONS: i32 = 3;
 
 /// Creates and deletes topics, as long as the runtime lives.

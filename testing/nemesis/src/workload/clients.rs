@@ -15,14 +15,12 @@ use super::{consumer, foreign, group, producer, transaction};
 use crate::history::queue::QueueRecorder;
 use crate::history::recorder::HistoryRecorder;
 
-/// The number of clients of each kind.
 #[derive(Clone, Debug)]
 pub struct ClientCounts {
     /// Producers with librdkafka.
     pub producers: u64,
     /// Consumers without a group.
     pub readers: u64,
-    /// Members of the consumer group.
     pub members: u64,
     /// Members of the share group.
     pub share_members: u64,

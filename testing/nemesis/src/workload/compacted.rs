@@ -26,9 +26,7 @@ const PROGRESS_KEY: u64 = 0;
 const NEW_KEYS: u64 = 4;
 /// A key changes once this many newer keys exist, when its first value is in a sealed segment.
 const KEY_AGE: usize = 100;
-/// The pause between two transactions.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
-/// The pause between two audits.
 const AUDIT_PAUSE: Duration = Duration::from_secs(2);
 /// The timeout of one call of the producer, and of one read of the topic.
 const TIMEOUT: Duration = Duration::from_secs(10);

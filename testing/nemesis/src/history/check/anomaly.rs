@@ -60,7 +60,6 @@ impl Anomaly {
         !matches!(self, Self::InternalSendSkip | Self::WriteCycle | Self::MixedCycle)
     }
 
-    /// Returns the name used in reports.
     pub fn name(self) -> &'static str {
         match self {
             Self::InconsistentOffsets => "inconsistent offsets",

@@ -11,7 +11,6 @@ use crate::history::operation::{
     ClientOperation, Offset, OperationOutcome, PartitionKey, PolledRecord, RecordValue,
 };
 
-/// A record that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WrittenRecord {
     pub value: RecordValue,
@@ -155,14 +154,12 @@ impl<'a> HistoryIndex<'a> {
         &self.places
     }
 
-    /// Returns the index of an offset in the key's version order.
     pub fn index(&self, key: PartitionKey, offset: Offset) -> Option<u32> {
         let log = self.logs.get(&key)?;
         let index = log.binary_search_by_key(&offset, |entry| entry.offset).ok()?;
         u32::try_from(index).ok()
     }
 
-    /// Returns the entry at an index of the key's version order.
     pub fn entry(&self, key: PartitionKey, index: u32) -> Option<&LogEntry> {
         self.logs.get(&key)?.get(index as usize)
     }

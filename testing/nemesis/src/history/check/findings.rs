@@ -18,7 +18,6 @@ pub struct AnomalyOccurrences {
     pub examples: Vec<String>,
 }
 
-/// All anomalies that were found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct AnomalyReport(BTreeMap<Anomaly, AnomalyOccurrences>);
@@ -33,12 +32,10 @@ impl AnomalyReport {
         }
     }
 
-    /// Returns how often the anomaly was found.
     pub fn count(&self, anomaly: Anomaly) -> u64 {
         self.0.get(&anomaly).map_or(0, |found| found.count)
     }
 
-    /// Iterates over the anomalies found.
     pub fn iter(&self) -> impl Iterator<Item = (Anomaly, &AnomalyOccurrences)> {
         self.0.iter().map(|(anomaly, found)| (*anomaly, found))
     }

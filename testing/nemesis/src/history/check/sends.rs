@@ -13,7 +13,6 @@ use crate::history::operation::{ClientProcess, PartitionKey, SentRecord};
 /// The index of a client's last value of each key, and the operation that sent it.
 type LastSends = BTreeMap<PartitionKey, (u32, u32)>;
 
-/// Finds records that are out of order.
 pub fn check(facts: &HistoryIndex, findings: &mut AnomalyReport) {
     let mut last = LastSends::new();
     let mut process = None;

@@ -59,7 +59,6 @@ impl TableModel {
     }
 }
 
-/// The verdict on all audits of a compacted topic.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct TableVerdict {
     /// The number of keys with a known state at the end.
