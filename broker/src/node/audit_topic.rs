@@ -4,25 +4,24 @@
 //! a lost response can cause duplicates. If a write of this node is itself denied, that is another
 //! event, but identical denials are limited to one event per minute, which prevents a loop.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::error::ClientError;
-use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_client::producer::NewRecord;
 use milena_cluster::configs::broker_keys;
-use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_replication::peers::PeerPurpose;
 use milena_replication::security::audit::AuditEvent;
 use milena_replication::system::log_suppressor::LogSuppressor;
 use tokio::time::{Instant, sleep};
 
-use super::own_topic;
+use super::own_topic::OwnTopic;
 use crate::broker::Broker;
-use crate::controller::active_controller::ActiveController;
 
 const MAX_BATCH: usize = 500;
 /// How long events are retried: longer than a rolling restart of a cluster takes.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(600);
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The retention of an auto-created audit topic, in milliseconds: 90 days.
@@ -33,103 +32,34 @@ pub async fn write_events(broker: Arc<Broker>) {
     let (topic, events) =
         (broker.config.get(broker_keys::MILENA_AUDIT_TOPIC), broker.security.audit.take_events());
     let (Some(topic), Some(mut events)) = (topic, events) else { return };
-    let mut writer = AuditTopicWriter::new(broker, &topic);
+    let mut topic = OwnTopic::new(&broker, &topic, RETENTION_MS, PeerPurpose::Audit);
+    let (mut failures, mut logged_losses) = (LogSuppressor::default(), 0);
     let mut waiting = Vec::with_capacity(MAX_BATCH);
     while events.recv_many(&mut waiting, MAX_BATCH).await > 0 {
-        writer.write_all(&mut waiting).await;
-        writer.log_lost_events();
-    }
-}
-
-struct AuditTopicWriter {
-    broker: Arc<Broker>,
-    topic: Arc<str>,
-    controller: ActiveController,
-    network: BrokerConnector,
-    /// None until the first event, and after an error.
-    producer: Option<Producer>,
-    failures: LogSuppressor,
-    /// The number of lost events that have already been logged.
-    reported_losses: u64,
-}
-
-impl AuditTopicWriter {
-    fn new(broker: Arc<Broker>, topic: &str) -> Self {
-        let config = &broker.config;
-        let listener = &broker.controllers.link.listener;
-        Self {
-            topic: topic.into(),
-            controller: ActiveController::new(broker.controllers.local.clone(), listener, config),
-            network: BrokerConnector::new(PeerPurpose::Audit, config, broker.metadata.clone()),
-            producer: None,
-            failures: LogSuppressor::default(),
-            reported_losses: 0,
-            broker,
-        }
-    }
-
-    /// Drains `events` into the topic. Events that keep failing are eventually dropped.
-    async fn write_all(&mut self, events: &mut Vec<AuditEvent>) {
+        let record = |event: AuditEvent| {
+            NewRecord::new(topic.name.clone())
+                .value(event.to_json(broker.node_id))
+                .timestamp(event.at)
+        };
+        let mut records: VecDeque<NewRecord> = waiting.drain(..).map(record).collect();
         let deadline = Instant::now() + GIVE_UP_AFTER;
-        while let Err(error) = self.write(events).await {
-            self.producer = None;
-            if self.failures.is_news() {
-                let (topic, waiting) = (&self.topic, events.len());
+        while !records.is_empty()
+            && let Err(error) = topic.write(&mut records).await
+        {
+            if failures.is_news() {
+                let (topic, waiting) = (&topic.name, records.len());
                 warn!(%topic, waiting, %error, "cannot write to the audit topic yet");
             }
             if Instant::now() >= deadline {
-                self.broker.metrics.audit_events_lost(events.len() as u64);
-                events.clear();
+                broker.metrics.audit_events_lost(records.len() as u64);
+                records.clear();
             }
             sleep(RETRY_INTERVAL).await;
         }
-    }
-
-    /// Makes one attempt to write the events, and removes the acknowledged ones.
-    async fn write(&mut self, events: &mut Vec<AuditEvent>) -> Result<(), ClientError> {
-        if events.is_empty() {
-            return Ok(());
+        let lost = broker.metrics.lost_audit_events();
+        if lost > logged_losses {
+            let events = lost - std::mem::replace(&mut logged_losses, lost);
+            warn!(topic = %topic.name, events, "events are missing from the audit topic");
         }
-        own_topic::ensure(&self.broker, &self.controller, &self.topic, RETENTION_MS).await;
-        let producer = match self.producer.take() {
-            Some(producer) => producer,
-            None => Producer::new(self.network.client().await?, options()),
-        };
-        let producer = self.producer.insert(producer);
-        let mut sent = Vec::with_capacity(events.len());
-        for event in &*events {
-            let value = event.to_json(self.broker.node_id);
-            let record = NewRecord::new(self.topic.clone()).value(value).timestamp(event.at);
-            sent.push(producer.send(record).await?);
-        }
-        let mut acknowledged = 0;
-        let mut outcome = Ok(());
-        for delivery in sent {
-            outcome = delivery.wait().await.map(drop);
-            if outcome.is_err() {
-                break;
-            }
-            acknowledged += 1;
-        }
-        events.drain(..acknowledged);
-        outcome
-    }
-
-    fn log_lost_events(&mut self) {
-        let lost = self.broker.metrics.lost_audit_events();
-        if lost > self.reported_losses {
-            let events = lost - self.reported_losses;
-            warn!(topic = %self.topic, events, "events are missing from the audit topic");
-            self.reported_losses = lost;
-        }
-    }
-}
-
-fn options() -> ProducerOptions {
-    ProducerOptions {
-        linger: Duration::ZERO,
-        delivery_timeout: DELIVERY_TIMEOUT,
-        create_topics: false,
-        ..ProducerOptions::default()
     }
 }
