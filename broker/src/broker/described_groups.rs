@@ -57,19 +57,12 @@ pub async fn describe<G: DescribedGroup>(
 ) -> Vec<G> {
     let mut described = Vec::with_capacity(group_ids.len());
     for id in duplicates::distinct(group_ids) {
-        let found = match is_served {
-            Ok(()) => {
-                groups::authorize_and_call(
-                    broker,
-                    context,
-                    AclOperation::Describe,
-                    &id,
-                    ask(id.clone()),
-                )
-                .await
-            }
-            Err(code) => Err(code),
+        let found = async {
+            is_served?;
+            groups::check(broker, context, AclOperation::Describe, &id)?;
+            groups::call_group_coordinator(broker, &id, ask(id.clone())).await
         };
+        let found = found.await;
         let mut group: G = found.unwrap_or_else(|code| rejected(id, code, None));
         let head = group.head();
         if includes_operations && head.error_code.is_none() {

@@ -14,24 +14,13 @@ const CHECK_VALIDITY: Duration = Duration::from_secs(35);
 /// How long to wait for a check that is due because a broker has just registered.
 const CHECK_WAIT: Duration = Duration::from_millis(500);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Readiness {
     serves_clients: watch::Sender<bool>,
     /// When another broker last connected to this one's advertised address.
     reached_at: watch::Sender<Option<Instant>>,
     is_cut_off: AtomicBool,
     has_caught_up: AtomicBool,
-}
-
-impl Default for Readiness {
-    fn default() -> Self {
-        Self {
-            serves_clients: watch::Sender::new(false),
-            reached_at: watch::Sender::new(None),
-            is_cut_off: AtomicBool::new(false),
-            has_caught_up: AtomicBool::new(false),
-        }
-    }
 }
 
 impl Readiness {

@@ -93,15 +93,8 @@ async fn request_txn_partitions_within(
 ) -> AddPartitionsToTxnResult {
     let id = transaction.transactional_id.clone();
     let topics = transaction.topics.clone();
-    match call_coordinator_within(
-        broker,
-        &id,
-        version,
-        ProducerRequest::AddPartitions(transaction),
-        timeout,
-    )
-    .await
-    {
+    let operation = ProducerRequest::AddPartitions(transaction);
+    match call_coordinator_within(broker, &id, version, operation, timeout).await {
         Ok(TransactionResponse::AddPartitions(result)) => result,
         Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
         Err(code) => AddPartitionsToTxnResult {

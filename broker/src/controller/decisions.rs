@@ -24,9 +24,8 @@ impl ControllerDriver {
 
     /// Appends records as one atomic batch, which the next [`ControllerDriver::commit`] syncs.
     pub fn propose(&mut self, records: Vec<MetadataRecord>) -> Result<(), FatalError> {
-        let proposal = self
-            .encode(records)
-            .map_err(|error| FatalError(format!("cannot encode a metadata record: {error}")))?;
+        let proposal =
+            self.encode(records).map_err(FatalError::context("cannot encode a metadata record"))?;
         self.append(proposal)
     }
 

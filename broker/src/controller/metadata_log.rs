@@ -211,7 +211,7 @@ impl QuorumFiles {
                 found.push((offset, epoch, entry.path()));
             }
         }
-        found.sort();
+        found.sort_unstable();
         Ok(found)
     }
 

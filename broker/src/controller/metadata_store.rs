@@ -79,7 +79,7 @@ impl MetadataStore {
         space_timeout: Duration,
     ) -> Result<(), FatalError> {
         let bytes: Bytes = batch::encode_batch(append)
-            .map_err(|error| FatalError(format!("cannot encode a metadata batch: {error}")))?;
+            .map_err(FatalError::context("cannot encode a metadata batch"))?;
         let context = AppendContext {
             leader_epoch: append.epoch,
             now: append.timestamp,
@@ -87,7 +87,7 @@ impl MetadataStore {
         };
         let write = || self.log.append_as_leader(&bytes, context);
         let appended = append_when_there_is_space(space_timeout, write)
-            .map_err(|error| FatalError(format!("cannot append to the metadata log: {error}")))?;
+            .map_err(FatalError::context("cannot append to the metadata log"))?;
         assert_eq!(appended.base_offset, append.base_offset, "the log and the quorum disagree");
         self.bytes_since_snapshot += bytes.len() as u64;
         let records = match append.content {
@@ -129,7 +129,7 @@ impl MetadataStore {
         self.metadata.truncate(end).map_err(fatal)?;
         self.log
             .truncate_to(end, now)
-            .map_err(|error| FatalError(format!("cannot truncate the metadata log: {error}")))
+            .map_err(FatalError::context("cannot truncate the metadata log"))
     }
 
     /// Commits everything below the high watermark. Returns the changes of the committed image, if

@@ -127,10 +127,7 @@ impl QuorumDriver {
             return Ok(None);
         }
         let generation = self.member.log().generation();
-        self.store
-            .log
-            .flush()
-            .map_err(|error| FatalError(format!("cannot sync the metadata log: {error}")))?;
+        self.store.log.flush().map_err(FatalError::context("cannot sync the metadata log"))?;
         Ok(Some(QuorumInput::Flushed(generation, self.store.log.log_end_offset())))
     }
 
@@ -196,9 +193,8 @@ impl QuorumDriver {
         }
         self.store.known_voters.update(self.member.voters());
         let led_from = self.is_leading().then_some(end_before);
-        lost_metadata::complete(&mut self.store.log, led_from).map_err(|error| {
-            FatalError(format!("cannot mark the metadata log as complete: {error}"))
-        })
+        lost_metadata::complete(&mut self.store.log, led_from)
+            .map_err(FatalError::context("cannot mark the metadata log as complete"))
     }
 
     fn publish_view(&self) {
@@ -218,7 +214,7 @@ impl QuorumDriver {
                 .store
                 .files
                 .write_state(&state)
-                .map_err(|error| FatalError(format!("cannot persist the vote: {error}")))?,
+                .map_err(FatalError::context("cannot persist the vote"))?,
             QuorumOutput::BecomeLeader { epoch, .. } => {
                 assert!(self.decisions.is_empty(), "decisions of an earlier epoch await replies");
                 info!(epoch = epoch.0, "leading the metadata quorum");
@@ -277,7 +273,7 @@ impl QuorumDriver {
                 .store
                 .files
                 .write_piece(snapshot, position, &bytes)
-                .map_err(|error| FatalError(format!("cannot write a snapshot: {error}")))?,
+                .map_err(FatalError::context("cannot write a snapshot"))?,
             QuorumOutput::InstallSnapshot(snapshot) => return self.install(snapshot).map(Some),
         }
         Ok(None)

@@ -136,7 +136,7 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
     }
     let static_values = options.static_values.clone();
     let metadata = ledger::MetadataLedger::new(options.node, static_values, image, batches)
-        .map_err(|error| FatalError(format!("cannot replay a metadata record: {error}")))?;
+        .map_err(FatalError::context("cannot replay a metadata record"))?;
     let ledger = MetadataStore::new(log, files, known_voters, metadata);
     let RestoreOptions { rules, append_timing, machine, .. } = options;
     let mut driver = ControllerDriver::new(quorum, ledger, rules, append_timing, clock, machine);
@@ -224,7 +224,7 @@ pub(super) fn read_until_damage(
     let mut failure = None;
     loop {
         let damage = lost_metadata::repair_locally(log, snapshot_end, now)
-            .map_err(|error| FatalError(format!("cannot repair the metadata log: {error}")))?;
+            .map_err(FatalError::context("cannot repair the metadata log"))?;
         let end = damage.as_ref().map_or(log.log_end_offset(), |it| it.offsets.start);
         match read_tail(&reader, image, end) {
             Ok(tail) => return Ok((tail, damage)),

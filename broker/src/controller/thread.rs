@@ -1,6 +1,6 @@
 //! The thread that steps the driver. Queued events are handled in batches that share one sync.
 
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use milena_cluster::quorum::QuorumInput;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::driver::ControllerDriver;
 use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerHandle};
-use super::work_queue::{self, ReceiveOutcome, WorkReceiver};
+use super::work_queue::{self, WorkReceiver};
 
 /// The maximum number of events that share one sync.
 const MAX_BATCH: usize = 256;
@@ -84,17 +84,14 @@ impl ControllerDriver {
     fn run(&mut self, events: &Receiver<ControllerEvent>) -> Result<(), FatalError> {
         self.quorum.may_block = true;
         let mut stalls = StallDetector::default();
-        loop {
-            let first = match work_queue::wait(events, self.idle_time()) {
-                ReceiveOutcome::Work(event) => Some(event),
-                ReceiveOutcome::Nothing => None,
-                ReceiveOutcome::Closed => return Ok(()),
+        while !self.is_stopped {
+            let first = match events.recv_timeout(self.idle_time()) {
+                Err(RecvTimeoutError::Disconnected) => break,
+                received => received.ok(),
             };
-            self.process_batch(first.into_iter().chain(events.try_iter()), &mut stalls)?;
-            if self.is_stopped {
-                return Ok(());
-            }
+            self.process_batch(&mut first.into_iter().chain(events.try_iter()), &mut stalls)?;
         }
+        Ok(())
     }
 
     async fn run_as_task(
@@ -102,24 +99,21 @@ impl ControllerDriver {
         events: &mut UnboundedReceiver<ControllerEvent>,
     ) -> Result<(), FatalError> {
         let mut stalls = StallDetector::default();
-        loop {
-            let first = match work_queue::wait_as_task(events, self.idle_time()).await {
-                ReceiveOutcome::Work(event) => Some(event),
-                ReceiveOutcome::Nothing => None,
-                ReceiveOutcome::Closed => return Ok(()),
+        while !self.is_stopped {
+            let first = match work_queue::recv_timeout(events, self.idle_time()).await {
+                Err(RecvTimeoutError::Disconnected) => break,
+                received => received.ok(),
             };
             let more = std::iter::from_fn(|| events.try_recv().ok());
-            self.process_batch(first.into_iter().chain(more), &mut stalls)?;
-            if self.is_stopped {
-                return Ok(());
-            }
+            self.process_batch(&mut first.into_iter().chain(more), &mut stalls)?;
         }
+        Ok(())
     }
 
     /// Runs due work, handles the events, then syncs once for all of them.
     fn process_batch(
         &mut self,
-        events: impl Iterator<Item = ControllerEvent>,
+        events: &mut dyn Iterator<Item = ControllerEvent>,
         stalls: &mut StallDetector,
     ) -> Result<(), FatalError> {
         let began = self.quorum.now().instant;

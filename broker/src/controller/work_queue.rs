@@ -1,6 +1,6 @@
 //! The queue of a thread, or of a task where the node has no threads of its own, as in simulations.
 
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use milena_replication::system::environment::ThreadingMode;
@@ -20,16 +20,6 @@ pub(super) enum WorkReceiver<T> {
 /// The receiver was dropped.
 #[derive(Debug)]
 pub(super) struct QueueClosed;
-
-/// The result of waiting for an item.
-pub(super) enum ReceiveOutcome<T> {
-    /// An item arrived.
-    Work(T),
-    /// The wait timed out.
-    Nothing,
-    /// All senders are gone.
-    Closed,
-}
 
 pub(super) fn open<T>(threads: ThreadingMode) -> (WorkSender<T>, WorkReceiver<T>) {
     match threads {
@@ -62,21 +52,11 @@ impl<T> WorkSender<T> {
     }
 }
 
-pub(super) fn wait<T>(work: &mpsc::Receiver<T>, limit: Duration) -> ReceiveOutcome<T> {
-    match work.recv_timeout(limit) {
-        Ok(work) => ReceiveOutcome::Work(work),
-        Err(mpsc::RecvTimeoutError::Timeout) => ReceiveOutcome::Nothing,
-        Err(mpsc::RecvTimeoutError::Disconnected) => ReceiveOutcome::Closed,
-    }
-}
-
-pub(super) async fn wait_as_task<T>(
+/// As [`mpsc::Receiver::recv_timeout`], in a task.
+pub(super) async fn recv_timeout<T>(
     work: &mut UnboundedReceiver<T>,
     limit: Duration,
-) -> ReceiveOutcome<T> {
-    match timeout(limit, work.recv()).await {
-        Ok(Some(work)) => ReceiveOutcome::Work(work),
-        Ok(None) => ReceiveOutcome::Closed,
-        Err(_) => ReceiveOutcome::Nothing,
-    }
+) -> Result<T, RecvTimeoutError> {
+    let received = timeout(limit, work.recv()).await.map_err(|_| RecvTimeoutError::Timeout)?;
+    received.ok_or(RecvTimeoutError::Disconnected)
 }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::api::alter_configs::{
-    AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse,
+    AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
 
-use super::incremental_alter_configs::{may_alter, unknown_directory};
+use super::incremental_alter_configs::{alter_authorized, may_alter, unknown_directory};
 use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::forward;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -49,50 +49,23 @@ async fn decide(
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let validate_only = request.validate_only;
-    let mut responses: Vec<AlterConfigsResourceResponse> = request
-        .resources
-        .iter()
-        .map(|resource| {
-            let (resource_type, resource_name) = (resource.resource_type, &resource.resource_name);
-            let denied = may_alter(&broker, &context, resource_type, resource_name).err();
-            AlterConfigsResourceResponse {
-                error_code: denied.unwrap_or(ErrorCode::NONE),
-                error_message: denied.and_then(ErrorCode::text).map(Into::into),
-                resource_type,
-                resource_name: resource_name.clone(),
-            }
-        })
-        .collect();
-    let wanted: Vec<_> = request
-        .resources
-        .into_iter()
-        .zip(&responses)
-        .filter(|(_, response)| response.error_code.is_none())
-        .map(|(resource, _)| {
-            let configs = resource
-                .configs
-                .into_iter()
-                .map(|config| (config.name.detach(), config.value.map(|value| value.detach())))
-                .collect();
-            let name = resource.resource_name.detach();
-            (ConfigResource { kind: resource.resource_type, name }, configs)
-        })
-        .collect();
-    let decided = client_change::decide(&broker, &context, move |controller, _| {
+    let replacement = |resource: AlterConfigsResource| {
+        let configs = resource.configs.into_iter();
+        let configs = configs.map(|it| (it.name.detach(), it.value.map(|value| value.detach())));
+        let (kind, name) = (resource.resource_type, resource.resource_name.detach());
+        (ConfigResource { kind, name }, configs.collect())
+    };
+    let wanted = request.resources.into_iter().map(replacement).collect();
+    let results = alter_authorized(&broker, &context, wanted, move |controller, wanted| {
         controller.replace_configs(&wanted, validate_only)
-    })
-    .await;
-    let open = responses.iter_mut().filter(|response| response.error_code.is_none());
-    match decided {
-        Err(code) => open.for_each(|response| response.error_code = code),
-        Ok(replies) => {
-            for (response, reply) in open.zip(replies) {
-                if let Err(error) = reply {
-                    response.error_code = error.code;
-                    response.error_message = Some(error.message.into());
-                }
-            }
+    });
+    let responses = results.await.into_iter().map(|(resource, error_code, error_message)| {
+        AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: resource.kind,
+            resource_name: resource.name,
         }
-    }
-    AlterConfigsResponse { responses, ..Default::default() }
+    });
+    AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }

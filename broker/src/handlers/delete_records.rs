@@ -57,35 +57,20 @@ fn delete_all(
     request: DeleteRecordsRequest,
 ) -> (DeleteRecordsResponse, Vec<Option<Arc<Partition>>>) {
     let mut partitions = Vec::new();
-    let topics = request
-        .topics
-        .into_iter()
-        .map(|topic| DeleteRecordsTopicResult {
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|requested| match delete(broker, context, &topic.name, requested) {
-                    Ok((partition, low_watermark)) => {
-                        partitions.push(Some(partition));
-                        DeleteRecordsPartitionResult {
-                            partition_index: requested.partition_index,
-                            low_watermark,
-                            error_code: ErrorCode::NONE,
-                        }
-                    }
-                    Err(error_code) => {
-                        partitions.push(None);
-                        DeleteRecordsPartitionResult {
-                            partition_index: requested.partition_index,
-                            low_watermark: Offset::NONE,
-                            error_code,
-                        }
-                    }
-                })
-                .collect(),
-            name: topic.name,
-        })
-        .collect();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        let results = topic.partitions.iter().map(|requested| {
+            let (partition, low_watermark, error_code) =
+                match delete(broker, context, &topic.name, requested) {
+                    Ok((partition, start)) => (Some(partition), start, ErrorCode::NONE),
+                    Err(code) => (None, Offset::NONE, code),
+                };
+            partitions.push(partition);
+            let partition_index = requested.partition_index;
+            DeleteRecordsPartitionResult { partition_index, low_watermark, error_code }
+        });
+        topics.push(DeleteRecordsTopicResult { partitions: results.collect(), name: topic.name });
+    }
     (DeleteRecordsResponse { topics, ..Default::default() }, partitions)
 }
 

@@ -22,14 +22,9 @@ pub async fn handle(
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in duplicates::distinct(request.groups) {
         let requested = GroupRequest::Describe(groups::caller(&context), group.clone());
-        let described = groups::authorize_and_call(
-            &broker,
-            &context,
-            AclOperation::Describe,
-            &group,
-            requested,
-        )
-        .await;
+        let operation = AclOperation::Describe;
+        let described =
+            groups::authorize_and_call(&broker, &context, operation, &group, requested).await;
         let mut described = described.unwrap_or_else(|error_code| DescribeGroupsGroup {
             error_code,
             group_id: group,

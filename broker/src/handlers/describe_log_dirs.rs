@@ -1,6 +1,6 @@
 //! DescribeLogDirs (35), versions 1–5: the sizes of directories and partitions on disk.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use milena_protocol::api::describe_log_dirs::{
@@ -25,10 +25,10 @@ pub async fn handle(
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return DescribeLogDirsResponse { error_code, ..Default::default() };
     }
-    let wanted: Option<HashMap<Text, BTreeSet<PartitionIndex>>> = request.topics.map(|topics| {
+    let wanted: Option<HashMap<Text, HashSet<PartitionIndex>>> = request.topics.map(|topics| {
         topics
             .into_iter()
-            .map(|topic| (topic.topic, BTreeSet::from_iter(topic.partitions)))
+            .map(|topic| (topic.topic, topic.partitions.into_iter().collect()))
             .collect()
     });
     let is_wanted = |topic: &Text, index: PartitionIndex| {

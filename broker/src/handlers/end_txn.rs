@@ -24,14 +24,8 @@ pub async fn handle(
     if !broker.allows(&context, AclOperation::Write, resource) {
         return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
-    match transactions::call_coordinator(
-        &broker,
-        &id,
-        context.version,
-        ProducerRequest::EndTransaction(request),
-    )
-    .await
-    {
+    let operation = ProducerRequest::EndTransaction(request);
+    match transactions::call_coordinator(&broker, &id, context.version, operation).await {
         Ok(TransactionResponse::EndTransaction(response)) => response,
         Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
         Err(code) => fault(code),

@@ -11,11 +11,13 @@ use std::sync::Arc;
 use milena_admin::command::{Command, legacy};
 use milena_cluster::configs::{broker_keys, elements};
 use milena_cluster::controller::alter_configs::{ConfigAlteration, ConfigOperation as Change};
+use milena_cluster::controller::{Controller, ControllerDecision, ControllerError};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
+    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
     IncrementalAlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
 };
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::config::{ConfigWarning, unknown_cordoned_dirs};
 use milena_replication::request::RequestContext;
@@ -183,61 +185,67 @@ async fn decide(
             ConfigWarning::without_effect(resource.resource_type, keys)
         })
         .collect();
-    let mut responses: Vec<IncrementalAlterConfigsResourceResponse> = request
-        .resources
-        .iter()
-        .map(|resource| {
-            let (resource_type, resource_name) = (resource.resource_type, &resource.resource_name);
-            let denied = may_alter(&broker, &context, resource_type, resource_name).err();
-            IncrementalAlterConfigsResourceResponse {
-                error_code: denied.unwrap_or(ErrorCode::NONE),
-                error_message: denied.and_then(ErrorCode::text).map(Into::into),
-                resource_type,
-                resource_name: resource_name.clone(),
-            }
-        })
-        .collect();
-    let wanted: Vec<ConfigAlteration> = request
-        .resources
+    let alteration = |resource: IncrementalAlterConfigsResource| {
+        let change = |config: IncrementalAlterConfigsConfig| {
+            let operation = Change::from_number(config.config_operation);
+            (config.name.detach(), operation, config.value.map(|value| value.detach()))
+        };
+        let (kind, name) = (resource.resource_type, resource.resource_name.detach());
+        (ConfigResource { kind, name }, resource.configs.into_iter().map(change).collect())
+    };
+    let wanted = request.resources.into_iter().map(alteration).collect();
+    let results = alter_authorized(&broker, &context, wanted, move |controller, wanted| {
+        let wanted =
+            wanted.into_iter().map(|(resource, changes)| ConfigAlteration { resource, changes });
+        controller.incremental_alter_configs(&wanted.collect::<Vec<_>>(), validate_only)
+    });
+    let responses: Vec<_> = results
+        .await
         .into_iter()
-        .zip(&responses)
-        .filter(|(_, response)| response.error_code.is_none())
-        .map(|(resource, _)| ConfigAlteration {
-            resource: ConfigResource {
-                kind: resource.resource_type,
-                name: resource.resource_name.detach(),
-            },
-            changes: resource
-                .configs
-                .into_iter()
-                .map(|config| {
-                    let operation = Change::from_number(config.config_operation);
-                    (config.name.detach(), operation, config.value.map(|value| value.detach()))
-                })
-                .collect(),
+        .map(|(resource, error_code, error_message)| IncrementalAlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: resource.kind,
+            resource_name: resource.name,
         })
         .collect();
-    let decided = client_change::decide(&broker, &context, move |controller, _| {
-        controller.incremental_alter_configs(&wanted, validate_only)
-    })
-    .await;
-    let open = responses.iter_mut().filter(|response| response.error_code.is_none());
-    match decided {
-        Err(code) => open.for_each(|response| response.error_code = code),
-        Ok(replies) => {
-            for (response, reply) in open.zip(replies) {
-                if let Err(error) = reply {
-                    response.error_code = error.code;
-                    response.error_message = Some(error.message.into());
-                }
-            }
-        }
-    }
     if !validate_only && responses.iter().any(|response| response.error_code.is_none()) {
         without_effect.iter().for_each(ConfigWarning::log);
     }
     IncrementalAlterConfigsResponse { responses, ..Default::default() }
 }
+
+/// Passes the changes of the resources that the client may alter to the controller. Returns the
+/// error code and message of each resource, in order.
+pub(super) async fn alter_authorized<C: Send + 'static>(
+    broker: &Broker,
+    context: &RequestContext,
+    mut wanted: Vec<(ConfigResource, C)>,
+    decide: impl FnOnce(&Controller, Vec<(ConfigResource, C)>) -> AlterDecision + Send + 'static,
+) -> Vec<(ConfigResource, ErrorCode, Option<Text>)> {
+    let mut results = Vec::with_capacity(wanted.len());
+    wanted.retain(|(resource, _)| {
+        let denied = may_alter(broker, context, resource.kind, &resource.name).err();
+        let message = denied.and_then(ErrorCode::text).map(Into::into);
+        results.push((resource.clone(), denied.unwrap_or(ErrorCode::NONE), message));
+        denied.is_none()
+    });
+    let decided = client_change::decide(broker, context, |it, _| decide(it, wanted)).await;
+    let open = results.iter_mut().filter(|(_, code, _)| code.is_none());
+    match decided {
+        Err(error) => open.for_each(|(_, code, _)| *code = error),
+        Ok(replies) => {
+            for ((_, code, message), reply) in open.zip(replies) {
+                if let Err(error) = reply {
+                    (*code, *message) = (error.code, Some(error.message.into()));
+                }
+            }
+        }
+    }
+    results
+}
+
+type AlterDecision = ControllerDecision<Vec<Result<(), ControllerError>>>;
 
 /// Checks that the client may change the configuration of a resource.
 ///
