@@ -339,6 +339,7 @@ impl LiveSharePartition {
             for output in &outputs {
                 match output {
                     ShareOutput::Acknowledged(id, result) => {
+                        assert!(id.0 < state.next_id, "a result without an acknowledgement");
                         replies.extend(state.replies.remove(id).zip(Some(*result)));
                     }
                     ShareOutput::Retire(code) => state.ended = Some(*code),

@@ -107,6 +107,8 @@ impl SharePartitions {
         let loaded = load(&self.context, &key, &partition, epoch).await;
         let live = {
             let mut table = self.table.lock();
+            let entry = table.entries.get(&key);
+            assert!(matches!(entry, Some(ShareEntry::Loading)), "a share partition loads twice");
             let is_wanted = table.groups.contains(&key.group);
             match loaded {
                 Ok(machine) => {
