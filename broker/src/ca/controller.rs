@@ -53,7 +53,7 @@ pub(super) async fn cluster_nodes(broker: &Broker) -> Result<ClusterNodes, Error
     let fetching = replicas.filter(|it| it.last_fetch_at.0 >= since).map(|it| it.key.id);
     let image = broker.controllers.local.committed().await?;
     let unfenced = image.brokers().filter(|it| !it.fenced).map(|it| it.id);
-    let alive = fetching.chain(unfenced).chain([broker.node_id]).map(|id| id.0).collect();
+    let alive = fetching.chain(unfenced).chain([broker.node_id]).map(|id| id.0).collect_btree();
     Ok(ClusterNodes { voters: voters(&broker.controllers.local), alive })
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{DetectorInput, DetectorOutput};
 use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_replication::config::Config;
 use milena_replication::metadata::MetadataCache;
@@ -122,7 +123,9 @@ impl PeerWatch {
     ) -> WatchedPeers {
         if quorum.is_leading && self.watches_brokers {
             let live = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id);
-            return WatchedPeers::Brokers(live.filter(|id| *id != self.controller.node).collect());
+            return WatchedPeers::Brokers(
+                live.filter(|id| *id != self.controller.node).collect_btree(),
+            );
         }
         if quorum.is_leading || !self.watches_leader {
             return WatchedPeers::None;

@@ -16,6 +16,7 @@ use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
+use milena_replication::system::erased;
 use milena_replication::system::striped::Striped;
 use parking_lot::Mutex;
 
@@ -197,7 +198,7 @@ impl FlightRecorder {
         let now = self.began.elapsed();
         let mut all: Vec<RecordedRequest> =
             self.last.all().flat_map(|ring| ring.read(now)).collect();
-        all.sort_by_key(|request| request.ago);
+        erased::sort_by_key(&mut all, |request| request.ago);
         all.truncate(REPORTED_REQUESTS);
         all
     }
@@ -233,7 +234,7 @@ impl FlightRecorder {
                 })
             })
             .collect();
-        open.sort_by_key(|request| std::cmp::Reverse(request.age));
+        erased::sort_by_key(&mut open, |request| std::cmp::Reverse(request.age));
         open
     }
 }

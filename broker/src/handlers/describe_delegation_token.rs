@@ -10,6 +10,7 @@ use milena_protocol::api::describe_delegation_token::{
     DescribeDelegationTokenResponse, DescribeDelegationTokenToken,
 };
 use milena_protocol::codec::{SecretBytes, Text};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::DelegationTokenRecord;
 use milena_replication::request::RequestContext;
@@ -41,7 +42,10 @@ fn describe(
     let key = broker.security.token_key.get().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     let name = |kind: &str, name: &str| format!("{kind}:{name}");
     let owners: Option<BTreeSet<String>> = request.owners.as_ref().map(|owners| {
-        owners.iter().map(|owner| name(&owner.principal_type, &owner.principal_name)).collect()
+        owners
+            .iter()
+            .map(|owner| name(&owner.principal_type, &owner.principal_name))
+            .collect_btree()
     });
     let belongs_to = |token: &DelegationTokenRecord, principal: &str| {
         token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)

@@ -15,6 +15,7 @@ use milena_protocol::api::describe_topic_partitions::{
     DescribeTopicPartitionsResponseTopic,
 };
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_replication::request::RequestContext;
@@ -36,9 +37,9 @@ pub async fn handle(
     let mut left = usize::try_from(limit).unwrap_or(0).max(1);
     let all = request.topics.is_empty();
     let names: BTreeSet<Text> = if all {
-        image.topics().map(|topic| topic.name().clone()).collect()
+        image.topics().map(|topic| topic.name().clone()).collect_btree()
     } else {
-        request.topics.into_iter().map(|topic| topic.name).collect()
+        request.topics.into_iter().map(|topic| topic.name).collect_btree()
     };
     let (from_topic, from_partition) = match &request.cursor {
         Some(cursor) => (cursor.topic_name.clone(), cursor.partition_index),

@@ -5,6 +5,7 @@
 //! permissions the caller needs, what to hide in the response, and what to audit. An API without
 //! such a rule is rejected.
 
+use futures_util::FutureExt;
 use milena_admin::status::StatusKind;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
@@ -75,13 +76,14 @@ pub async fn send(
         ($($request:ty),* $(,)?) => {
             match number {
                 $(<$request as Request>::NUMBER => {
-                    Ok(caller.relay(to, context.decode::<$request>(body)?).await)
+                    caller.relay(to, context.decode::<$request>(body)?).boxed()
                 })*
-                other => Err(RequestRejection::UnknownApi(other)),
+                other => return Err(RequestRejection::UnknownApi(other)),
             }
         };
     }
-    relay_one_of!(
+    // Boxed, or all APIs would be compiled into one very large function.
+    let relayed = relay_one_of!(
         AlterShareGroupOffsetsRequest,
         ConsumerGroupDescribeRequest,
         DeleteGroupsRequest,
@@ -102,7 +104,8 @@ pub async fn send(
         OffsetFetchRequest,
         ShareGroupDescribeRequest,
         StreamsGroupDescribeRequest,
-    )
+    );
+    Ok(relayed.await)
 }
 
 struct Caller<'a> {

@@ -15,7 +15,7 @@ use milena_replication::replicas::fetcher::{self, FetchRules};
 use milena_replication::replicas::isr_changes;
 use milena_replication::replicas::maintenance::{self, MaintenanceContext, scrubber};
 use milena_replication::request::ListenerScope;
-use milena_replication::system::{blocking, tasks};
+use milena_replication::system::{blocking, erased, tasks};
 use milena_storage::LogDirectory;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
@@ -204,7 +204,7 @@ impl Node {
         let broker = &self.broker;
         let mut bound: Vec<&BoundListener> = self.bound.iter().collect();
         // The listener for clients comes first; those for brokers and controllers follow.
-        bound.sort_by_key(|bound| {
+        erased::sort_by_key(&mut bound, |bound| {
             let is_for_brokers = *bound.name == *broker.config.inter_broker_listener_name;
             (bound.scope == ListenerScope::Controllers, is_for_brokers)
         });

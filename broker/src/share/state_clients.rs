@@ -18,6 +18,7 @@ use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::BatchedRequest;
 use milena_replication::peers::BatchingClient;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_replication::system::erased;
 
 /// Share partitions in requests of one API, one request for each group.
 #[derive(Debug)]
@@ -34,7 +35,7 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
     }
 
     fn merge_items(mut items: Vec<Self::Item>) -> Vec<A> {
-        items.sort_by(|(left, _), (right, _)| left.cmp(right));
+        erased::sort_by(&mut items, |(left, _), (right, _)| left.cmp(right));
         let mut requests = Vec::new();
         while let Some((first, _)) = items.first() {
             let group = first.group.clone();

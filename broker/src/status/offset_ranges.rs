@@ -10,6 +10,7 @@ use milena_client::consumer::Isolation;
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::time::timeout;
 
@@ -85,7 +86,7 @@ async fn request_ranges(broker: &Broker, leader: NodeId, partitions: &[TopicPart
         let end = *ends.get(&partition)?;
         Some((partition, OffsetRange { first, end }))
     });
-    ranges.collect()
+    ranges.collect_btree()
 }
 
 async fn request_offsets(

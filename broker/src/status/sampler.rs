@@ -62,7 +62,7 @@ fn observe(broker: &Broker, blocked: &BlockedConsumers) -> NodeObservations {
     let blocked = blocked.long(std::time::Instant::now()).into_iter();
     NodeObservations {
         restless_groups: broker.metrics.observed.history.rebalancing_groups(),
-        held_readers: blocked.map(|(partition, wait)| (partition, wait.as_secs())).collect(),
+        held_readers: blocked.map(|(partition, wait)| (partition, wait.as_secs())).collect_btree(),
         held_letters: broker.share.partitions.held_letters(),
         slow_followers: broker.replicas.slow_followers(),
         certificates: expiring_certificates(&broker.config, SystemTime::now()),

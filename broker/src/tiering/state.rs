@@ -14,6 +14,7 @@ use milena_replication::config::Config;
 use milena_replication::peers::BrokerConnectionPool;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
+use milena_replication::system::erased;
 use milena_tier::layout::GroupKind;
 use milena_tier::store::{self, CountedStore, Credentials, StoreUrl};
 use milena_tier::{TierError, TierReader};
@@ -137,7 +138,9 @@ impl Tiering {
             log.status(limits, self.state_saved_at())
         };
         let mut all: Vec<PartitionTierStatus> = tiered.map(describe).collect();
-        all.sort_by(|left, right| (&left.topic, left.index).cmp(&(&right.topic, right.index)));
+        erased::sort_by(&mut all, |left, right| {
+            (&left.topic, left.index).cmp(&(&right.topic, right.index))
+        });
         all
     }
 
@@ -170,7 +173,7 @@ impl Tiering {
         let is_led = |it: &Partition| it.is_leading() && it.is_tiered();
         let led = logs.iter().filter(|log| is_led(&log.partition));
         let mut all: Vec<_> = led.map(|log| log.checkpoint(self.state_saved_at())).collect();
-        all.sort_by_key(|checkpoint| checkpoint.partition);
+        erased::sort_by_key(&mut all, |checkpoint| checkpoint.partition);
         all
     }
 

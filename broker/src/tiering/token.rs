@@ -255,7 +255,7 @@ impl Tiering {
         }
         let mut logs: Vec<_> = self.partitions.read().values().cloned().collect();
         // A simulation must wake them in the same order in every run.
-        logs.sort_by_key(|log| log.id());
+        erased::sort_by_key(&mut logs, |log| log.id());
         logs.iter().for_each(|log| log.changed.notify_one());
     }
 }

@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::take;
 
 use milena_admin::tier::{FlushReport, TierProblems, TierReport};
+use milena_protocol::collect::CollectBTree;
 use milena_replication::security::{AclResource, Visibility, rename_keys};
 
 /// Removes the hidden topics, and hides their names in the problems.
@@ -34,7 +35,7 @@ pub fn hide_in_flush(view: &Visibility<'_>, requested: &str, report: &mut FlushR
 pub fn hide_in_tier_problems(view: &mut Visibility<'_>, problems: &mut TierProblems) {
     let untiered = take(&mut problems.untiered_topics);
     problems.untiered_topics =
-        untiered.iter().map(|topic| view.name(AclResource::Topic(topic))).collect();
+        untiered.iter().map(|topic| view.name(AclResource::Topic(topic))).collect_btree();
     let TierProblems { uploads, damage, unreadable, conflicts, unavailable, .. } = problems;
     for partitions in [uploads, damage, unreadable, conflicts, unavailable] {
         rename_keys(partitions, |partition| view.partition_name(partition));

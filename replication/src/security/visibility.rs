@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
+use milena_protocol::collect::CollectBTree;
 
 use super::authorizer::{AclOperation, AclResource, Authorizer};
 use super::principal::Requester;
@@ -113,5 +114,6 @@ impl Authorizer {
 
 /// Replaces the keys of a map, such as hidden names with their placeholders.
 pub fn rename_keys<T>(map: &mut BTreeMap<String, T>, mut rename: impl FnMut(&str) -> String) {
-    *map = std::mem::take(map).into_iter().map(|(key, value)| (rename(&key), value)).collect();
+    *map =
+        std::mem::take(map).into_iter().map(|(key, value)| (rename(&key), value)).collect_btree();
 }

@@ -8,6 +8,7 @@ use milena_admin::format::names::{Name, NameKind};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_replication::replicas::ReplicaManager;
+use milena_replication::system::erased;
 use milena_replication::telemetry::stalls::Stall;
 
 use crate::diagnostics::flight_recorder::{OpenRequest, Stage};
@@ -99,7 +100,7 @@ fn awaited(replicas: &ReplicaManager) -> String {
         }
     }
     let mut nodes: Vec<_> = nodes.into_iter().collect();
-    nodes.sort_by_key(|(_, (_, longest))| std::cmp::Reverse(*longest));
+    erased::sort_by_key(&mut nodes, |(_, (_, longest))| std::cmp::Reverse(*longest));
     let reported = nodes.iter().map(|(node, (count, _))| {
         format!("node {node} has not replicated {}", counted(*count, "partition"))
     });

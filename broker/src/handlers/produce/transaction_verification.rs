@@ -110,7 +110,7 @@ pub fn status(
     }
     if !is_implicit && !is_verification_enabled(broker) {
         return VerificationStatus::Cleared(
-            places.into_iter().map(|one| (one.at, Ok(one.guard))).collect(),
+            places.into_iter().map(|one| (one.at, Ok(one.guard))).collect_btree(),
         );
     }
     let mut by_topic: BTreeMap<Text, Vec<PartitionIndex>> = BTreeMap::new();
