@@ -1,6 +1,5 @@
 //! Changes requested by clients. All of them pass through here, so that each is audited.
 
-use std::future::Future;
 use std::time::Duration;
 
 use futures_util::FutureExt;

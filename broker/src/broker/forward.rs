@@ -1,7 +1,6 @@
 //! Forwards requests to the active controller, with the principal and the address of the client
 //! (KIP-590).
 
-use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,6 @@
 //! Except for produces and fetches, handlers and responses are boxed, so that the code around them
 //! is compiled once and not for each API.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;

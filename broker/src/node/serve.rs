@@ -1,6 +1,5 @@
 //! Runs a node, from joining its cluster to handing over its work at shutdown.
 
-use std::future::Future;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;

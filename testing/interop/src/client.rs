@@ -4,10 +4,11 @@
 
 use std::time::Duration;
 
-use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::check::{CheckReporter, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::program::{ExternalProgram, ProgramOutput};
 
+use super::records::CODECS;
 use super::server::{TestServer, TestedBroker};
 
 /// How long a command may take.
@@ -16,7 +17,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 const GROUPS_LIMIT: Duration = Duration::from_secs(400);
 /// How long its build may take.
 const BUILD_LIMIT: Duration = Duration::from_secs(600);
-const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 pub fn run(
     place: &TestEnvironment,
@@ -71,19 +71,13 @@ impl CliSession<'_> {
 
     fn run_ok_with_input(&self, line: &str, input: &str) -> TaskResult<String> {
         let words = self.run_command(line, input)?;
-        if words.is_success {
-            return Ok(words.stdout);
-        }
-        Err(TaskError::new(format!("milena {line} failed:\n{}", words.summary())))
+        Ok(words.succeeded(&format!("milena {line}"))?.stdout)
     }
 
     /// Runs a command that must fail; returns its error message.
     fn run_expecting_error(&self, line: &str, input: &str) -> TaskResult<String> {
         let words = self.run_command(line, input)?;
-        if !words.is_success {
-            return Ok(words.stderr);
-        }
-        Err(TaskError::new(format!("milena {line} did not fail:\n{}", words.summary())))
+        Ok(words.failed(&format!("milena {line}"))?.stderr)
     }
 
     fn topics(&mut self) -> TaskResult {

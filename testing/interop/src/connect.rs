@@ -66,31 +66,14 @@ pub fn standalone(
     };
     let worker = start("first")?;
     files.write()?;
-    checks.expect_eventually(
-        "lines go through a topic into a file",
-        files.expected_lines(),
-        TIMEOUT,
-        || files.read(),
-    )?;
+    files.expect_copied(checks, "lines go through a topic into a file")?;
     files.write()?;
-    checks.expect_eventually(
-        "lines that are added later do too",
-        files.expected_lines(),
-        TIMEOUT,
-        || files.read(),
-    )?;
+    files.expect_copied(checks, "lines that are added later do too")?;
     worker.stop()?;
     files.write()?;
     let worker = start("second")?;
-    checks.expect_eventually(
-        "a restarted worker continues at its offset",
-        files.expected_lines(),
-        TIMEOUT,
-        || files.read(),
-    )?;
-    checks.expect_eventually("its connectors run again", RUNNING, TIMEOUT, || {
-        worker.connector_states()
-    })
+    files.expect_copied(checks, "a restarted worker continues at its offset")?;
+    worker.expect_running(checks, "its connectors run again")
 }
 
 /// Suite `connect-group`: distributed workers.
@@ -118,18 +101,13 @@ pub fn distributed(
     })?;
     first.put(&files.source())?;
     first.put(&files.sink())?;
-    checks.expect_eventually("connectors run", RUNNING, TIMEOUT, || first.connector_states())?;
+    first.expect_running(checks, "connectors run")?;
     files.write()?;
-    checks.expect_eventually(
-        "lines go through a topic into a file",
-        files.expected_lines(),
-        TIMEOUT,
-        || files.read(),
-    )?;
+    files.expect_copied(checks, "lines go through a topic into a file")?;
     for topic in ["connect-configs", "connect-offsets", "connect-status"] {
         let said = tools
-            .tool(TOPICS)
-            .args(["--bootstrap-server", server.address(), "--describe", "--topic", topic])
+            .tool_at(TOPICS, server.address())
+            .args(["--describe", "--topic", topic])
             .run_for_stdout()?;
         let expected = ["cleanup.policy=compact"];
         checks.expect_contains(&format!("{topic} is compacted"), &expected, &said)?;
@@ -140,36 +118,28 @@ pub fn distributed(
     files.write()?;
 
     let second = start("second")?;
-    checks.expect_eventually("another worker finds the connectors", RUNNING, TIMEOUT, || {
-        second.connector_states()
-    })?;
-    checks.expect_eventually("it continues the copy", files.expected_lines(), TIMEOUT, || {
-        files.read()
-    })?;
+    second.expect_running(checks, "another worker finds the connectors")?;
+    files.expect_copied(checks, "it continues the copy")?;
 
     let third = start("third")?;
     checks.expect_eventually("two workers share the tasks", "2 workers", TIMEOUT, || {
         third.active_worker_count()
     })?;
     files.write()?;
-    checks.expect_eventually("they continue the copy", files.expected_lines(), TIMEOUT, || {
-        files.read()
-    })?;
+    files.expect_copied(checks, "they continue the copy")?;
     drop(second);
     checks.expect_eventually("the remaining worker takes over", "1 workers", TIMEOUT, || {
         third.active_worker_count()
     })?;
-    checks.expect_eventually("all connectors run again", RUNNING, TIMEOUT, || {
-        third.connector_states()
-    })?;
+    third.expect_running(checks, "all connectors run again")?;
     files.write()?;
     // A worker that was killed may have written lines whose offsets were not committed yet.
     checks.expect_eventually("nothing is lost", files.expected_lines(), TIMEOUT, || {
         files.read_deduplicated()
     })?;
     let said = tools
-        .tool(CONSUMER)
-        .args(["--bootstrap-server", server.address(), "--topic", TOPIC])
+        .tool_at(CONSUMER, server.address())
+        .args(["--topic", TOPIC])
         .args(["--partition", "0", "--offset", "earliest"])
         .args(["--isolation-level", "read_committed", "--timeout-ms", "3000"])
         .run_for_stdout()?;
@@ -262,6 +232,11 @@ impl ConnectorFiles {
             .map_err(TaskError::context("cannot read the sink's file"))
     }
 
+    /// Checks that the sink soon has exactly the lines of the source.
+    fn expect_copied(&self, checks: &mut CheckReporter, name: &str) -> TaskResult {
+        checks.expect_eventually(name, self.expected_lines(), TIMEOUT, || self.read())
+    }
+
     /// Reads the lines in the sink, without duplicates.
     fn read_deduplicated(&self) -> TaskResult<String> {
         let text = self.read()?;
@@ -322,6 +297,10 @@ impl ConnectWorker {
 
     fn delete(&self, connector: &str) -> TaskResult<String> {
         self.curl(&["-X", "DELETE"], &format!("connectors/{connector}"))
+    }
+
+    fn expect_running(&self, checks: &mut CheckReporter, name: &str) -> TaskResult {
+        checks.expect_eventually(name, RUNNING, TIMEOUT, || self.connector_states())
     }
 
     /// Returns the states of both connectors and their tasks, with the reason if one failed.

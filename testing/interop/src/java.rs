@@ -83,7 +83,7 @@ fn build_class_archive(place: &TestEnvironment, class_path: &str) -> TaskResult<
 fn record_loaded_classes(tools: &KafkaTools, data: &Path) -> TaskResult {
     let kafka = KafkaNode::start(tools, data, &[])?;
     let run = |class: &str, arguments: &[&str], input: &str| {
-        let tool = tools.tool(class).args(["--bootstrap-server", &kafka.address]).args(arguments);
+        let tool = tools.tool_at(class, &kafka.address).args(arguments);
         tool.output_with_input(input)
     };
     run(TOPICS, &["--create", "--topic", TOPIC], "")?;

@@ -42,6 +42,11 @@ impl KafkaTools {
         self.program(class, TOOL_LIMIT)
     }
 
+    /// Prepares a tool that connects to these bootstrap servers.
+    pub fn tool_at(&self, class: &str, servers: &str) -> ExternalProgram {
+        self.tool(class).args(["--bootstrap-server", servers])
+    }
+
     /// Prepares a program by its main class, with a time limit.
     pub fn program(&self, class: &str, limit: Duration) -> ExternalProgram {
         let name = class.rsplit('.').next().unwrap_or(class);

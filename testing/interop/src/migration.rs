@@ -82,9 +82,8 @@ fn start_on_formatted(
     format(tools, &data, port)?;
     let milena = MilenaNode::start_with_file(place, &data, &data.with_extension("properties"))?;
     let address = format!("localhost:{port}");
-    let ask = |class: &str, what: &[&str]| {
-        tools.tool(class).args(["--bootstrap-server", &address]).args(what).run_for_stdout()
-    };
+    let ask =
+        |class: &str, what: &[&str]| tools.tool_at(class, &address).args(what).run_for_stdout();
     let features = ask(FEATURES, &["describe"])?;
     let row = features.lines().find(|line| line.contains("transaction.version"));
     let row = collapse_whitespace(row.unwrap_or_default());
@@ -133,8 +132,8 @@ fn produce_and_consume(tools: &KafkaTools, address: &str, who: &str) -> TaskResu
     for group in READERS {
         let count = READ.to_string();
         tools
-            .tool(CONSUMER)
-            .args(["--bootstrap-server", address, "--topic", TOPIC, "--group", group])
+            .tool_at(CONSUMER, address)
+            .args(["--topic", TOPIC, "--group", group])
             .args(["--from-beginning", "--max-messages", &count])
             .run_for_stdout()?;
     }

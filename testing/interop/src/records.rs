@@ -22,8 +22,8 @@ const SHOWN: &str = "%o %T %k %h %s\n";
 /// Creates a topic of one partition with small segments that are never deleted.
 pub fn create(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
     tools
-        .tool(TOPICS)
-        .args(["--bootstrap-server", address, "--create", "--topic", topic])
+        .tool_at(TOPICS, address)
+        .args(["--create", "--topic", topic])
         .args(["--config", "segment.bytes=1048576", "--config", "retention.ms=-1"])
         .run_for_stdout()?;
     Ok(())
@@ -48,25 +48,23 @@ fn send(tools: &KafkaTools, address: &str, topic: &str, setting: &str) -> TaskRe
         // librdkafka uses lz4 only with brokers that support groups.
         let program = if codec == "lz4" {
             tools
-                .tool(PRODUCER)
-                .args(["--bootstrap-server", address, "--topic", topic])
+                .tool_at(PRODUCER, address)
+                .args(["--topic", topic])
                 .args(["--compression-codec", codec, "--command-property", setting])
                 .args(["--reader-property", "parse.key=true"])
                 .args(["--reader-property", "key.separator=:"])
         } else {
+            let header = format!("codec={codec}");
             kcat(address).args(["-P", "-t", topic, "-p", "0", "-K:", "-z", codec]).args([
                 "-H",
-                &format!("codec={codec}"),
+                &header,
                 "-X",
                 "batch.num.messages=500",
                 "-X",
                 setting,
             ])
         };
-        let words = program.output_with_input(&lines)?;
-        if !words.is_success {
-            return Err(TaskError::new(format!("cannot produce {codec}: {}", words.summary())));
-        }
+        program.output_with_input(&lines)?.succeeded(&format!("the producer of {codec}"))?;
     }
     Ok(())
 }

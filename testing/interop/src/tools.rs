@@ -1,10 +1,10 @@
 //! Suite `tools`: Apache Kafka's command-line tools against the broker.
 
+use std::path::Path;
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
 use milena_programs::environment::TestEnvironment;
-use milena_programs::program::ExternalProgram;
 
 use super::classes::{
     API_VERSIONS, CLUSTER, CONFIGS, CONSUMER, DELETE_RECORDS, ELECTION, FEATURES, GROUPS, LOG_DIRS,
@@ -50,7 +50,7 @@ pub(super) struct KafkaToolSession<'s> {
     /// The default replication factor, which is also the number of brokers.
     replication_factor: usize,
     /// The directory for files that the tools read.
-    pub(super) files: &'s std::path::Path,
+    pub(super) files: &'s Path,
     pub(super) checks: &'s mut CheckReporter,
 }
 
@@ -58,7 +58,7 @@ impl<'s> KafkaToolSession<'s> {
     pub(super) fn new(
         tools: KafkaTools,
         server: &TestServer,
-        files: &'s std::path::Path,
+        files: &'s Path,
         checks: &'s mut CheckReporter,
     ) -> Self {
         let replicas = server.default_replication_factor();
@@ -70,14 +70,10 @@ impl<'s> KafkaToolSession<'s> {
         tools: KafkaTools,
         addresses: &str,
         copies: usize,
-        files: &'s std::path::Path,
+        files: &'s Path,
         checks: &'s mut CheckReporter,
     ) -> Self {
         Self { tools, address: addresses.to_owned(), replication_factor: copies, files, checks }
-    }
-
-    fn tool(&self, class: &str) -> ExternalProgram {
-        self.tools.tool(class).args(["--bootstrap-server", &self.address])
     }
 
     /// Runs a tool that must succeed, and returns its stdout and stderr.
@@ -92,11 +88,9 @@ impl<'s> KafkaToolSession<'s> {
         arguments: &[&str],
         input: &str,
     ) -> TaskResult<String> {
-        let words = self.tool(class).args(arguments).output_with_input(input)?;
-        if words.is_success {
-            return Ok(words.stdout + &words.stderr);
-        }
-        Err(TaskError::new(format!("{class} {arguments:?} failed:\n{}", words.summary())))
+        let words =
+            self.tools.tool_at(class, &self.address).args(arguments).output_with_input(input)?;
+        Ok(words.succeeded(&format!("{class} {arguments:?}"))?.text())
     }
 
     /// Runs a tool that must fail, and returns its stdout and stderr.
@@ -105,11 +99,8 @@ impl<'s> KafkaToolSession<'s> {
         class: &str,
         arguments: &[&str],
     ) -> TaskResult<String> {
-        let words = self.tool(class).args(arguments).output()?;
-        if !words.is_success {
-            return Ok(words.stdout + &words.stderr);
-        }
-        Err(TaskError::new(format!("{class} {arguments:?} did not fail:\n{}", words.summary())))
+        let words = self.tools.tool_at(class, &self.address).args(arguments).output()?;
+        Ok(words.failed(&format!("{class} {arguments:?}"))?.text())
     }
 
     /// Runs `kafka-cluster`, whose first argument is its command.
@@ -123,10 +114,7 @@ impl<'s> KafkaToolSession<'s> {
 
     /// Writes a file with this text; returns its path.
     pub(super) fn file(&self, name: &str, text: &str) -> TaskResult<String> {
-        let path = self.files.join(name);
-        std::fs::write(&path, text)
-            .map_err(TaskError::context(format!("cannot write {}", path.display())))?;
-        Ok(path.display().to_string())
+        write_file(self.files, name, text)
     }
 
     fn topics(&mut self) -> TaskResult {
@@ -580,6 +568,13 @@ fn replica_and_isr_counts(line: &str) -> Option<Vec<usize>> {
         Some(list.split(',').count())
     };
     ["Replicas: ", "Isr: "].map(count).into_iter().collect()
+}
+
+/// Writes a file that a tool reads, and returns its path.
+pub(super) fn write_file(directory: &Path, name: &str, text: &str) -> TaskResult<String> {
+    let path = directory.join(name).display().to_string();
+    std::fs::write(&path, text).map_err(TaskError::context(format!("cannot write {path}")))?;
+    Ok(path)
 }
 
 /// Joins the words of a line with single spaces.

@@ -37,6 +37,27 @@ impl std::ops::AddAssign for ProgramOutput {
 }
 
 impl ProgramOutput {
+    /// Fails with the output unless the program, which errors call `name`, has succeeded.
+    pub fn succeeded(self, name: &str) -> TaskResult<Self> {
+        if self.is_success {
+            return Ok(self);
+        }
+        Err(TaskError::new(format!("{name} failed:\n{}", self.summary())))
+    }
+
+    /// The reverse of [`Self::succeeded`].
+    pub fn failed(self, name: &str) -> TaskResult<Self> {
+        if !self.is_success {
+            return Ok(self);
+        }
+        Err(TaskError::new(format!("{name} did not fail:\n{}", self.summary())))
+    }
+
+    /// Returns stdout and stderr.
+    pub fn text(self) -> String {
+        self.stdout + &self.stderr
+    }
+
     /// Returns stdout and stderr, shortened.
     pub fn summary(&self) -> String {
         format!("{}\n{}", abbreviate(&self.stdout), abbreviate(&self.stderr))
@@ -141,11 +162,7 @@ impl ExternalProgram {
 
     pub fn run_for_stdout(self) -> TaskResult<String> {
         let name = self.name.clone();
-        let words = self.output()?;
-        if words.is_success {
-            return Ok(words.stdout);
-        }
-        Err(TaskError::new(format!("{name} failed:\n{}", words.summary())))
+        Ok(self.output()?.succeeded(&name)?.stdout)
     }
 
     /// Runs a program that prints its checks itself, and fails when one of them does.

@@ -191,8 +191,7 @@ impl<'s> SecureServer<'s> {
         input: &str,
     ) -> TaskResult<String> {
         let output = tools
-            .tool(class)
-            .args(["--bootstrap-server", &self.address(login)])
+            .tool_at(class, &self.address(login))
             .args(["--command-config", &format!("{}.properties", login.name)])
             .args(arguments)
             .env("JAVA_TOOL_OPTIONS", self.java_option())

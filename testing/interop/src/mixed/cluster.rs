@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::node::{BrokerKind, MixedNode, NodePorts};
 use crate::kafka::KafkaTools;
+use crate::tools::write_file;
 
 /// How long a change may take. This covers fetch timeouts, elections, JVM startups, and a session
 /// that restarts because its coordinator has moved.
@@ -92,10 +93,7 @@ impl<'c> MixedCluster<'c> {
 
     /// Writes a file with this text; returns its path.
     pub fn file(&self, name: &str, text: &str) -> TaskResult<String> {
-        let path = self.scratch.path().join(name);
-        std::fs::write(&path, text)
-            .map_err(TaskError::context(format!("cannot write {}", path.display())))?;
-        Ok(path.display().to_string())
+        write_file(self.scratch.path(), name, text)
     }
 
     /// Starts several nodes and waits until they serve.
@@ -151,10 +149,7 @@ impl<'c> MixedCluster<'c> {
         input: &str,
     ) -> TaskResult<String> {
         let words = self.tools.tool(class).args(whom).args(arguments).output_with_input(input)?;
-        if words.is_success {
-            return Ok(words.stdout + &words.stderr);
-        }
-        Err(TaskError::new(format!("{class} {arguments:?} failed:\n{}", words.summary())))
+        Ok(words.succeeded(&format!("{class} {arguments:?}"))?.text())
     }
 
     /// Runs one of Kafka's tools, which must fail, and returns its stdout and stderr.
@@ -165,10 +160,7 @@ impl<'c> MixedCluster<'c> {
     ) -> TaskResult<String> {
         let whom = ["--bootstrap-server", &self.addresses()];
         let words = self.tools.tool(class).args(whom).args(arguments).output()?;
-        if !words.is_success {
-            return Ok(words.stdout + &words.stderr);
-        }
-        Err(TaskError::new(format!("{class} {arguments:?} did not fail:\n{}", words.summary())))
+        Ok(words.failed(&format!("{class} {arguments:?}"))?.text())
     }
 
     /// Runs a `milena` command, which must succeed, and returns its output.
@@ -182,10 +174,7 @@ impl<'c> MixedCluster<'c> {
             .args(line.split_whitespace())
             .env("MILENA_BOOTSTRAP", whom)
             .output_with_input(input)?;
-        if words.is_success {
-            return Ok(words.stdout);
-        }
-        Err(TaskError::new(format!("milena {line} failed:\n{}", words.summary())))
+        Ok(words.succeeded(&format!("milena {line}"))?.stdout)
     }
 
     /// Returns a field from the JSON output of a `milena` command.

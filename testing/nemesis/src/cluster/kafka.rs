@@ -2,9 +2,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use super::plan::ClusterNode;
+use crate::tool;
 
 /// The default jar directories, relative to the repository root. `cargo xtask interop` installs the
 /// first.
@@ -30,18 +31,9 @@ pub fn class_path(given: Option<&Path>) -> io::Result<String> {
 
 /// Formats a node's directory, which Kafka needs before the first start.
 pub fn format(class_path: &str, node: &ClusterNode) -> io::Result<()> {
-    let output = Command::new("java")
-        .args(QUICK)
-        .args(["-cp", class_path, "kafka.tools.StorageTool", "format"])
-        .args(["--cluster-id", CLUSTER_ID, "--config"])
-        .arg(node.properties())
-        .stdin(Stdio::null())
-        .output()?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let words = [output.stdout, output.stderr].concat();
-    Err(io::Error::other(String::from_utf8_lossy(&words).into_owned()))
+    let mut command = Command::new("java");
+    command.args(QUICK).args(["-cp", class_path, "kafka.tools.StorageTool", "format"]);
+    tool::run(command.args(["--cluster-id", CLUSTER_ID, "--config"]).arg(node.properties()), "")
 }
 
 pub fn command(class_path: &str, node: &ClusterNode) -> Command {

@@ -12,6 +12,8 @@ use milena_nemesis::history::operation::{
     PartitionKey, PolledRecord, RecordValue, SentRecord, TransactionStep,
 };
 
+const THREE_SENDS: &[&str] = &["0 ok send 0=1@0", "0 ok send 0=2@1", "0 ok send 0=3@2"];
+
 fn send(text: &str) -> SentRecord {
     let (key, rest) = text.split_once('=').unwrap();
     let (value, offset) = match rest.split_once('@') {
@@ -141,40 +143,20 @@ fn a_transaction_that_reads_its_own_records_is_found() {
 /// A skip is an anomaly even if another consumer reads the records.
 #[test]
 fn a_skip_between_polls_is_found() {
-    let lines = [
-        "0 ok send 0=1@0",
-        "0 ok send 0=2@1",
-        "0 ok send 0=3@2",
-        "1 ok poll 0=1@0 0=2@1 0=3@2",
-        "2 ok poll 0=1@0",
-        "2 ok poll 0=3@2",
-    ];
-    shows(&lines, &[(Anomaly::PollSkip, 1)]);
+    let polls = ["1 ok poll 0=1@0 0=2@1 0=3@2", "2 ok poll 0=1@0", "2 ok poll 0=3@2"];
+    shows(&[THREE_SENDS, &polls].concat(), &[(Anomaly::PollSkip, 1)]);
 }
 
 #[test]
 fn a_client_may_go_on_after_the_reads_of_an_aborted_transaction() {
-    let lines = [
-        "0 ok send 0=1@0",
-        "0 ok send 0=2@1",
-        "0 ok send 0=3@2",
-        "2 ok poll 0=1@0",
-        "2 fail txn ?0=2@1",
-        "2 ok poll 0=3@2",
-    ];
-    shows(&lines, &[]);
+    let polls = ["2 ok poll 0=1@0", "2 fail txn ?0=2@1", "2 ok poll 0=3@2"];
+    shows(&[THREE_SENDS, &polls].concat(), &[]);
 }
 
 #[test]
 fn a_skip_within_a_poll_is_found() {
-    let lines = [
-        "0 ok send 0=1@0",
-        "0 ok send 0=2@1",
-        "0 ok send 0=3@2",
-        "1 ok poll 0=1@0 0=2@1 0=3@2",
-        "2 ok poll 0=1@0 0=3@2",
-    ];
-    shows(&lines, &[(Anomaly::InternalPollSkip, 1)]);
+    let polls = ["1 ok poll 0=1@0 0=2@1 0=3@2", "2 ok poll 0=1@0 0=3@2"];
+    shows(&[THREE_SENDS, &polls].concat(), &[(Anomaly::InternalPollSkip, 1)]);
 }
 
 #[test]
