@@ -16,6 +16,7 @@ use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::sort::StableSort;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -465,7 +466,7 @@ impl Client {
             }
         }
         let gone = self.gone();
-        addresses.sort_by_key(|address| gone.get(address).copied());
+        addresses.stable_sort_by_key(|address| gone.get(address).copied());
         addresses
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use milena_protocol::api::metadata::{MetadataPartition, MetadataResponse, MetadataTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::sort::StableSort;
 
 /// The metadata of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +107,7 @@ impl Metadata {
         };
         let name: Arc<str> = name.as_str().into();
         let mut partitions: Vec<Partition> = response.partitions.iter().map(partition).collect();
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.stable_sort_by_key(|partition| partition.index);
         let dense = (0..).zip(&partitions).all(|(index, partition)| partition.index.0 == index);
         if !response.error_code.is_none() || !dense {
             let code = if response.error_code.is_none() {

@@ -13,7 +13,7 @@ use milena_cluster::quorum::{QuorumMembership, QuorumState, SnapshotId, StoredSn
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::record::batch::Batch;
-use milena_replication::system::erased;
+use milena_protocol::sort::StableSort;
 use milena_storage::LogDirectory;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
 use milena_storage::disk::{Disk, OpenMode};
@@ -212,7 +212,7 @@ impl QuorumFiles {
                 found.push((offset, epoch, entry.path()));
             }
         }
-        erased::sort_by(&mut found, Ord::cmp);
+        found.stable_sort();
         Ok(found)
     }
 

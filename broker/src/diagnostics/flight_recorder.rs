@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::sort::StableSort;
 use milena_replication::request::RequestContext;
-use milena_replication::system::erased;
 use milena_replication::system::striped::Striped;
 use parking_lot::Mutex;
 
@@ -198,7 +198,7 @@ impl FlightRecorder {
         let now = self.began.elapsed();
         let mut all: Vec<RecordedRequest> =
             self.last.all().flat_map(|ring| ring.read(now)).collect();
-        erased::sort_by_key(&mut all, |request| request.ago);
+        all.stable_sort_by_key(|request| request.ago);
         all.truncate(REPORTED_REQUESTS);
         all
     }
@@ -234,7 +234,7 @@ impl FlightRecorder {
                 })
             })
             .collect();
-        erased::sort_by_key(&mut open, |request| std::cmp::Reverse(request.age));
+        open.stable_sort_by_key(|request| std::cmp::Reverse(request.age));
         open
     }
 }

@@ -7,9 +7,9 @@ use milena_protocol::api::describe_acls::{
     DescribeAclsAcl, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::sort::StableSort;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
-use milena_replication::system::erased;
 
 use crate::broker::Broker;
 
@@ -50,7 +50,7 @@ fn resource(
     (resource_type, name, pattern_type): (i8, &str, i8),
     mut acls: Vec<&Acl>,
 ) -> DescribeAclsResource {
-    erased::sort_by(&mut acls, |one, other| order(one).cmp(&order(other)));
+    acls.stable_sort_by(|one, other| order(one).cmp(&order(other)));
     DescribeAclsResource {
         resource_type,
         resource_name: name.into(),

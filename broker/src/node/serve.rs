@@ -8,13 +8,14 @@ use std::time::Duration;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::BrokerEpoch;
+use milena_protocol::sort::StableSort;
 use milena_replication::config::check_stored_settings;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::fetcher::{self, FetchRules};
 use milena_replication::replicas::isr_changes;
 use milena_replication::replicas::maintenance::{self, MaintenanceContext, scrubber};
 use milena_replication::request::ListenerScope;
-use milena_replication::system::{blocking, erased, tasks};
+use milena_replication::system::{blocking, tasks};
 use milena_storage::LogDirectory;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
@@ -203,7 +204,7 @@ impl Node {
         let broker = &self.broker;
         let mut bound: Vec<&BoundListener> = self.bound.iter().collect();
         // The listener for clients comes first; those for brokers and controllers follow.
-        erased::sort_by_key(&mut bound, |bound| {
+        bound.stable_sort_by_key(|bound| {
             let is_for_brokers = *bound.name == *broker.config.inter_broker_listener_name;
             (bound.scope == ListenerScope::Controllers, is_for_brokers)
         });

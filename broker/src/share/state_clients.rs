@@ -13,12 +13,12 @@ use milena_protocol::api::read_share_group_state_summary::ReadShareGroupStateSum
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::sort::StableSort;
 use milena_replication::config::Config;
 use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::BatchedRequest;
 use milena_replication::peers::BatchingClient;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
-use milena_replication::system::erased;
 
 /// Share partitions in requests of one API, one request for each group.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
     }
 
     fn merge_items(mut items: Vec<Self::Item>) -> Vec<A> {
-        erased::sort_by(&mut items, |(left, _), (right, _)| left.cmp(right));
+        items.stable_sort_by(|(left, _), (right, _)| left.cmp(right));
         let mut requests = Vec::new();
         while let Some((first, _)) = items.first() {
             let group = first.group.clone();

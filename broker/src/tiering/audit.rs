@@ -10,7 +10,7 @@ use std::sync::Arc;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Change, ObjectId, TierObject};
 use milena_protocol::ids::Offset;
-use milena_replication::system::erased;
+use milena_protocol::sort::StableSort;
 use milena_tier::backup::check_owner;
 use milena_tier::{FolderCheck, TierError, TierWriter};
 use tokio::time::Instant;
@@ -159,7 +159,7 @@ impl Auditor {
             }
         }
         self.faulty = faulty;
-        erased::sort_by_key(&mut faults, |(object, _)| object.base_offset);
+        faults.stable_sort_by_key(|(object, _)| object.base_offset);
         Ok(faults)
     }
 }

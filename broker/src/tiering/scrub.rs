@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
-use milena_replication::system::{entropy, erased};
+use milena_protocol::sort::StableSort;
+use milena_replication::system::entropy;
 use milena_tier::TierReader;
 
 use super::audit::AUDIT_INTERVALS;
@@ -26,7 +27,7 @@ pub(super) async fn scrub_partitions(tiering: Arc<Tiering>, reader: TierReader) 
             tokio::time::sleep(tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS)).await;
         }
         let mut logs: Vec<_> = tiering.partitions.read().values().cloned().collect();
-        erased::sort_by_key(&mut logs, |log| log.id());
+        logs.stable_sort_by_key(|log| log.id());
         // A round must not keep deleted partitions open.
         let logs: Vec<_> = logs.into_iter().map(|log| Arc::downgrade(&log)).collect();
         for log in logs {

@@ -10,11 +10,11 @@ use milena_cluster::configs::{
 use milena_cluster::tier::{BucketOwner, Checkpoint};
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::sort::StableSort;
 use milena_replication::config::Config;
 use milena_replication::peers::BrokerConnectionPool;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::erased;
 use milena_tier::layout::GroupKind;
 use milena_tier::store::{self, CountedStore, Credentials, StoreUrl};
 use milena_tier::{TierError, TierReader};
@@ -138,7 +138,7 @@ impl Tiering {
             log.status(limits, self.state_saved_at())
         };
         let mut all: Vec<PartitionTierStatus> = tiered.map(describe).collect();
-        erased::sort_by(&mut all, |left, right| {
+        all.stable_sort_by(|left, right| {
             (&left.topic, left.index).cmp(&(&right.topic, right.index))
         });
         all
@@ -173,7 +173,7 @@ impl Tiering {
         let is_led = |it: &Partition| it.is_leading() && it.is_tiered();
         let led = logs.iter().filter(|log| is_led(&log.partition));
         let mut all: Vec<_> = led.map(|log| log.checkpoint(self.state_saved_at())).collect();
-        erased::sort_by_key(&mut all, |checkpoint| checkpoint.partition);
+        all.stable_sort_by_key(|checkpoint| checkpoint.partition);
         all
     }
 

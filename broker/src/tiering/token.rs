@@ -12,6 +12,7 @@ use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken, settings_revision};
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::sort::StableSort;
 use milena_replication::system::{entropy, erased};
 use milena_tier::TierError;
 use milena_tier::backup::{StoredToken, check_owner};
@@ -255,7 +256,7 @@ impl Tiering {
         }
         let mut logs: Vec<_> = self.partitions.read().values().cloned().collect();
         // A simulation must wake them in the same order in every run.
-        erased::sort_by_key(&mut logs, |log| log.id());
+        logs.stable_sort_by_key(|log| log.id());
         logs.iter().for_each(|log| log.changed.notify_one());
     }
 }

@@ -9,6 +9,7 @@ use milena_protocol::api::alter_client_quotas::{
 use milena_protocol::api::describe_client_quotas::{
     DescribeClientQuotasComponent, DescribeClientQuotasEntry, DescribeClientQuotasRequest,
 };
+use milena_protocol::sort::StableSort;
 
 use super::ask::Admin;
 use crate::error::{ClientError, Refused};
@@ -95,7 +96,7 @@ impl Admin {
             .map_err(|rejected| rejected.of("the list of quotas"))?;
         let mut found: Vec<(QuotaEntity, Quotas)> =
             response.entries.iter().flatten().map(described).collect();
-        found.sort_by(|(one, _), (other, _)| one.cmp(other));
+        found.stable_sort_by(|(one, _), (other, _)| one.cmp(other));
         Ok(found)
     }
 

@@ -14,6 +14,7 @@ use milena_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use milena_protocol::api::renew_delegation_token::RenewDelegationTokenRequest;
 use milena_protocol::codec::SecretBytes;
 use milena_protocol::ids::Timestamp;
+use milena_protocol::sort::StableSort;
 
 use super::ask::Admin;
 use crate::error::{ClientError, Refused};
@@ -110,7 +111,7 @@ impl Admin {
         Refused::check(response.error_code, None)
             .map_err(|rejected| rejected.of("the list of delegation tokens"))?;
         let mut tokens: Vec<DelegationToken> = response.tokens.iter().map(described).collect();
-        tokens.sort_by(|one, other| {
+        tokens.stable_sort_by(|one, other| {
             (&one.owner, one.expires_at, &one.id).cmp(&(&other.owner, other.expires_at, &other.id))
         });
         Ok(tokens)

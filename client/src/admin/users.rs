@@ -11,6 +11,7 @@ use milena_protocol::api::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsUser,
 };
 use milena_protocol::codec::SecretBytes;
+use milena_protocol::sort::StableSort;
 
 use super::ask::{Admin, Each};
 use crate::error::{ClientError, Refused};
@@ -100,7 +101,7 @@ impl Admin {
             });
             each.push((result.user.to_string(), checked.map(|()| credentials.collect())));
         }
-        each.sort_by(|(one, _), (other, _)| one.cmp(other));
+        each.stable_sort_by(|(one, _), (other, _)| one.cmp(other));
         Ok(each)
     }
 

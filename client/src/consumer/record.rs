@@ -13,6 +13,7 @@ use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::{Batches, Tail};
 use milena_protocol::record::{Batch, Compression};
+use milena_protocol::sort::StableSort;
 
 use super::options::ConsumerOptions;
 use super::place::{Ends, Key};
@@ -219,7 +220,7 @@ impl AbortedProducers {
             Isolation::ReadCommitted => response.aborted_transactions.clone().unwrap_or_default(),
             Isolation::ReadUncommitted => Vec::new(),
         };
-        ahead.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+        ahead.stable_sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Self { ahead, open: BTreeSet::new() }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::PartitionIndex;
+use milena_protocol::sort::StableSort;
 
 use super::options::ClassicAssignor;
 use crate::consumer::Key;
@@ -56,7 +57,7 @@ fn range(members: &GroupSubscriptions, counts: &BTreeMap<Arc<str>, usize>) -> Gr
             members.iter().filter(|(_, member)| member.topics.contains(topic)).collect();
         // Static members come first, sorted by instance id: they keep their ranges when their
         // member id changes.
-        readers.sort_by_key(|(id, member)| {
+        readers.stable_sort_by_key(|(id, member)| {
             (member.instance_id.is_none(), member.instance_id.clone(), (*id).clone())
         });
         let Some(least) = count.checked_div(readers.len()) else { continue };
@@ -132,7 +133,7 @@ fn next_balancing_move(
     current: &BTreeMap<Key, String>,
 ) -> Option<(String, String, Key)> {
     let mut poor: Vec<(&String, usize)> = shares.iter().map(|(id, has)| (id, has.len())).collect();
-    poor.sort_by_key(|(_, has)| *has);
+    poor.stable_sort_by_key(|(_, has)| *has);
     for (to, has) in poor {
         let topics = &members.get(to)?.topics;
         let rich = shares.iter().filter(|(_, share)| share.len() > has + 1);

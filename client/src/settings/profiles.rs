@@ -14,6 +14,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use milena_protocol::sort::StableSort;
+
 use super::environment::Environment;
 use super::error::SettingsError;
 
@@ -88,7 +90,7 @@ impl Profiles {
             paths.push(entry.map_err(wrong)?.path());
         }
         // Of two files that differ only in case, the lower-case one sorts last and wins.
-        paths.sort();
+        paths.stable_sort();
         let named = paths.into_iter().filter_map(|path| {
             let name = path.file_name()?.to_str()?.strip_suffix(".properties")?;
             let profile: ProfileName = name.parse().ok()?;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cluster::tier::{BucketOwner, Checkpoints, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
+use milena_protocol::sort::StableSort;
 
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::backup;
@@ -116,7 +117,7 @@ pub(super) async fn load_offsets(
 ) -> Result<Vec<SavedOffset>, TierError> {
     let folder = offsets_folder(owner, kind);
     let mut objects = store.list(&folder).await?.objects;
-    objects.sort_by_key(|(name, _)| name != INHERITED);
+    objects.stable_sort_by_key(|(name, _)| name != INHERITED);
     let mut latest = BTreeMap::new();
     for (name, _) in objects {
         let key = format!("{folder}/{name}");

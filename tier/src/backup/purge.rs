@@ -1,6 +1,7 @@
 //! Deletes the objects of a deleted topic.
 
 use milena_protocol::ids::Uuid;
+use milena_protocol::sort::StableSort;
 
 use crate::error::TierError;
 use crate::layout;
@@ -15,7 +16,7 @@ pub async fn purge_topic(store: &dyn Store, topic_id: Uuid) -> Result<usize, Tie
         let folder = format!("{topic}/{partition}");
         let mut objects = store.list(&folder).await?.objects;
         // The manifest goes first: without it, a leader that has missed the deletion stops.
-        objects.sort_by_key(|(name, _)| layout::parse_object_name(name).is_some());
+        objects.stable_sort_by_key(|(name, _)| layout::parse_object_name(name).is_some());
         let keys: Vec<String> =
             objects.iter().map(|(name, _)| format!("{folder}/{name}")).collect();
         result = result.and(store.delete(&keys).await);

@@ -7,8 +7,8 @@ use milena_admin::format::counts::counted;
 use milena_admin::format::names::{Name, NameKind};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
+use milena_protocol::sort::StableSort;
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::system::erased;
 use milena_replication::telemetry::stalls::Stall;
 
 use crate::diagnostics::flight_recorder::{OpenRequest, Stage};
@@ -100,7 +100,7 @@ fn awaited(replicas: &ReplicaManager) -> String {
         }
     }
     let mut nodes: Vec<_> = nodes.into_iter().collect();
-    erased::sort_by_key(&mut nodes, |(_, (_, longest))| std::cmp::Reverse(*longest));
+    nodes.stable_sort_by_key(|(_, (_, longest))| std::cmp::Reverse(*longest));
     let reported = nodes.iter().map(|(node, (count, _))| {
         format!("node {node} has not replicated {}", counted(*count, "partition"))
     });

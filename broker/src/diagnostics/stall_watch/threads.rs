@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use milena_admin::format::counts::counted;
 use milena_admin::format::names::{Name, NameKind};
+use milena_protocol::sort::StableSort;
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::system::erased;
 use milena_replication::system::thread_work::{self, ThreadWork, Work, WorkKind};
 use milena_replication::system::threads::waits_for_device;
 use milena_replication::telemetry::stalls::Stall;
@@ -67,7 +67,7 @@ pub fn stalls(standing: &[(ThreadWork, Instant)], replicas: &ReplicaManager) -> 
             Stall { key: format!("{work:?}"), what, since: *since, lasts: true }
         })
         .collect();
-    erased::sort_by_key(&mut reported, |stall| !stall.what.starts_with(THE_DISK));
+    reported.stable_sort_by_key(|stall| !stall.what.starts_with(THE_DISK));
     reported
 }
 
