@@ -137,5 +137,7 @@ pub mod os {
     pub use milena_replication::system::log_suppressor::LogSuppressor;
     pub use milena_replication::system::stop_signal::stop_signal;
     pub use milena_replication::system::threads::{ThreadState, UNINTERRUPTIBLE, threads_of};
-    pub use milena_replication::system::{blocking, descriptors, private_file, service_manager};
+    pub use milena_replication::system::{
+        blocking, descriptors, private_file, service_manager, tasks,
+    };
 }

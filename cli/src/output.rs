@@ -48,7 +48,6 @@ impl From<MigrationError> for CliError {
         match error {
             MigrationError::Client(error) => Self::Client(error),
             MigrationError::Cannot(text) => Self::Cannot(text),
-            MigrationError::Stopped => Self::Cannot(error.to_string()),
             MigrationError::LeftBehind(error, left) => Self::from(*error).with_left_behind(left),
         }
     }

@@ -38,9 +38,6 @@ pub enum MigrationError {
     /// It is not possible in the current state. The text gives the reason and the fix.
     #[error("{0}")]
     Cannot(String),
-    /// The operator has stopped it. Its moves in progress are cancelled.
-    #[error("it was stopped")]
-    Stopped,
     /// It failed and left behind state that the operator must know about.
     #[error("{0}; {1}")]
     LeftBehind(Box<Self>, String),
@@ -52,7 +49,7 @@ impl From<ControllerOutage> for MigrationError {
     }
 }
 
-/// Receives the progress of a reassignment, for a terminal or the console.
+/// Receives the progress of a reassignment.
 pub trait MigrationObserver {
     /// Receives a progress line.
     fn notify(&mut self, line: &str);
@@ -60,35 +57,13 @@ pub trait MigrationObserver {
     /// Receives a warning that the operator must not miss.
     fn warn(&mut self, line: &str);
 
-    /// Called before moves start or resume. An error prevents them.
-    fn begins(
-        &mut self,
-        _admin: &Admin,
-        _seen: &ClusterSnapshot,
-        _steps: &[PlannedMove],
-    ) -> impl Future<Output = Result<(), ClientError>> {
-        std::future::ready(Ok(()))
-    }
-
-    /// Whether a partition should stay where it is.
-    fn gives_up(&self, _place: &TopicPartition) -> bool {
-        false
-    }
-
-    /// Whether the operator wants it to stop.
-    fn is_stopped(&self) -> bool {
-        false
-    }
-
     /// Periodically reports the moves in progress in more detail. `line` is the last reported line.
     fn report(
         &mut self,
-        _admin: &Admin,
-        _line: &str,
-        _under_way: &[Reassignment],
-    ) -> impl Future<Output = ()> {
-        std::future::ready(())
-    }
+        admin: &Admin,
+        line: &str,
+        under_way: &[Reassignment],
+    ) -> impl Future<Output = ()>;
 }
 
 /// A partition reassignment requested by an operator.
@@ -118,10 +93,6 @@ impl ReplicaMigration {
         let left_behind =
             |error| MigrationError::LeftBehind(Box::new(error), throttle.left_behind());
         match ended {
-            Err(MigrationError::Stopped) => {
-                throttle.restore(admin).await.map_err(|error| left_behind(error.into()))?;
-                Err(MigrationError::Stopped)
-            }
             // Moves that have started continue by themselves; without the limit they would use the
             // whole network.
             Err(error) if begun > 0 => Err(left_behind(error)),
@@ -152,24 +123,16 @@ impl ReplicaMigration {
         loop {
             let (mut seen, moving) = take_snapshot(admin).await?;
             seen.brokers.retain(|broker| !drained.contains(&broker.id));
-            let left = seen.partitions.iter().filter(|found| self.goal.is_pending(found));
-            let left: Vec<_> = left.filter(|found| !observer.gives_up(&found.id)).collect();
+            let left: Vec<_> =
+                seen.partitions.iter().filter(|it| self.goal.is_pending(it)).collect();
             if left.is_empty() {
                 self.warn_of_later_drains(admin, &seen, observer).await;
                 return Ok(());
             }
             course.check_leaders(&left)?;
             let under_way = course.under_way(moving);
-            if observer.is_stopped() {
-                for moves in under_way.chunks(MOVES_AT_ONCE) {
-                    let cancelled = admin.cancel_reassignments(moves);
-                    await_controller::<_, _, MigrationError>(admin, cancelled).await?;
-                }
-                return Err(MigrationError::Stopped);
-            }
             course.report_fenced(&seen, &under_way, observer);
-            let is_moving = !under_way.is_empty();
-            let plan = course.plan(&self.goal, &seen, is_moving, |place| observer.gives_up(place));
+            let plan = course.plan(&self.goal, &seen, !under_way.is_empty());
             self.check(&seen, &plan).map_err(MigrationError::Cannot)?;
             if !plan.missed.is_empty() {
                 let fenced = are_fenced(&plan.missed);
@@ -177,7 +140,7 @@ impl ReplicaMigration {
                     "{fenced}: its replicas that no other broker can take are removed"
                 ));
             }
-            course.begin(admin, &seen, plan, throttle, observer).await?;
+            course.begin(admin, &seen, plan, throttle).await?;
             let line = format!("{}: {} to move", self.goal, counted(left.len(), "partition"));
             if course.reported != line {
                 observer.notify(&line);
@@ -336,11 +299,10 @@ impl MigrationState {
         goal: &PlacementGoal,
         seen: &ClusterSnapshot,
         is_moving: bool,
-        is_given_up: impl Fn(&TopicPartition) -> bool,
     ) -> ReassignmentPlan {
         self.idle_looks = if is_moving { 0 } else { self.idle_looks + 1 };
         let is_patient = self.idle_looks < MAX_IDLE_POLLS;
-        seen.plan(goal, |place| is_given_up(place) || (is_patient && self.begun.contains(place)))
+        seen.plan(goal, |partition| is_patient && self.begun.contains(partition))
     }
 
     /// Starts moves. They are recorded first, in case the request fails halfway.
@@ -350,7 +312,6 @@ impl MigrationState {
         seen: &ClusterSnapshot,
         plan: ReassignmentPlan,
         throttle: &mut Option<ReplicationThrottle>,
-        observer: &mut impl MigrationObserver,
     ) -> Result<(), MigrationError> {
         let steps: Vec<PlannedMove> = plan.moves.into_iter().chain(plan.shrinking).collect();
         if steps.is_empty() {
@@ -359,25 +320,28 @@ impl MigrationState {
         if let Some(throttle) = throttle {
             throttle.apply(admin, &steps, seen).await?;
         }
-        observer.begins(admin, seen, &steps).await?;
         self.begun.extend(steps.iter().map(|step| step.id.clone()));
         self.idle_looks = 0;
-        let moves = steps.into_iter().map(|PlannedMove { id, after, .. }| Move {
+        start_moves(admin, &steps).await
+    }
+}
+
+/// Submits moves to the active controller, which completes them by itself. After an error, some of
+/// them may have started.
+pub async fn start_moves(admin: &Admin, steps: &[PlannedMove]) -> Result<(), MigrationError> {
+    for steps in steps.chunks(MOVES_AT_ONCE) {
+        let moves = steps.iter().map(|PlannedMove { id, after, .. }| Move {
             topic: id.topic.to_string(),
             partition: id.partition,
-            replicas: after,
+            replicas: after.clone(),
         });
         let moves: Vec<Move> = moves.collect();
-        for moves in moves.chunks(MOVES_AT_ONCE) {
-            let begun: Vec<_> =
-                await_controller::<_, _, MigrationError>(admin, admin.reassign(moves)).await?;
-            let refused = begun.into_iter().find_map(|(topic, partition, outcome)| {
-                outcome.err().map(|refused| refused.of(format!("{topic}-{partition}")))
-            });
-            refused.map_or(Ok(()), Err)?;
+        let results = await_controller::<_, _, MigrationError>(admin, admin.reassign(&moves));
+        for (topic, partition, result) in results.await? {
+            result.map_err(|rejection| rejection.of(format!("{topic}-{partition}")))?;
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Returns the brokers that are drained or being drained, as far as the cluster records that.

@@ -7,7 +7,7 @@ use milena_auth::authority::Authority;
 use milena_harness::milena;
 use milena_harness::process::broker::{create_replicated, large, produce_request, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
-use milena_harness::rest_client::{Reply, Rest, call, call_as};
+use milena_harness::rest_client::{Reply, Rest, call, call_as, cluster_path};
 use milena_protocol::error_code::ErrorCode;
 
 const HTTP: &str = "http.listeners=http://127.0.0.1:0";
@@ -100,6 +100,13 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     });
     assert_eq!(replicas(&cluster), [[2, 3]; 2]);
 
+    submit(cluster.node(1), "/console/nodes/3/drain", "rate=1");
+    let drain = format!("number={}", migration(&page(cluster.node(1), "/console/moves")));
+    assert_eq!(send(cluster.node(1), "/console/migrations/undo", &drain).status, 404);
+    submit(cluster.node(1), "/console/migrations/stop", &drain);
+    until("no throttle", || page(cluster.node(1), "/console/moves").contains(">Unthrottled<"));
+    assert_eq!(replicas(&cluster), [[2, 3]; 2]);
+
     submit(cluster.node(1), "/console/nodes/3/drain", "rate=");
     until("it is empty", || replicas(&cluster) == [[1, 2]; 2]);
     until("the page says so", || {
@@ -117,10 +124,46 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
 }
 
 #[test]
-fn the_reassignments_of_the_balancer_show_its_throttle() {
+fn any_node_shows_and_cancels_a_drain_of_the_balancer() {
     let mut cluster = filled();
     submit(cluster.node(1), "/console/nodes/3/drain", "rate=1");
-    until("the throttle", || page(&cluster.nodes[0], "/console/moves").contains(">1 B/s<"));
+    until("the throttle", || page(cluster.node(2), "/console/moves").contains(">1 B/s<"));
+    assert!(page(cluster.node(2), "/console/nodes/3").contains("2 partitions to move"));
+    submit(cluster.node(2), "/console/moves/cancel", "all=yes");
+    until("the drain has ended", || !page(cluster.node(1), "/console/nodes/3").contains("drained"));
+    until("the replicas are back", || replicas(&cluster) == [[2, 3]; 2]);
+}
+
+/// Starts a drain of node 3 that the throttle holds up, and restarts the node that served the form.
+fn restart_during_drain(cluster: &mut Cluster, rate: &str) {
+    submit(cluster.node(2), "/console/nodes/3/drain", rate);
+    let is_copying = |node: &Node| page(node, "/console/moves").matches("<progress").count() == 2;
+    until("the moves", || is_copying(cluster.node(2)));
+    cluster.node(2).kill();
+    cluster.node(2).start();
+    cluster.until_live(&[1, 2, 3]);
+    until("the moves after the restart", || is_copying(cluster.node(2)));
+}
+
+#[test]
+fn a_drain_finishes_although_the_serving_node_restarts() {
+    let mut cluster = filled();
+    let throttle = "/broker-configs/milena.balance.throttle.bytes.per.second";
+    let throttle = format!("{}{throttle}", cluster_path(cluster.node(1)));
+    assert_eq!(call(cluster.node(1), "PUT", &throttle, r#"{"value":"1"}"#).status, 204);
+    restart_during_drain(&mut cluster, "rate=");
+    assert!(page(cluster.node(2), "/console/nodes/3").contains("This node is being drained"));
+    until("no throttle", || call(cluster.node(1), "DELETE", &throttle, "").status == 204);
+    until("the end", || page(cluster.node(2), "/console/nodes/3").contains("This node is drained"));
+    until("it is empty", || replicas(&cluster) == [[1, 2]; 2]);
+}
+
+#[test]
+fn a_drain_without_the_balancer_finishes_although_the_serving_node_restarts() {
+    let mut cluster = filled_with(&[HTTP, "milena.initial.version=0"]);
+    restart_during_drain(&mut cluster, "rate=1");
+    submit(cluster.node(2), "/console/moves/limit", "remove=yes");
+    until("it is empty", || replicas(&cluster) == [[1, 2]; 2]);
 }
 
 #[test]

@@ -26,7 +26,8 @@ use axum::response::Redirect;
 use axum::routing::{get, post};
 use milena_broker::api::Broker;
 
-use self::cluster::{reassignment_forms, reassignment_job};
+pub use self::cluster::submissions::Submissions;
+use self::cluster::{reassignment_forms, submissions};
 use self::ui::MAX_FORM_BYTES;
 use crate::context::erased_handler::erased;
 
@@ -99,8 +100,8 @@ pub fn router() -> Router<Arc<Broker>> {
         )
         .route("/console/moves/cancel", post(erased!(reassignment_forms::cancel)))
         .route("/console/moves/limit", post(erased!(reassignment_forms::throttle)))
-        .route("/console/migrations/stop", post(erased!(reassignment_job::stop)))
-        .route("/console/migrations/undo", post(erased!(reassignment_job::revert)))
+        .route("/console/migrations/stop", post(erased!(submissions::stop)))
+        .route("/console/migrations/undo", post(erased!(submissions::revert)))
         .route("/console/clients", get(erased!(clients::show)))
         .route("/console/access", get(erased!(access::acls::show)))
         .route("/console/access/acls", post(erased!(access::grant::submit)))

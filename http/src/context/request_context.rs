@@ -8,6 +8,7 @@ use std::time::Instant;
 use axum::extract::{FromRequestParts, OriginalUri};
 use axum::http::header::HOST;
 use axum::http::request::Parts;
+use milena_broker::os::tasks;
 use milena_client::admin::{ClusterDescription, DescribedBroker};
 use milena_client::metadata::host_and_port;
 use milena_protocol::api;
@@ -212,4 +213,12 @@ impl HttpRequestContext {
         let context = self.context::<MetadataRequest>();
         metadata::handle(self.broker.clone(), context, request).await.topics
     }
+}
+
+/// Runs a change in its own task, so that it is completed and audited even if the client
+/// disconnects.
+pub async fn run_to_completion<T: Send + 'static>(
+    change: impl Future<Output = Result<T, Failure>> + Send + 'static,
+) -> Result<T, Failure> {
+    tasks::spawn(change).await.map_err(|_| Failure::not_ready("the node is stopping"))?
 }

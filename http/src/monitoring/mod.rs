@@ -2,8 +2,8 @@
 
 pub mod cluster_health;
 pub mod probes;
-pub mod reassignment_jobs;
 pub mod reassignment_progress;
+pub mod reassignment_throttle;
 pub mod stop_check;
 pub mod storage;
 pub mod time_series;

@@ -16,6 +16,9 @@ use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
 
+/// The maximum number of partitions in one cancellation request.
+const CANCEL_BATCH: usize = 500;
+
 /// A partition whose replicas are being reassigned.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Reassignment {
@@ -103,12 +106,15 @@ impl HttpRequestContext {
     /// # Errors
     /// If the caller is not authorized, or the controller rejects the request.
     pub async fn cancel_reassignments(&self, partitions: &[TopicPartition]) -> Result<(), Failure> {
-        let mut results = self.admin().cancel_reassignments_of(partitions).await;
         let is_complete = |(.., result): &ChangedPartition| {
             result.as_ref().is_err_and(|it| it.code == ErrorCode::NO_REASSIGNMENT_IN_PROGRESS)
         };
-        results.iter_mut().for_each(|results| results.retain(|it| !is_complete(it)));
-        check_accepted(self, results).map(drop)
+        for batch in partitions.chunks(CANCEL_BATCH) {
+            let mut results = self.admin().cancel_reassignments_of(batch).await;
+            results.iter_mut().for_each(|results| results.retain(|it| !is_complete(it)));
+            check_accepted(self, results)?;
+        }
+        Ok(())
     }
 }
 

@@ -15,7 +15,6 @@ use crate::context::error::{self, ErrorBody};
 use crate::context::known_nodes::KnownNodes;
 use crate::context::schema_cache::SchemaCache;
 use crate::context::{request_context, request_limits};
-use crate::monitoring::reassignment_jobs::Migrations;
 use crate::monitoring::{cluster_health, probes, stop_check};
 use crate::records::{batch, page, stream, watch};
 use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
@@ -82,10 +81,10 @@ impl Modify for SecuritySchemes {
 }
 
 /// The state that all HTTP listeners of a node share.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct SharedState {
     nodes: Arc<KnownNodes>,
-    reassignments: Arc<Migrations>,
+    reassignments: Arc<console::Submissions>,
 }
 
 /// Builds the router of a node.

@@ -94,16 +94,16 @@ fn a_reassignment_and_its_throttle_run_as_the_caller() {
     node.allow("alice", "DESCRIBE", "TOPIC", "orders");
     let start = |rate: &str| {
         let form = format!("topic=orders&partition=&nodes={}&rate={rate}", from + 1);
-        assert_eq!(node.call("alice", "POST", "/console/moves", &form).status, 303);
+        node.call("alice", "POST", "/console/moves", &form).status
     };
     let orders = "TOPIC:LITERAL:orders";
-    start("1000000");
+    assert_eq!(start("1000000"), 403);
     let denied =
         json!({"principal": "User:alice", "operation": "ALTER_CONFIGS", "resource": orders});
     node.until_event(&denied);
     let removed = node.call("alice", "POST", "/console/moves/limit", "rate=&remove=yes");
     assert_eq!(removed.status, 303, "{}", removed.body);
-    start("");
+    assert_eq!(start(""), 303);
     let api = "AlterPartitionReassignments";
     node.until_event(&json!({"principal": "User:alice", "api": api, "resource": orders}));
 

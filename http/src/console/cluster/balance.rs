@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use milena_admin::balance::{BalanceCommand, BalanceReport, BrokerBalance, BrokerShare};
 use milena_admin::format::duration::format_seconds;
+use milena_cluster::balance::ledger::BalanceOrders;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 
@@ -10,7 +11,7 @@ use super::header::{
     BALANCE, REASSIGNMENTS, cluster_page, node_link, unavailable_nodes, unresponsive_alert,
 };
 use crate::console::topics::header::{partition_link, topic_path};
-use crate::console::ui::format::{NONE, byte_rate, number, size};
+use crate::console::ui::format::{NONE, byte_rate, count, number, size};
 use crate::console::ui::{
     ButtonStyle, Form, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, badge,
     empty_state, redirect, section, stats, user_link, user_text,
@@ -65,6 +66,27 @@ fn action(
         .done("The balancer has accepted the request.")
         .requires(context, ALTER_CLUSTER)
         .dialog(label, style)
+}
+
+fn cancel_drain(context: &HttpRequestContext, node: NodeId) -> Markup {
+    let (text, command) =
+        ("The broker can receive replicas again.", format!("drain {node} --cancel"));
+    action(context, ("cancel-drain", &node.to_string()), "Cancel drain", text, &command)
+}
+
+/// Renders the balancer's drain of a node that has this many replicas, if there is one.
+pub fn drain_status(context: &HttpRequestContext, node: NodeId, replicas: usize) -> Markup {
+    let orders = BalanceOrders::of(&context.broker.metadata.image());
+    let Some(drain) = orders.drains.get(&node) else { return html! {} };
+    let title =
+        if drain.is_complete { "This node is drained" } else { "This node is being drained" };
+    let body = html! {
+        @if !drain.is_complete {
+            p { (count(replicas, "partition")) " to move. " a href=(BALANCE) { "Show the plan" } }
+        }
+        div { (cancel_drain(context, node)) }
+    };
+    alert(Tone::Info, title, &body)
 }
 
 /// Sends a command to the balancer.
@@ -137,7 +159,7 @@ fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceRep
         .number("Write rate")
         .actions()
         .render(|broker| {
-            let (id, state) = (broker.broker_id.to_string(), broker.state.as_str());
+            let (id, state) = (NodeId(broker.broker_id), broker.state.as_str());
             let tone = match state {
                 "active" => Tone::Good,
                 "down" | "dead" => Tone::Danger,
@@ -147,17 +169,14 @@ fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceRep
                 share.bytes_per_second.map_or_else(|| NONE.to_owned(), |it| byte_rate(it as f64))
             };
             vec![
-                node_link(NodeId(broker.broker_id)),
+                node_link(id),
                 html! { (user_text(broker.rack.as_deref().unwrap_or(NONE))) },
                 badge(tone, &capitalized(state)),
                 change(broker, |share| number(share.replicas)),
                 change(broker, |share| number(share.leaders)),
                 change(broker, |share| size(share.bytes)),
                 change(broker, rate),
-                html! { @if matches!(state, "draining" | "drained") {
-                    (action(context, ("cancel-drain", &id), "Cancel drain",
-                        "The broker can receive replicas again.", &format!("drain {id} --cancel")))
-                } },
+                html! { @if matches!(state, "draining" | "drained") { (cancel_drain(context, id)) } },
             ]
         })
 }

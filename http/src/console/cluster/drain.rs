@@ -16,16 +16,15 @@ use milena_protocol::ids::NodeId;
 
 use super::header::{BALANCE, node_path};
 use super::reassignment_forms::{read_throttle, throttle_field};
+use super::submissions::{NewSubmission, Submissions, plan_moves};
 use crate::console::topics::header::partition_link;
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{
     ButtonStyle, Form, FormError, FormInput, Page, PageResult, Section, Table, TableQuery, Tone,
     alert, card, empty_state, link_button, redirect, section, sentence,
 };
-use crate::context::error::Failure;
 use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::reassignment_jobs::{Migrations, NewMigration};
 
 fn drain_page(node: NodeId) -> Page {
     Page::new(Section::Nodes, &format!("Drain node {node}"))
@@ -135,12 +134,12 @@ fn plan_table(
 pub async fn submit(
     context: HttpRequestContext,
     Path(id): Path<i32>,
-    Extension(jobs): Extension<Arc<Migrations>>,
+    Extension(submissions): Extension<Arc<Submissions>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
     let node = NodeId(id);
-    Ok(match start(&context, &jobs, node, &input).await {
+    Ok(match start(&context, submissions, node, &input).await {
         Ok(progress_page) => redirect(&progress_page),
         Err(error) => form(&context, node, input.has("fewer"), &input.rejected(error))
             .respond(&context, drain_page(node)),
@@ -150,22 +149,21 @@ pub async fn submit(
 /// Returns the path of the page that shows the progress.
 async fn start(
     context: &HttpRequestContext,
-    jobs: &Arc<Migrations>,
+    submissions: Arc<Submissions>,
     node: NodeId,
     input: &FormInput,
 ) -> Result<String, FormError> {
-    let limit = read_throttle(context, input)?;
-    let wanted = migration(node, input.has("fewer"));
-    let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
-    let checked = wanted.check(&cluster, &cluster.plan(&wanted.goal, |_| false));
-    checked.map_err(|why| Failure::unprocessable(context.visibility().redact(&why)))?;
-    if ledger::is_available(&context.broker.metadata.image_owned()) {
-        let drain = Drain { may_shrink: wanted.may_shrink, throttle: limit, ..Drain::default() };
+    let throttle = read_throttle(context, input)?;
+    let migration = migration(node, input.has("fewer"));
+    let image = context.broker.metadata.image_owned();
+    if ledger::is_available(&image) {
+        plan_moves(context, &migration, &ClusterSnapshot::of(&image))?;
+        let drain = Drain { may_shrink: migration.may_shrink, throttle, ..Drain::default() };
         context.command_balancer(BalanceCommand::Drain { broker: node.0, drain }).await?;
         return Ok(BALANCE.to_owned());
     }
     let title = format!("Drain node {node}");
-    let job = NewMigration { title, drained: Some(node), wanted, is_way_back: false, limit };
-    jobs.start(context, job).map_err(Failure::unprocessable)?;
+    let drain = NewSubmission { title, migration, drained: Some(node), is_revert: false };
+    submissions.submit(context, drain, throttle).await?;
     Ok(node_path(node))
 }

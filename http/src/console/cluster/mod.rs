@@ -9,6 +9,6 @@ pub mod metrics;
 pub mod node;
 pub mod nodes;
 pub mod reassignment_forms;
-pub mod reassignment_job;
 pub mod reassignments;
 pub mod repairs;
+pub mod submissions;

@@ -8,12 +8,13 @@ use maud::html;
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
 
+use super::balance::drain_status;
 use super::disks::disk_table;
 use super::header::node_path;
 use super::leaders::election_notice;
 use super::metrics::totals;
 use super::nodes::BrokerRow;
-use super::reassignment_job::job_status;
+use super::submissions::Submissions;
 use crate::console::series::SERIES_TIMEOUT;
 use crate::console::ui::format::{NONE, number, percent};
 use crate::console::ui::{
@@ -23,14 +24,13 @@ use crate::console::ui::{
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
-use crate::monitoring::reassignment_jobs::Migrations;
 use crate::rest::brokers::broker_not_found;
 
 /// Shows a node.
 pub async fn show(
     context: HttpRequestContext,
     Path(id): Path<i32>,
-    Extension(jobs): Extension<Arc<Migrations>>,
+    Extension(submissions): Extension<Arc<Submissions>>,
     query: TableQuery,
 ) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes/{id}"), DESCRIBE_CLUSTER)?;
@@ -53,9 +53,8 @@ pub async fn show(
         page = page.action(link_button("Preview drain", &path, ButtonStyle::Secondary));
     }
     let content = html! {
-        @for job in jobs.all().iter().filter(|job| job.drained == Some(node)) {
-            (job_status(&context, job))
-        }
+        (drain_status(&context, node, row.load.replicas))
+        (submissions.render(&context, Some(node)))
         @if row.load.replicas == 0 {
             (alert(Tone::Neutral, "This node has no replicas", &html! {
                 p { "It can be decommissioned without moving data." }

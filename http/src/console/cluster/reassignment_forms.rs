@@ -3,24 +3,24 @@
 use std::sync::Arc;
 
 use axum::Extension;
+use milena_admin::balance::BalanceCommand;
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::format::setting::parse_size;
 use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration, move_goal};
+use milena_cluster::balance::ledger::BalanceOrders;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{NodeId, PartitionIndex};
-use milena_protocol::partition::TopicPartition;
 
 use super::header::{ALTER_CONFIGS, REASSIGNMENTS, cluster_page};
+use super::submissions::{NewSubmission, Submissions};
 use crate::console::fields::read_partition;
 use crate::console::topics::lookup::find_topic;
 use crate::console::ui::{Field, Form, FormError, FormInput, PageResult, redirect};
 use crate::context::error::Failure;
 use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::reassignment_jobs::{Migrations, NewMigration, limits};
+use crate::monitoring::reassignment_throttle::broker_rates;
 
-/// The maximum number of partitions in one cancellation request.
-const CANCEL_BATCH: usize = 500;
 /// The maximum number of brokers in the form that starts a reassignment.
 const MAX_BROKERS: usize = 1000;
 
@@ -75,41 +75,39 @@ pub fn start_form<'a>(context: &HttpRequestContext, topic: &str, input: &'a Form
 /// Starts a reassignment.
 pub async fn start(
     context: HttpRequestContext,
-    Extension(jobs): Extension<Arc<Migrations>>,
+    Extension(submissions): Extension<Arc<Submissions>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
-    Ok(match start_job(&context, &jobs, &input) {
+    Ok(match submit(&context, submissions, &input).await {
         Ok(()) => redirect(REASSIGNMENTS),
         Err(error) => start_form(&context, "", &input.rejected(error))
             .respond(&context, cluster_page(REASSIGNMENTS)),
     })
 }
 
-fn start_job(
+async fn submit(
     context: &HttpRequestContext,
-    jobs: &Arc<Migrations>,
+    submissions: Arc<Submissions>,
     input: &FormInput,
 ) -> Result<(), FormError> {
     let topic = input.parse("topic", |name| find_topic(context, name))?;
     let partition =
         input.parse("partition", |text| read_partition(text, topic.partition_count()))?;
     let nodes = input.parse("nodes", read_nodes)?;
-    let limit = read_throttle(context, input)?;
+    let rate = read_throttle(context, input)?;
     let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
     let name = topic.name().as_str();
     let goal = move_goal(&cluster, name, partition, &nodes);
     let goal = goal.map_err(|message| FormError::invalid("nodes", message))?;
     let subject = partition.map_or_else(|| name.to_owned(), |index| format!("{name}-{index}"));
-    let job = NewMigration {
+    let new = NewSubmission {
         title: format!("Reassign {subject} to {}", join_ids(&nodes)),
+        migration: ReplicaMigration { goal, may_shrink: false },
         drained: None,
-        wanted: ReplicaMigration { goal, may_shrink: false },
-        is_way_back: false,
-        limit,
+        is_revert: false,
     };
-    jobs.start(context, job).map_err(Failure::unprocessable)?;
-    Ok(())
+    Ok(submissions.submit(context, new, rate).await?)
 }
 
 /// Parses a list of broker ids such as `1, 2, 3`.
@@ -144,7 +142,9 @@ pub fn cancel_form<'a>(
                 .hidden("partition", &index.to_string())
                 .submit("Cancel reassignment")
         }
-        None => Form::new("cancel", "Cancel all reassignments", path, input).hidden("all", "yes"),
+        None => Form::new("cancel", "Cancel all reassignments", path, input)
+            .hidden("all", "yes")
+            .text("This also ends the balancer's run and its unfinished drains."),
     };
     let text = "A cancelled partition keeps its previous replicas. If a `milena` command is still \
                 waiting for the reassignment, stop it first, or it will start it again.";
@@ -152,36 +152,38 @@ pub fn cancel_form<'a>(
 }
 
 /// Cancels one reassignment, or all.
-pub async fn cancel(
-    context: HttpRequestContext,
-    Extension(jobs): Extension<Arc<Migrations>>,
-    input: FormInput,
-) -> PageResult {
+pub async fn cancel(context: HttpRequestContext, input: FormInput) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
-    let image = context.broker.metadata.image_owned();
-    let chosen: Vec<(String, PartitionIndex)> = if input.has("all") {
-        jobs.stop_all();
-        let moving = ClusterSnapshot::of(&image).ongoing_moves();
-        moving.into_iter().map(|moved| (moved.id.topic.to_string(), moved.id.partition)).collect()
+    let chosen = if input.has("all") {
+        stop_balancer(&context).await?;
+        let image = context.broker.metadata.image_owned();
+        image.reassignments().map(|(topic, index, _)| (topic.name().to_string(), index)).collect()
     } else {
         let index = input.text("partition").parse();
         let index = index.map_err(|_| Failure::bad_request("the partition must be a number"))?;
-        let partition = (input.text("topic").to_owned(), PartitionIndex(index));
-        // Jobs remember the partition, so it must be one that exists.
-        if image.topic(&partition.0).is_some_and(|topic| topic.partition(partition.1).is_some()) {
-            jobs.give_up(&TopicPartition::new(&*partition.0, partition.1));
-        }
-        vec![partition]
+        vec![(input.text("topic").to_owned(), PartitionIndex(index))]
     };
-    for batch in chosen.chunks(CANCEL_BATCH) {
-        context.cancel_reassignments(batch).await?;
-    }
+    context.cancel_reassignments(&chosen).await?;
     Ok(redirect(REASSIGNMENTS))
+}
+
+/// Ends the balancer's unfinished drains and its run, which would start cancelled moves again.
+async fn stop_balancer(context: &HttpRequestContext) -> Result<(), Failure> {
+    let BalanceOrders { run, drains } = BalanceOrders::of(&context.broker.metadata.image_owned());
+    for (NodeId(broker), drain) in drains {
+        if !drain.is_complete {
+            context.command_balancer(BalanceCommand::CancelDrain { broker }).await?;
+        }
+    }
+    if run.is_some() {
+        context.command_balancer(BalanceCommand::Stop).await?;
+    }
+    Ok(())
 }
 
 /// Builds the form that changes or removes the throttle of all brokers.
 pub fn throttle_form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> {
-    let current = limits(&context.broker.metadata.image()).into_values().min();
+    let current = broker_rates(&context.broker.metadata.image()).into_values().min();
     let value = current.map(|rate| rate.to_string()).unwrap_or_default();
     let form = Form::new("throttle", "Set throttle", "/console/moves/limit", input)
         .text("A throttle that you set here is removed when the reassignments finish.")
@@ -194,11 +196,11 @@ pub fn throttle_form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> 
 /// Changes or removes the throttle.
 pub async fn throttle(
     context: HttpRequestContext,
-    Extension(jobs): Extension<Arc<Migrations>>,
+    Extension(submissions): Extension<Arc<Submissions>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::IncrementalAlterConfigs, ALTER_CONFIGS)?;
-    Ok(match change_throttle(&context, &jobs, &input).await {
+    Ok(match change_throttle(&context, &submissions, &input).await {
         Ok(()) => redirect(REASSIGNMENTS),
         Err(error) => throttle_form(&context, &input.rejected(error))
             .respond(&context, cluster_page(REASSIGNMENTS)),
@@ -207,15 +209,13 @@ pub async fn throttle(
 
 async fn change_throttle(
     context: &HttpRequestContext,
-    jobs: &Arc<Migrations>,
+    submissions: &Submissions,
     input: &FormInput,
 ) -> Result<(), FormError> {
-    let changed = if input.has("remove") {
-        jobs.remove_limit(context).await
-    } else {
-        let rate = read_throttle(context, input)?;
-        let rate = rate.ok_or_else(|| FormError::invalid("rate", "enter a rate"))?;
-        jobs.set_limit(context, rate).await
-    };
-    changed.map_err(|error| context.redacted_failure(&error).into())
+    if input.has("remove") {
+        return Ok(submissions.throttle.lock(context).await?.remove().await?);
+    }
+    let rate = read_throttle(context, input)?;
+    let rate = rate.ok_or_else(|| FormError::invalid("rate", "enter a rate"))?;
+    Ok(submissions.throttle.lock(context).await?.set_rate(rate).await?)
 }

@@ -11,7 +11,7 @@ use milena_cluster::balance::ledger::{copy_rate, is_own_move};
 
 use super::header::{REASSIGNMENTS, cluster_page};
 use super::reassignment_forms::{cancel_form, start_form, throttle_form};
-use super::reassignment_job::job_status;
+use super::submissions::Submissions;
 use crate::console::topics::header::partition_link;
 use crate::console::ui::format::{NONE, byte_rate, number, percent, size};
 use crate::console::ui::{
@@ -20,19 +20,19 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::reassignment_jobs::{Migrations, limits};
 use crate::monitoring::reassignment_progress::{CopiedBytes, MovingPartition};
+use crate::monitoring::reassignment_throttle::broker_rates;
 
 /// Shows the reassignments with their progress.
 pub async fn show(
     context: HttpRequestContext,
-    Extension(jobs): Extension<Arc<Migrations>>,
+    Extension(submissions): Extension<Arc<Submissions>>,
     query: TableQuery,
 ) -> PageResult {
     context.check(RequestedApi::Http(REASSIGNMENTS), DESCRIBE_CLUSTER)?;
     let moving = context.moving_partitions().await;
     let image = context.broker.metadata.image();
-    let mut rates: Vec<i64> = limits(&image).into_values().collect();
+    let mut rates: Vec<i64> = broker_rates(&image).into_values().collect();
     let is_balancing =
         image.reassignments().any(|(topic, index, _)| is_own_move(&image, topic.id(), index));
     if is_balancing && !moving.is_empty() {
@@ -51,7 +51,7 @@ pub async fn show(
         .action(throttle_form(&context, &input).dialog("Set throttle", ButtonStyle::Secondary))
         .action(start.dialog("Reassign partitions", ButtonStyle::Primary));
     let content = html! {
-        @for job in jobs.all() { (job_status(&context, &job)) }
+        (submissions.render(&context, None))
         (summary(&moving, &rates))
         (table(&context, &query, moving))
     };

@@ -1,0 +1,231 @@
+//! Reassignments that an operator has submitted from this node's console.
+//!
+//! The active controller carries them out, and their progress is read from the metadata. This node
+//! only remembers which moves were submitted together and where they began, so that one button can
+//! stop or revert them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use axum::Extension;
+use maud::{Markup, html};
+use milena_admin::format::duration::format_duration;
+use milena_admin::reassignment::{
+    ClusterSnapshot, MigrationError, PlacementGoal, PlannedMove, ReplicaMigration, start_moves,
+};
+use milena_broker::access::{AclResource, RequestedApi};
+use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
+use milena_protocol::api::ApiKey;
+use milena_protocol::collect::CollectBTree;
+use milena_protocol::ids::NodeId;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::header::REASSIGNMENTS;
+use crate::console::ui::format::count;
+use crate::console::ui::{
+    ButtonStyle, Form, FormInput, PageResult, Tone, alert, redirect, sentence,
+};
+use crate::context::error::Failure;
+use crate::context::permissions::ALTER_CLUSTER;
+use crate::context::request_context::{HttpRequestContext, run_to_completion};
+use crate::monitoring::reassignment_throttle::ConsoleThrottle;
+
+/// The number of submissions that a node remembers.
+const MAX_KEPT: usize = 10;
+/// How long to wait for submitted moves to appear in this node's metadata.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The recent submissions of this node's console, and their throttle.
+#[derive(Default)]
+pub struct Submissions {
+    /// Newest first.
+    recent: Mutex<Vec<Arc<Submission>>>,
+    next_number: AtomicU64,
+    pub throttle: ConsoleThrottle,
+}
+
+/// A reassignment to submit.
+pub struct NewSubmission {
+    pub title: String,
+    pub migration: ReplicaMigration,
+    /// The node that it drains, or whose drain it reverts.
+    pub drained: Option<NodeId>,
+    pub is_revert: bool,
+}
+
+struct Submission {
+    /// Identifies it in forms.
+    number: u64,
+    title: String,
+    drained: Option<NodeId>,
+    is_revert: bool,
+    submitted_at: Instant,
+    moves: Vec<PlannedMove>,
+}
+
+impl Submissions {
+    /// Plans a reassignment, and submits its moves as the caller. `rate` becomes the throttle of
+    /// all reassignments, in bytes per second.
+    pub async fn submit(
+        self: Arc<Self>,
+        caller: &HttpRequestContext,
+        new: NewSubmission,
+        rate: Option<i64>,
+    ) -> Result<(), Failure> {
+        let caller = caller.clone();
+        run_to_completion(async move { self.start(&caller, new, rate).await }).await
+    }
+
+    async fn start(
+        &self,
+        caller: &HttpRequestContext,
+        NewSubmission { title, migration, drained, is_revert }: NewSubmission,
+        rate: Option<i64>,
+    ) -> Result<(), Failure> {
+        let mut throttle = self.throttle.lock(caller).await?;
+        let cluster = ClusterSnapshot::of(&caller.broker.metadata.image_owned());
+        let moves = plan_moves(caller, &migration, &cluster)?;
+        if let Some(rate) = rate {
+            throttle.set_rate(rate).await?;
+        }
+        throttle.extend(&moves, &cluster).await?;
+        let started = start_moves(&throttle.admin, &moves).await;
+        if started.is_ok() {
+            // Until then, the throttle would seem unused and the reassignment stopped.
+            let is_known = |image: &_| moves.iter().all(|it| on_course(image, it).is_some());
+            let _ = timeout(METADATA_TIMEOUT, caller.broker.metadata.until(is_known)).await;
+        }
+        // Some moves may have started despite an error.
+        let (number, submitted_at) =
+            (self.next_number.fetch_add(1, Ordering::Relaxed), Instant::now());
+        let submission = Submission { number, title, drained, is_revert, submitted_at, moves };
+        let mut recent = self.recent.lock();
+        recent.insert(0, Arc::new(submission));
+        recent.truncate(MAX_KEPT);
+        started.map_err(|error| match error {
+            MigrationError::Client(error) => caller.redacted_failure(&error),
+            other => Failure::not_ready(other.to_string()),
+        })
+    }
+
+    /// Renders the status of all submissions, or of the drains of one node.
+    pub fn render(&self, context: &HttpRequestContext, only: Option<NodeId>) -> Markup {
+        let mut recent = self.recent.lock().clone();
+        recent.retain(|submission| only.is_none() || submission.drained == only);
+        html! { @for submission in &recent { (submission.render(context)) } }
+    }
+
+    fn find(&self, input: &FormInput) -> Option<Arc<Submission>> {
+        let number: u64 = input.text("number").parse().ok()?;
+        self.recent.lock().iter().find(|submission| submission.number == number).cloned()
+    }
+}
+
+/// Returns the moves that reach a goal, or explains why there are none.
+pub fn plan_moves(
+    caller: &HttpRequestContext,
+    migration: &ReplicaMigration,
+    cluster: &ClusterSnapshot,
+) -> Result<Vec<PlannedMove>, Failure> {
+    let plan = cluster.plan(&migration.goal, |_| false);
+    let checked = migration.check(cluster, &plan);
+    checked.map_err(|why| Failure::unprocessable(caller.visibility().redact(&why)))?;
+    Ok([plan.moves, plan.shrinking].concat())
+}
+
+/// Returns the partition of a move, if it has or is getting the planned replicas.
+fn on_course<'a>(image: &'a MetadataImage, planned: &PlannedMove) -> Option<&'a PartitionImage> {
+    let partition = image.topic(&planned.id.topic)?.partition(planned.id.partition)?;
+    partition.target_replicas().eq(planned.after.iter().copied()).then_some(partition)
+}
+
+impl Submission {
+    fn in_progress(&self, image: &MetadataImage) -> Vec<&PlannedMove> {
+        let is_moving = |it: &&_| on_course(image, it).is_some_and(PartitionImage::is_reassigning);
+        self.moves.iter().filter(is_moving).collect()
+    }
+
+    fn render(&self, context: &HttpRequestContext) -> Markup {
+        let image = context.broker.metadata.image_owned();
+        let (moving, all) = (self.in_progress(&image), count(self.moves.len(), "partition"));
+        let moved = self.moves.iter().filter(|it| on_course(&image, it).is_some()).count();
+        let (tone, status) = if !moving.is_empty() {
+            let elapsed = format_duration(self.submitted_at.elapsed());
+            (Tone::Info, format!("running for {elapsed}: {} of {all} to move", moving.len()))
+        } else if moved == self.moves.len() {
+            (Tone::Neutral, format!("finished: {all} reassigned"))
+        } else {
+            let why = "it was stopped, or they have changed since";
+            (Tone::Neutral, format!("the new replicas are in place for {moved} of {all}: {why}"))
+        };
+        let targets = moving.iter().flat_map(|planned| &planned.after);
+        let fenced: BTreeSet<&NodeId> = targets.filter(|id| !image.is_live(**id)).collect_btree();
+        let (input, number) = (FormInput::default(), self.number.to_string());
+        let form = |verb: &str, title: &str| {
+            let path = format!("/console/migrations/{verb}");
+            Form::new(&format!("{verb}-{number}"), title, &path, &input)
+                .hidden("number", &number)
+                .requires(context, ALTER_CLUSTER)
+        };
+        let body = html! {
+            p { (sentence(&status)) }
+            @for id in fenced { p.error.warning { "Waiting for broker " (id) ", which is fenced." } }
+            @if !moving.is_empty() {
+                @let form = form("stop", "Stop reassignment").danger().done("Reassignment stopped.");
+                @let text = "Partitions that are still being copied keep their old replicas.";
+                div { (form.text(text).dialog("Stop", ButtonStyle::Danger)) }
+            } @else if !self.moves.is_empty() && !self.is_revert {
+                @let form = form("undo", "Revert reassignment").done("Revert started.");
+                @let text = format!("This moves {all} back to the previous replicas.");
+                div { (form.text(&text).dialog("Revert", ButtonStyle::Secondary)) }
+            }
+        };
+        alert(tone, &context.visibility().redact(&self.title), &body)
+    }
+}
+
+/// Cancels the moves of a submission that are still in progress.
+pub async fn stop(
+    context: HttpRequestContext,
+    Extension(submissions): Extension<Arc<Submissions>>,
+    input: FormInput,
+) -> PageResult {
+    context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
+    let Some(submission) = submissions.find(&input) else { return Ok(redirect(REASSIGNMENTS)) };
+    let moving = submission.in_progress(&context.broker.metadata.image_owned());
+    if !moving.is_empty() {
+        let change = format!("reassignment stopped: {}", submission.title);
+        context.audit(RequestedApi::Http("/console/migrations/stop"), AclResource::Cluster, change);
+        let moving = moving.iter().map(|it| (it.id.topic.to_string(), it.id.partition));
+        context.cancel_reassignments(&Vec::from_iter(moving)).await?;
+    }
+    Ok(redirect(REASSIGNMENTS))
+}
+
+/// Moves the partitions of a submission back to their previous replicas.
+pub async fn revert(
+    context: HttpRequestContext,
+    Extension(submissions): Extension<Arc<Submissions>>,
+    input: FormInput,
+) -> PageResult {
+    context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
+    let image = context.broker.metadata.image_owned();
+    let ended = submissions.find(&input).filter(|it| it.in_progress(&image).is_empty());
+    let ended = ended.ok_or_else(|| {
+        Failure::not_found("this node does not know the reassignment, or it is still running")
+    })?;
+    let before = ended.moves.iter().map(|it| (it.id.clone(), it.before.clone()));
+    let goal = PlacementGoal::Replicas(before.collect_btree());
+    let revert = NewSubmission {
+        title: format!("Undo: {}", ended.title),
+        migration: ReplicaMigration { goal, may_shrink: false },
+        drained: ended.drained,
+        is_revert: true,
+    };
+    submissions.clone().submit(&context, revert, None).await?;
+    submissions.recent.lock().retain(|submission| submission.number != ended.number);
+    Ok(redirect(REASSIGNMENTS))
+}

@@ -1,0 +1,170 @@
+//! The replication throttle that the console sets for an operator's reassignments. This node
+//! removes it when none is left. If the node stops first, the throttle stays, and the page says so.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_admin::reassignment::{
+    ClusterSnapshot, PlannedMove, RATE_KEYS, REPLICA_LIST_KEYS, ReplicationThrottle, remove_limits,
+    set_rates,
+};
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::api::PeerPurpose;
+use milena_broker::os::{LogSuppressor, tasks};
+use milena_client::admin::{Admin, Resource};
+use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
+use milena_protocol::api::ApiKey;
+use milena_protocol::collect::CollectBTree;
+use milena_protocol::ids::NodeId;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+
+/// How often to check whether the throttle is still needed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The throttle set from this node's console, if any. Clones share it.
+#[derive(Clone, Default)]
+pub struct ConsoleThrottle(Arc<Mutex<Option<AppliedThrottle>>>);
+
+/// Exclusive access to the throttle, which does not expire meanwhile.
+pub struct LockedThrottle<'a> {
+    applied: OwnedMutexGuard<Option<AppliedThrottle>>,
+    caller: &'a HttpRequestContext,
+    /// Makes its changes as the caller.
+    pub admin: Admin,
+}
+
+/// A throttle is extended and removed as the user who set it.
+struct AppliedThrottle {
+    throttle: ReplicationThrottle,
+    owner: HttpRequestContext,
+    admin: Admin,
+}
+
+impl ConsoleThrottle {
+    pub async fn lock<'a>(
+        &self,
+        caller: &'a HttpRequestContext,
+    ) -> Result<LockedThrottle<'a>, Failure> {
+        let client = caller.client(PeerPurpose::HttpAdministration).await;
+        let admin = Admin::new(client.map_err(|error| caller.redacted_failure(&error))?);
+        Ok(LockedThrottle { applied: self.0.clone().lock_owned().await, caller, admin })
+    }
+
+    /// Removes the throttle once no reassignment is in progress.
+    async fn remove_when_idle(self) {
+        let mut failures = LogSuppressor::default();
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let mut applied = self.0.lock().await;
+            let Some(AppliedThrottle { throttle, owner, admin }) = &*applied else { return };
+            if owner.broker.metadata.image().reassignments().next().is_some() {
+                continue;
+            }
+            match throttle.restore(admin).await {
+                Ok(()) => {
+                    *applied = None;
+                    return;
+                }
+                Err(error) if failures.is_news() => {
+                    tracing::warn!(%error, "cannot remove the reassignment throttle yet");
+                }
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+impl LockedThrottle<'_> {
+    /// Sets the bytes per second that each broker sends and receives for reassignments. A throttle
+    /// that someone else has set is updated, and left for them to remove.
+    pub async fn set_rate(&mut self, rate: i64) -> Result<(), Failure> {
+        let (caller, admin) = (self.caller, &self.admin);
+        let failure = |error| caller.redacted_failure(&error);
+        if let Some(applied) = &mut *self.applied {
+            return applied.throttle.change_rate(admin, rate).await.map_err(failure);
+        }
+        let image = caller.broker.metadata.image_owned();
+        if !broker_rates(&image).is_empty() {
+            for node in caller.live_brokers() {
+                set_rates(admin, node, rate).await.map_err(failure)?;
+            }
+            return Ok(());
+        }
+        let throttle = ReplicationThrottle::new(rate);
+        let mut new = AppliedThrottle { throttle, owner: caller.clone(), admin: admin.clone() };
+        let cluster = ClusterSnapshot::of(&image);
+        if let Err(failure) = new.extend(caller, &cluster.ongoing_moves(), &cluster).await {
+            // What was set before the failure would stay.
+            let _ = new.throttle.restore(admin).await;
+            return Err(failure);
+        }
+        *self.applied = Some(new);
+        let shared = ConsoleThrottle(OwnedMutexGuard::mutex(&self.applied).clone());
+        tasks::spawn(shared.remove_when_idle());
+        Ok(())
+    }
+
+    /// Applies the throttle, if there is one, to moves that are about to start.
+    pub async fn extend(
+        &mut self,
+        moves: &[PlannedMove],
+        cluster: &ClusterSnapshot,
+    ) -> Result<(), Failure> {
+        let Some(applied) = &mut *self.applied else { return Ok(()) };
+        applied.extend(self.caller, moves, cluster).await
+    }
+
+    /// Removes the throttle, whoever has set it.
+    pub async fn remove(&mut self) -> Result<(), Failure> {
+        let (caller, admin) = (self.caller, &self.admin);
+        let failure = |error| caller.redacted_failure(&error);
+        if let Some(applied) = &*self.applied {
+            applied.throttle.restore(admin).await.map_err(failure)?;
+            *self.applied = None;
+            return Ok(());
+        }
+        let image = caller.broker.metadata.image_owned();
+        for node in broker_rates(&image).into_keys() {
+            remove_limits(admin, &Resource::Broker(node)).await.map_err(failure)?;
+        }
+        for name in image.topics().map(|topic| topic.name()) {
+            let is_set = |key| image.config_entry(ConfigResource::TOPIC, name, key).is_some();
+            if REPLICA_LIST_KEYS.into_iter().any(is_set) {
+                remove_limits(admin, &Resource::Topic(name.to_string())).await.map_err(failure)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl AppliedThrottle {
+    async fn extend(
+        &mut self,
+        caller: &HttpRequestContext,
+        moves: &[PlannedMove],
+        cluster: &ClusterSnapshot,
+    ) -> Result<(), Failure> {
+        // A throttle that has recorded a denied topic could never be removed from it.
+        for planned in moves {
+            let permission = (AclOperation::AlterConfigs, AclResource::Topic(&planned.id.topic));
+            self.owner.check(ApiKey::IncrementalAlterConfigs, permission).map_err(|denial| {
+                Failure::forbidden(caller.visibility().redact(&denial.into_body().message))
+            })?;
+        }
+        let applied = self.throttle.apply(&self.admin, moves, cluster).await;
+        applied.map_err(|error| caller.redacted_failure(&error))
+    }
+}
+
+/// Returns each broker's throttle in bytes per second: the lower of its send and receive rates.
+pub fn broker_rates(image: &MetadataImage) -> BTreeMap<NodeId, i64> {
+    let rate = |node: NodeId| {
+        let overrides = image.config(&ConfigResource::broker(node.to_string().into()))?;
+        RATE_KEYS.iter().filter_map(|key| overrides.get(*key)?.parse::<i64>().ok()).min()
+    };
+    image.brokers().filter_map(|broker| Some((broker.id, rate(broker.id)?))).collect_btree()
+}
