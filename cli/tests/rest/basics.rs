@@ -5,6 +5,8 @@ use std::io::{BufRead, BufReader, Write};
 use milena_harness::rest_client::Rest;
 use serde_json::json;
 
+use crate::fixture::{post, resource};
+
 /// Scripts written for Confluent's REST API rely on these routes.
 #[test]
 fn topics_are_made_described_grown_and_deleted() {
@@ -13,26 +15,26 @@ fn topics_are_made_described_grown_and_deleted() {
         "topic_name": "orders", "partitions_count": 2,
         "configs": [{ "name": "retention.ms", "value": "1000" }],
     });
-    let (status, made) = rest.json("POST", &rest.at("/topics"), &new.to_string());
+    let (status, made) = post(&rest, "/topics", &new);
     assert_eq!((status, &made["kind"]), (201, &json!("KafkaTopic")), "{made}");
     assert_eq!(made["partitions_count"], 2);
-    let (status, again) = rest.json("POST", &rest.at("/topics"), &new.to_string());
+    let (status, again) = post(&rest, "/topics", &new);
     assert_eq!((status, &again["error_code"]), (400, &json!(40002)));
-    let (_, list) = rest.get(&rest.at("/topics"));
+    let list = resource(&rest, "/topics");
     assert_eq!(list["kind"], "KafkaTopicList");
     assert_eq!(list["data"][0]["topic_name"], "orders");
-    let (_, config) = rest.get(&rest.at("/topics/orders/configs/retention.ms"));
+    let config = resource(&rest, "/topics/orders/configs/retention.ms");
     assert_eq!(config["value"], "1000");
     assert_eq!(config["source"], "DYNAMIC_TOPIC_CONFIG");
     let alter = json!({ "data": [{ "name": "retention.ms", "operation": "DELETE" }] });
     let path = rest.at("/topics/orders/configs:alter");
     assert_eq!(rest.json("POST", &path, &alter.to_string()).0, 204);
-    let (_, config) = rest.get(&rest.at("/topics/orders/configs/retention.ms"));
+    let config = resource(&rest, "/topics/orders/configs/retention.ms");
     assert_eq!(config["is_default"], true);
     let (status, grown) =
         rest.json("PATCH", &rest.at("/topics/orders"), r#"{"partitions_count":5}"#);
     assert_eq!((status, &grown["partitions_count"]), (200, &json!(5)));
-    let (_, partitions) = rest.get(&rest.at("/topics/orders/partitions"));
+    let partitions = resource(&rest, "/topics/orders/partitions");
     assert_eq!(partitions["data"].as_array().map(Vec::len), Some(5));
     assert_eq!(rest.call("DELETE", &rest.at("/topics/orders"), "").status, 204);
     let (status, gone) = rest.get(&rest.at("/topics/orders"));
@@ -48,7 +50,7 @@ fn records_go_in_and_come_out() {
         "value": { "type": "JSON", "data": { "n": 1 } },
         "headers": [{ "name": "h", "value": "aGVhZGVy" }],
     });
-    let (status, report) = rest.json("POST", &rest.at("/topics/t/records"), &record.to_string());
+    let (status, report) = post(&rest, "/topics/t/records", &record);
     assert_eq!((status, &report["offset"]), (200, &json!(0)), "{report}");
     let two = format!("{record}{record}");
     let reports = rest.call("POST", &rest.at("/topics/t/records"), &two);
@@ -62,7 +64,7 @@ fn records_go_in_and_come_out() {
     assert_eq!(page["next_offset"], 2);
     let (status, _) = rest.get(&rest.at("/topics/t/partitions/0/records?offset=99"));
     assert_eq!(status, 400);
-    let (status, _) = rest.json("POST", &rest.at("/topics/none/records"), &record.to_string());
+    let (status, _) = post(&rest, "/topics/none/records", &record);
     assert_eq!(status, 404);
 }
 

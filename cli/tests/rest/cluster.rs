@@ -2,35 +2,19 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use milena_harness::milena;
-use milena_harness::process::broker::{create_replicated, until};
-use milena_harness::process::cluster::{Cluster, Node, topic, voters};
-use milena_harness::rest_client::{Reply, call, cluster_path};
-use milena_protocol::error_code::ErrorCode;
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::{Cluster, Node, voters};
+use milena_harness::rest_client::{call, cluster_path};
 use serde_json::{Value, json};
 
-const HTTP: &str = "http.listeners=http://127.0.0.1:0";
+use crate::fixture::{
+    HTTP, assert_response, create_topic, each, get, request, run_command, text, three_nodes,
+};
+
 /// The finding that names the brokers behind under-replicated partitions.
 const OUT_OF_SYNC: &str = "brokers out of sync";
-
-fn ask(node: &Node, method: &str, path: &str, body: &Value) -> Reply {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    call(node, method, &format!("{}{path}", cluster_path(node)), &body)
-}
-
-fn get(node: &Node, path: &str) -> Value {
-    let response = ask(node, "GET", path, &Value::Null);
-    assert_eq!(response.status, 200, "{path}: {}", response.body);
-    response.json()
-}
-
-/// Collects a field of every item in a list.
-fn each(list: &Value, field: &str) -> Vec<Value> {
-    list.as_array().expect("a list").iter().map(|item| item[field].clone()).collect()
-}
 
 fn in_state(node: &Node, state: &str) -> usize {
     let list = get(node, &format!("/topics/-/partitions?state={state}"));
@@ -41,24 +25,6 @@ fn kinds(health: &Value) -> Vec<Value> {
     each(&health["findings"], "kind")
 }
 
-/// Creates a topic, and waits until every node knows it.
-fn make(
-    cluster: &Cluster,
-    name: &str,
-    (partitions, replicas): (i32, i16),
-    configs: &[(&str, &str)],
-) {
-    let mut connection = cluster.connect();
-    until("a topic", || {
-        let code = create_replicated(&mut connection, name, partitions, replicas, configs);
-        code == ErrorCode::NONE || code == ErrorCode::TOPIC_ALREADY_EXISTS
-    });
-    for node in cluster.up() {
-        let mut connection = node.connect();
-        until("the topic is known", || topic(&mut connection, name).error_code.is_none());
-    }
-}
-
 fn metric(node: &Node, name: &str) -> i64 {
     let page = call(node, "GET", "/metrics", "").body;
     let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -66,10 +32,8 @@ fn metric(node: &Node, name: &str) -> i64 {
 }
 
 /// Returns the output of `milena cluster health --json`, and whether the command succeeded.
-fn health_by_command(node: &Node, more: &[&str]) -> (Value, bool) {
-    let address = &node.process().address;
-    let command = ["cluster", "health", "--json", "-b", address];
-    let output = Command::new(milena()).args(command).args(more).output().expect("it runs");
+fn health_by_command(node: &Node, options: &str) -> (Value, bool) {
+    let output = run_command(&node.process().address, &format!("cluster health --json{options}"));
     (serde_json::from_slice(&output.stdout).expect("JSON"), output.status.success())
 }
 
@@ -77,8 +41,7 @@ fn health_by_command(node: &Node, more: &[&str]) -> (Value, bool) {
 /// report a healthy cluster.
 #[test]
 fn every_node_reports_the_quorum() {
-    let mut cluster = Cluster::start(3, &[HTTP]);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = three_nodes();
     let leader = cluster.controller();
     for node in &cluster.nodes {
         let quorum = get(node, "/quorum");
@@ -110,7 +73,7 @@ fn every_node_reports_the_quorum() {
         let output = get(node, "/health");
         let silent = kinds(&output).contains(&json!("brokers that do not answer"));
         assert!(output["healthy"] == false && silent, "{output}");
-        let (output, is_content) = health_by_command(node, &[]);
+        let (output, is_content) = health_by_command(node, "");
         assert!(!is_content && !kinds(&output).is_empty(), "{output}");
         assert!(requested_at.elapsed() < Duration::from_secs(15), "{:?}", requested_at.elapsed());
         until("the missing quorum is a finding", || {
@@ -121,18 +84,16 @@ fn every_node_reports_the_quorum() {
 
 #[test]
 fn a_dead_broker_is_seen_everywhere() {
-    let mut cluster = Cluster::start(3, &[HTTP]);
-    cluster.until_live(&[1, 2, 3]);
-    make(&cluster, "all", (1, 3), &[("min.insync.replicas", "2")]);
-    make(&cluster, "pair", (1, 2), &[("min.insync.replicas", "2")]);
+    let mut cluster = three_nodes();
+    create_topic(&cluster, "all", (1, 3), &[("min.insync.replicas", "2")]);
+    create_topic(&cluster, "pair", (1, 2), &[("min.insync.replicas", "2")]);
     until("no finding is left", || {
         let mut reported = cluster.nodes.iter().map(|node| get(node, "/health"));
         reported.all(|it| it["healthy"] == true && each(&it["hints"], "which") == [json!(["pair"])])
     });
-    let formed = ["--brokers", "3", "--voters", "3"];
-    let (reported, is_content) = health_by_command(&cluster.nodes[0], &formed);
+    let (reported, is_content) = health_by_command(&cluster.nodes[0], " --brokers 3 --voters 3");
     assert!(is_content && reported["brokers"] == 3 && reported["voters"] == 3, "{reported}");
-    let (reported, is_content) = health_by_command(&cluster.nodes[0], &["--voters", "5"]);
+    let (reported, is_content) = health_by_command(&cluster.nodes[0], " --voters 5");
     assert!(!is_content && kinds(&reported) == ["missing voters"], "{reported}");
     let pair = get(&cluster.nodes[0], "/topics/pair/partitions/0");
     let dead = pair["assigned_replicas"][1].as_i64().expect("a broker");
@@ -150,7 +111,7 @@ fn a_dead_broker_is_seen_everywhere() {
             kinds == wanted
         });
         let reported = get(node, "/health");
-        let (by_command, is_content) = health_by_command(node, &[]);
+        let (by_command, is_content) = health_by_command(node, "");
         let findings = by_command["findings"].as_array().expect("a list");
         let mut of_node = reported["findings"].as_array().expect("a list").iter();
         // How long the broker has been fenced changes between the two requests.
@@ -186,7 +147,7 @@ fn a_dead_broker_is_seen_everywhere() {
         .sum();
     assert_eq!(low, 1, "only its leader counts it");
     let live = cluster.up().next().expect("a node").id;
-    let rejected = ask(cluster.node(live), "DELETE", &format!("/brokers/{live}"), &Value::Null);
+    let rejected = request(cluster.node(live), "DELETE", &format!("/brokers/{live}"), &Value::Null);
     assert_eq!(rejected.status, 400, "{}", rejected.body);
 
     // Without a majority, no metadata change is possible, and every node reports it.
@@ -198,11 +159,11 @@ fn a_dead_broker_is_seen_everywhere() {
     });
     // A leader that has lost its followers responds until it steps down.
     until("the quorum has no leader", || {
-        let response = ask(node, "GET", "/quorum", &Value::Null);
+        let response = request(node, "GET", "/quorum", &Value::Null);
         (response.status, &response.json()["error_code"]) == (503, &json!(50302))
     });
     let requested_at = Instant::now();
-    let (reported, _) = health_by_command(node, &[]);
+    let (reported, _) = health_by_command(node, "");
     assert!(kinds(&reported).contains(&json!("the metadata quorum")), "{reported}");
     assert!(requested_at.elapsed() < Duration::from_secs(20), "{:?}", requested_at.elapsed());
 }
@@ -212,28 +173,24 @@ fn a_dead_broker_is_seen_everywhere() {
 fn the_port_of_http_is_recognised() {
     let cluster = Cluster::alone(&[HTTP]);
     let address = cluster.nodes[0].process().http.as_deref().expect("it serves HTTP");
-    let command = ["cluster", "info", "-b", address];
-    let output = Command::new(milena()).args(command).output().expect("it runs");
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && text.contains("HTTP port"), "{text}");
+    let output = run_command(address, "cluster info");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("HTTP port"), "{error}");
 }
 
 /// Also checks that a stuck reassignment can be cancelled.
 #[test]
 fn replicas_are_moved_over_http() {
-    let mut cluster = Cluster::start(3, &[HTTP]);
-    cluster.until_live(&[1, 2, 3]);
-    make(&cluster, "moved", (1, 2), &[]);
+    let mut cluster = three_nodes();
+    create_topic(&cluster, "moved", (1, 2), &[]);
     let path = "/topics/moved/partitions/0";
     let reassignment = format!("{path}/reassignment");
     let assigned = |node: &Node| get(node, path)["assigned_replicas"].clone();
     let node = &cluster.nodes[0];
-    let before = assigned(node);
-    let ids = |list: &Value| each_number(list);
-    let others = [1, 2, 3].into_iter().filter(|id| !ids(&before).contains(id));
-    let third = others.collect::<Vec<_>>()[0];
-    let target = json!([ids(&before)[0], third]);
-    let response = ask(node, "PUT", &reassignment, &json!({ "replicas": target }));
+    let before: Vec<i32> = serde_json::from_value(assigned(node)).expect("broker ids");
+    let third = (1..=3).find(|id| !before.contains(id)).expect("another broker");
+    let target = json!([before[0], third]);
+    let response = request(node, "PUT", &reassignment, &json!({ "replicas": target }));
     assert_eq!(response.status, 204, "{}", response.body);
     until("the reassignment is complete", || {
         cluster.nodes.iter().all(|node| assigned(node) == target)
@@ -241,16 +198,16 @@ fn replicas_are_moved_over_http() {
     until("no reassignment is left", || {
         cluster.nodes.iter().all(|node| in_state(node, "reassigning") == 0)
     });
-    assert_eq!(ask(node, "DELETE", &reassignment, &Value::Null).status, 404);
+    assert_eq!(request(node, "DELETE", &reassignment, &Value::Null).status, 404);
 
     // A reassignment to a dead broker does not end until it is cancelled.
-    let gone = ids(&before)[1];
+    let gone = before[1];
     cluster.node(gone).kill();
     let up: Vec<i32> = cluster.up().map(|node| node.id).collect();
     cluster.until_live(&up);
     let node = cluster.up().next().expect("a node");
-    let back = json!({ "replicas": [ids(&before)[0], gone] });
-    until("it begins", || ask(node, "PUT", &reassignment, &back).status == 204);
+    let back = json!({ "replicas": [before[0], gone] });
+    until("it begins", || request(node, "PUT", &reassignment, &back).status == 204);
     for node in cluster.up() {
         until("the state is reported", || in_state(node, "reassigning") == 1);
         assert_eq!(
@@ -265,7 +222,7 @@ fn replicas_are_moved_over_http() {
         let replica = get(node, &format!("{path}/replicas/{gone}"));
         assert_eq!((&replica["is_adding"], &replica["is_offline"]), (&json!(true), &json!(true)));
     }
-    assert_eq!(ask(node, "DELETE", &reassignment, &Value::Null).status, 204);
+    assert_eq!(request(node, "DELETE", &reassignment, &Value::Null).status, 204);
     until("the replicas are back", || cluster.up().all(|node| assigned(node) == target));
 }
 
@@ -273,20 +230,21 @@ fn replicas_are_moved_over_http() {
 fn the_balancer_is_inspected_and_commanded_over_http() {
     let settings = [HTTP, "milena.balance.disk.limit.percent=100", "milena.initial.version=0"];
     let mut cluster = Cluster::alone(&settings);
-    make(&cluster, "orders", (4, 1), &[]);
+    create_topic(&cluster, "orders", (4, 1), &[]);
     cluster.grow(1, &settings);
     let node = &cluster.nodes[1];
     let plan = get(node, "/balance");
     assert_eq!(each(&plan["moves"], "reason"), ["replica count"; 2], "{plan}");
     let page = call(node, "GET", "/console/cluster/balance", "").body;
     assert!(page.contains("Balance now") && page.contains("replica count"), "{page}");
-    let rejected = ask(node, "PUT", "/balance", &json!({"is_running": true}));
+    let rejected = request(node, "PUT", "/balance", &json!({"is_running": true}));
     assert!(rejected.body.contains("milena.version=3"), "{}", rejected.body);
 
-    let upgrade = ["cluster", "features", "upgrade", "milena.version=3", "-b", &node.address()];
-    assert!(Command::new(milena()).args(upgrade).output().unwrap().status.success());
+    assert!(
+        run_command(&node.address(), "cluster features upgrade milena.version=3").status.success()
+    );
     let succeeds =
-        |method, path, body: Value| assert_eq!(ask(node, method, path, &body).status, 204);
+        |method, path, body: Value| assert_eq!(request(node, method, path, &body).status, 204);
     let replicas =
         |index: usize| get(node, "/balance")["brokers"][index]["now"]["replicas"].clone();
     succeeds("PUT", "/topics/orders/pin", json!({"is_pinned": true}));
@@ -296,12 +254,7 @@ fn the_balancer_is_inspected_and_commanded_over_http() {
     until("the cluster is balanced", || replicas(1) == 2);
     succeeds("PUT", "/brokers/2/drain", json!({}));
     until("the broker is empty", || replicas(1) == 0);
-    assert_eq!(ask(node, "PUT", "/brokers/9/drain", &json!({})).status, 404);
-}
-
-fn each_number(list: &Value) -> Vec<i32> {
-    let numbers = list.as_array().expect("a list").iter();
-    numbers.map(|one| one.as_i64().expect("a number") as i32).collect()
+    assert_eq!(request(node, "PUT", "/brokers/9/drain", &json!({})).status, 404);
 }
 
 /// Nodes can be removed and made voters over HTTP.
@@ -313,27 +266,27 @@ fn voters_and_brokers_go_over_http() {
     cluster.until_voters(&[1, 2, 3]);
     let node = &cluster.nodes[1];
     let third = json!({ "node_id": 3 });
-    let response = ask(node, "POST", "/quorum/voters:remove", &third);
+    let response = request(node, "POST", "/quorum/voters:remove", &third);
     assert_eq!(response.status, 200, "{}", response.body);
     assert_eq!(each(&response.json()["voters"], "node_id"), [1, 2]);
     let mut connection = cluster.connect();
     until("it observes", || each(&get(node, "/quorum")["observers"], "node_id") == [3]);
     // Like a client that retries because the first response was lost.
-    assert_eq!(ask(node, "POST", "/quorum/voters:remove", &third).status, 200);
+    assert_eq!(request(node, "POST", "/quorum/voters:remove", &third).status, 200);
     until("it votes again", || {
-        let response = ask(node, "POST", "/quorum/voters:add", &third);
+        let response = request(node, "POST", "/quorum/voters:add", &third);
         response.status == 200 && voters(&mut connection) == [1, 2, 3]
     });
     let elsewhere = json!({ "node_id": 3, "address": "127.0.0.1:1" });
-    assert_eq!(ask(node, "POST", "/quorum/voters:add", &elsewhere).status, 400);
+    assert_eq!(request(node, "POST", "/quorum/voters:add", &elsewhere).status, 400);
     let unknown = json!({ "node_id": 9 });
-    assert_eq!(ask(node, "POST", "/quorum/voters:remove", &unknown).status, 404);
-    assert_eq!(ask(node, "POST", "/quorum/voters:remove", &third).status, 200);
+    assert_eq!(request(node, "POST", "/quorum/voters:remove", &unknown).status, 404);
+    assert_eq!(request(node, "POST", "/quorum/voters:remove", &third).status, 200);
     cluster.node(3).kill();
     cluster.until_live(&[1, 2]);
     let node = &cluster.nodes[1];
     until("the broker is removed", || {
-        let response = ask(node, "DELETE", "/brokers/3", &Value::Null);
+        let response = request(node, "DELETE", "/brokers/3", &Value::Null);
         [204, 404].contains(&response.status)
     });
     for node in cluster.up() {
@@ -364,13 +317,10 @@ fn first_event(node: &Node, path: &str) -> Vec<String> {
 
 #[test]
 fn every_node_writes_and_reads_every_partition() {
-    let mut cluster = Cluster::start(3, &[HTTP]);
-    cluster.until_live(&[1, 2, 3]);
-    make(&cluster, "spread", (3, 1), &[]);
-    let record = |partition: i32, data: &str| {
-        let value = json!({ "type": "STRING", "data": data });
-        json!({ "partition_id": partition, "value": value })
-    };
+    let mut cluster = three_nodes();
+    create_topic(&cluster, "spread", (3, 1), &[]);
+    let record =
+        |partition: i32, data: &str| json!({ "partition_id": partition, "value": text(data) });
     let mut expected = Vec::new();
     for node in &cluster.nodes {
         let data: Vec<String> = (0..4).map(|count| format!("{}-{count}", node.id)).collect();
@@ -384,7 +334,7 @@ fn every_node_writes_and_reads_every_partition() {
             entry
         };
         let batch = json!({ "entries": (0..3).map(entry).collect::<Vec<_>>() });
-        let report = ask(node, "POST", "/topics/spread/records:batch", &batch).json();
+        let report = request(node, "POST", "/topics/spread/records:batch", &batch).json();
         assert_eq!(each(&report["successes"], "partition_id"), [0, 1, 2], "{report}");
         expected.push("batch".to_owned());
     }
@@ -408,17 +358,15 @@ fn every_node_writes_and_reads_every_partition() {
         let said = report[0]["message"].as_str().expect("why");
         assert!(said.contains(&format!("broker {lost}")), "{said}");
         let path = "/topics/spread/partitions/0/records";
-        let response = ask(node, "GET", path, &Value::Null);
-        assert_eq!(response.status, 503, "{}", response.body);
-        assert!(response.body.contains(&format!("broker {lost}")), "{}", response.body);
+        let response = request(node, "GET", path, &Value::Null);
+        assert_response(&response, 503, &format!("broker {lost}"));
     }
 }
 
 #[test]
 fn every_node_shows_and_changes_the_settings_of_every_broker() {
     const KEY: &str = "log.retention.ms";
-    let cluster = Cluster::start(3, &[HTTP]);
-    cluster.until_live(&[1, 2, 3]);
+    let cluster = three_nodes();
     for node in &cluster.nodes {
         for id in 1..=3 {
             let own = get(node, &format!("/brokers/{id}/configs/node.id"));
@@ -430,7 +378,7 @@ fn every_node_shows_and_changes_the_settings_of_every_broker() {
         assert_eq!(ids, [1, 2, 3]);
         let (other, value) = (node.id % 3 + 1, (node.id * 1_000_000).to_string());
         let path = format!("/brokers/{other}/configs/{KEY}");
-        let response = ask(node, "PUT", &path, &json!({ "value": value }));
+        let response = request(node, "PUT", &path, &json!({ "value": value }));
         assert_eq!(response.status, 204, "{}", response.body);
         for node in &cluster.nodes {
             until("the setting holds", || get(node, &path)["value"] == value);

@@ -4,28 +4,21 @@ use std::collections::BTreeMap;
 
 use milena_harness::group_client;
 use milena_harness::process::broker::{batch, create_replicated, now_ms, produce, until};
-use milena_harness::process::cluster::{Cluster, Node, topic};
+use milena_harness::process::cluster::{Cluster, Node};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_protocol::error_code::ErrorCode;
-use serde_json::{Value, json};
+use serde_json::json;
+
+use crate::fixture::{HTTP, create_topic, get, leader};
 
 /// Each node coordinates some groups, and no partition has two replicas.
-const SETTINGS: [&str; 3] = [
-    "http.listeners=http://127.0.0.1:0",
-    "offsets.topic.num.partitions=3",
-    "offsets.topic.replication.factor=1",
-];
+const SETTINGS: [&str; 3] =
+    [HTTP, "offsets.topic.num.partitions=3", "offsets.topic.replication.factor=1"];
 const GROUPS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// Returns the path of the group list.
 fn groups_path(node: &Node) -> String {
     format!("{}/consumer-groups", cluster_path(node))
-}
-
-fn get(node: &Node, path: &str) -> Value {
-    let response = call(node, "GET", &format!("{}{path}", groups_path(node)), "");
-    assert_eq!(response.status, 200, "{path}: {}", response.body);
-    response.json()
 }
 
 /// Returns the groups that a node lists, with their coordinators, and the missing coordinators.
@@ -46,18 +39,8 @@ fn listed(node: &Node) -> (BTreeMap<String, i32>, Option<String>) {
 fn cluster() -> Cluster {
     let cluster = Cluster::start(3, &SETTINGS);
     cluster.until_live(&[1, 2, 3]);
-    let mut connection = cluster.connect();
-    until("a topic", || {
-        let code = create_replicated(&mut connection, "read", 1, 1, &[]);
-        code == ErrorCode::NONE || code == ErrorCode::TOPIC_ALREADY_EXISTS
-    });
-    for node in &cluster.nodes {
-        let mut connection = node.connect();
-        until("the topic is known", || topic(&mut connection, "read").error_code.is_none());
-    }
-    let leader = topic(&mut connection, "read").partitions[0].leader_id.0;
-    let leader = cluster.nodes.iter().find(|node| node.id == leader).expect("a node");
-    produce(&mut leader.connect(), "read", batch(&[now_ms(); 10]), -1);
+    create_topic(&cluster, "read", (1, 1), &[]);
+    produce(&mut leader(&cluster, "read").connect(), "read", batch(&[now_ms(); 10]), -1);
     let body = json!({ "topic_name": "read", "to": { "type": "OFFSET", "offset": 4 } });
     for (group, node) in GROUPS.iter().zip(cluster.nodes.iter().cycle()) {
         let path = format!("{}/{group}/offsets:alter", groups_path(node));
@@ -79,13 +62,16 @@ fn every_node_reports_every_group() {
     for node in &cluster.nodes {
         assert_eq!(listed(node), (groups.clone(), None));
         for group in GROUPS {
-            assert_eq!(get(node, &format!("/{group}"))["state"], "EMPTY");
-            assert_eq!(get(node, &format!("/{group}/consumers"))["data"], json!([]));
-            let lag = get(node, &format!("/{group}/lags/read/partitions/0"));
+            assert_eq!(get(node, &format!("/consumer-groups/{group}"))["state"], "EMPTY");
+            assert_eq!(
+                get(node, &format!("/consumer-groups/{group}/consumers"))["data"],
+                json!([])
+            );
+            let lag = get(node, &format!("/consumer-groups/{group}/lags/read/partitions/0"));
             let reported =
                 ["current_offset", "log_end_offset", "lag"].map(|field| lag[field].clone());
             assert_eq!(reported, [json!(4), json!(10), json!(6)], "{group} at node {}", node.id);
-            assert_eq!(get(node, &format!("/{group}/lag-summary"))["total_lag"], 6);
+            assert_eq!(get(node, &format!("/consumer-groups/{group}/lag-summary"))["total_lag"], 6);
         }
     }
 }

@@ -1,24 +1,19 @@
 //! `If-Match` on the routes that produce records.
 
-use milena_harness::process::broker::{create_replicated, until};
-use milena_harness::process::cluster::{Cluster, Node, topic};
-use milena_harness::rest_client::{Reply, call, call_as, cluster_path};
+use milena_harness::process::cluster::{Cluster, Node};
+use milena_harness::rest_client::{Reply, call_as, cluster_path};
+
+use crate::fixture::{HTTP, create_topic, get};
 
 const RECORD: &str = r#"{"value":{"type":"STRING","data":"v"}}"#;
 
 /// Starts a cluster with the conditional topics `t` and `wide`, and the topic `plain`.
 fn cluster(nodes: usize) -> Cluster {
-    let cluster = Cluster::start(nodes, &["http.listeners=http://127.0.0.1:0"]);
+    let cluster = Cluster::start(nodes, &[HTTP]);
     let conditional = [("milena.conditional.append", "optional")];
-    for (name, partitions, configs) in
-        [("t", 1, &conditional[..]), ("wide", 2, &conditional), ("plain", 1, &[])]
-    {
-        let code = create_replicated(&mut cluster.connect(), name, partitions, 1, configs);
-        assert!(code.is_none(), "{code}");
-        for node in cluster.up() {
-            until("the topic is known", || topic(&mut node.connect(), name).error_code.is_none());
-        }
-    }
+    create_topic(&cluster, "t", (1, 1), &conditional);
+    create_topic(&cluster, "wide", (2, 1), &conditional);
+    create_topic(&cluster, "plain", (1, 1), &[]);
     cluster
 }
 
@@ -67,7 +62,6 @@ fn a_request_that_cannot_be_conditional_stores_nothing() {
     ] {
         let response = post(node, &format!("{name}/records"), if_match, body);
         assert_eq!(response.status, status, "{name}, {if_match}: {}", response.body);
-        let path = format!("{}/topics/{name}/partitions/0/offset", cluster_path(node));
-        assert_eq!(call(node, "GET", &path, "").json()["latest_offset"], 0);
+        assert_eq!(get(node, &format!("/topics/{name}/partitions/0/offset"))["latest_offset"], 0);
     }
 }

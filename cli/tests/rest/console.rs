@@ -6,7 +6,9 @@ use milena_harness::group_client::{
 };
 use milena_harness::process::broker::{batch, now_ms, produce, until};
 use milena_harness::rest_client::Rest;
-use serde_json::json;
+use serde_json::{Value, json};
+
+use crate::fixture::{assert_response, post, produce_json, resource, start};
 
 /// User-supplied text that would become markup if it were not escaped.
 const MARKUP: &str = "<b onclick=\"x\">&'";
@@ -20,24 +22,21 @@ fn page(rest: &Rest, path: &str) -> String {
     response.body
 }
 
+#[track_caller]
 fn submit(rest: &Rest, path: &str, fields: &str) {
-    let response = rest.submit_from("same-origin", path, fields);
-    assert_eq!(response.status, 303, "{path}: {}", response.body);
+    assert_response(&rest.submit(path, fields), 303, "");
 }
 
 /// Every page renders, and escapes names and records.
 #[test]
 fn every_page_shows_names_and_records_as_text() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("orders", 3);
+    let rest = start("orders", 3);
     let record = json!({
         "partition_id": 0,
         "key": { "type": "STRING", "data": MARKUP },
         "value": { "type": "JSON", "data": { "id": 7, "text": MARKUP } },
     });
-    let (status, report) =
-        rest.json("POST", &rest.at("/topics/orders/records"), &record.to_string());
-    assert_eq!(status, 200, "{report}");
+    produce_json(&rest, "orders", &record);
     commit_without_membership(&mut rest.process.connect(), MARKUP, ("orders", 0, 0));
     // The list leaves out the groups of a coordinator that is slow to respond.
     until("the group is listed", || page(&rest, "/console/groups").contains("&lt;b onclick="));
@@ -88,18 +87,17 @@ async fn programs_are_named() {
 /// Dead-letter records can be sent back without writing a program for it.
 #[test]
 fn dead_letters_are_sent_back() {
-    let rest = Rest::start();
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     rest.create("dlq", 1);
     let origin = json!({"name": "__dlq.errors.topic", "value": "b3JkZXJz"});
     let record = json!({"headers": [origin], "value": {"type": "STRING", "data": "tea"}});
-    rest.json("POST", &rest.at("/topics/dlq/records"), &record.to_string());
+    post(&rest, "/topics/dlq/records", &record);
     let path = "/console/topics/dlq/dead-letters";
     assert!(page(&rest, "/console/topics/dlq/records").contains(path));
     assert!(page(&rest, path).contains("tea"));
-    let sent = rest.submit_from("same-origin", path, "origin=&search=");
+    let sent = rest.submit(path, "origin=&search=");
     assert!(sent.body.contains("1 record sent back"), "{}", sent.body);
-    let (_, records) = rest.get(&rest.at("/topics/orders/partitions/0/records"));
+    let records = resource(&rest, "/topics/orders/partitions/0/records");
     assert_eq!(records["data"][0]["value"]["data"], "tea");
     assert!(page(&rest, path).contains("No pending dead letters"));
 }
@@ -115,17 +113,17 @@ fn forms_change_topics_and_only_own_pages_send_them() {
     submit(&rest, "/console/topics/orders/partitions", "count=3");
     submit(&rest, "/console/topics/orders/settings", "name=retention.ms&value=1s&confirm.value=1s");
     submit(&rest, "/console/topics/orders/records", "partition=2&key=k&value=v");
-    let (_, topic) = rest.get(&rest.at("/topics/orders"));
+    let topic = resource(&rest, "/topics/orders");
     assert_eq!(topic["partitions_count"], 3);
-    let (_, setting) = rest.get(&rest.at("/topics/orders/configs/retention.ms"));
+    let setting = resource(&rest, "/topics/orders/configs/retention.ms");
     assert_eq!(setting["value"], "1000");
-    let (_, records) = rest.get(&rest.at("/topics/orders/partitions/2/records"));
+    let records = resource(&rest, "/topics/orders/partitions/2/records");
     assert_eq!(records["data"][0]["value"]["data"], "v");
     submit(&rest, "/console/topics/orders/settings", "name=retention.ms&reset=yes");
-    let (_, setting) = rest.get(&rest.at("/topics/orders/configs/retention.ms"));
+    let setting = resource(&rest, "/topics/orders/configs/retention.ms");
     assert_eq!(setting["is_default"], true);
 
-    let wrong = rest.submit_from("same-origin", "/console/topics/orders/delete", "name=order");
+    let wrong = rest.submit("/console/topics/orders/delete", "name=order");
     assert_eq!(wrong.status, 400, "{}", wrong.body);
     assert_eq!(rest.get(&rest.at("/topics/orders")).0, 200);
     submit(&rest, "/console/topics/orders/delete", "name=orders");
@@ -135,8 +133,7 @@ fn forms_change_topics_and_only_own_pages_send_them() {
 /// A hanging transaction can be aborted from the console.
 #[test]
 fn an_open_transaction_is_aborted() {
-    let rest = Rest::start();
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     let mut connection = rest.process.connect();
     write_in_open_transaction(&mut connection, "billing", "orders", 0);
     let path = "/console/transactions";
@@ -145,62 +142,52 @@ fn an_open_transaction_is_aborted() {
     let after = page(&rest, path);
     assert!(!after.contains("Ongoing") && !after.contains("Prepare"), "it did not wait: {after}");
     // As `milena txn abort` does, it rejects an unknown id, which fencing would create.
-    assert_eq!(rest.submit_from("same-origin", path, "id=misspelt").status, 404);
+    assert_eq!(rest.submit(path, "id=misspelt").status, 404);
     assert!(!page(&rest, path).contains("misspelt"));
+}
+
+/// Starts a node whose group `readers` has read 8 of the 10 records in `orders`.
+fn start_with_readers(partitions: i32) -> Rest {
+    let rest = start("orders", partitions);
+    let mut connection = rest.process.connect();
+    produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
+    commit_without_membership(&mut connection, "readers", ("orders", 0, 8));
+    rest
+}
+
+fn committed(rest: &Rest) -> Value {
+    resource(rest, "/consumer-groups/readers/lags/orders/partitions/0")["current_offset"].take()
 }
 
 /// The preview must not perform the reset.
 #[test]
 fn offsets_are_reset_after_a_preview() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("orders", 1);
-    let mut connection = rest.process.connect();
-    produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
-    commit_without_membership(&mut connection, "readers", ("orders", 0, 8));
+    let rest = start_with_readers(1);
     let path = "/console/groups/readers/offsets";
-    let preview = rest.submit_from("same-origin", path, "topic=orders&to=OFFSET&at=3");
-    assert_eq!(preview.status, 200, "{}", preview.body);
-    assert!(preview.body.contains("Reprocesses 5"), "{}", preview.body);
-    let committed = || {
-        let path = rest.at("/consumer-groups/readers/lags/orders/partitions/0");
-        rest.get(&path).1["current_offset"].clone()
-    };
-    assert_eq!(committed(), 8);
+    let preview = rest.submit(path, "topic=orders&to=OFFSET&at=3");
+    assert_response(&preview, 200, "Reprocesses 5");
+    assert_eq!(committed(&rest), 8);
     submit(&rest, path, "topic=orders&to=OFFSET&at=3&confirmed=yes");
-    assert_eq!(committed(), 3);
+    assert_eq!(committed(&rest), 3);
 }
 
 #[test]
 fn a_reset_uses_or_rejects_a_typed_offset_and_changes_only_its_partition() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("orders", 2);
-    let mut connection = rest.process.connect();
-    produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
-    commit_without_membership(&mut connection, "readers", ("orders", 0, 8));
+    let rest = start_with_readers(2);
     let path = "/console/groups/readers/offsets";
-    let committed = || {
-        let path = rest.at("/consumer-groups/readers/lags/orders/partitions/0");
-        rest.get(&path).1["current_offset"].clone()
-    };
-    let rejected =
-        rest.submit_from("same-origin", path, "topic=orders&to=EARLIEST&at=3&confirmed=yes");
-    assert_eq!(rejected.status, 400, "{}", rejected.body);
-    assert!(rejected.body.contains(r#"name="at" value="3""#), "{}", rejected.body);
+    let rejected = rest.submit(path, "topic=orders&to=EARLIEST&at=3&confirmed=yes");
+    assert_response(&rejected, 400, r#"name="at" value="3""#);
     let edited = "topic=orders&at=3&previewed=other&confirmed=yes";
-    assert_eq!(rest.submit_from("same-origin", path, edited).status, 200);
+    assert_eq!(rest.submit(path, edited).status, 200);
     submit(&rest, path, "topic=orders&partition=1&to=EARLIEST&confirmed=yes");
-    assert_eq!(committed(), 8);
+    assert_eq!(committed(&rest), 8);
     submit(&rest, path, "topic=orders&partition=0&to=&at=3&confirmed=yes");
-    assert_eq!(committed(), 3);
+    assert_eq!(committed(&rest), 3);
 }
 
 #[test]
 fn a_classic_group_is_listed_with_its_lag_until_it_is_deleted() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("orders", 1);
-    let mut connection = rest.process.connect();
-    produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
-    commit_without_membership(&mut connection, "readers", ("orders", 0, 8));
+    let rest = start_with_readers(1);
     until("the group is listed as classic, with its lag", || {
         let list = page(&rest, "/console/groups");
         list.contains(r#"data-label="Type">classic<"#) && list.contains(r#"data-label="Lag">2<"#)

@@ -1,19 +1,14 @@
 //! The console of a cluster: partition reassignment, draining a node, and a node that hangs.
 
-use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::Authority;
-use milena_harness::milena;
-use milena_harness::process::broker::{create_replicated, large, produce_request, until};
+use milena_harness::process::broker::{large, produce_request, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
-use milena_harness::rest_client::{Reply, Rest, call, call_as, cluster_path};
+use milena_harness::rest_client::{Rest, call, cluster_path};
 use milena_protocol::error_code::ErrorCode;
 
-const HTTP: &str = "http.listeners=http://127.0.0.1:0";
-/// The headers that a browser sends with a form of this console.
-const FORM: &str =
-    "Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n";
+use crate::fixture::{HTTP, assert_response, create_topic, leader, run_command, send_form};
 
 fn page(node: &Node, path: &str) -> String {
     let response = call(node, "GET", path, "");
@@ -21,13 +16,9 @@ fn page(node: &Node, path: &str) -> String {
     response.body
 }
 
-fn send(node: &Node, path: &str, fields: &str) -> Reply {
-    call_as(FORM, node, "POST", path, fields)
-}
-
+#[track_caller]
 fn submit(node: &Node, path: &str, fields: &str) {
-    let response = send(node, path, fields);
-    assert_eq!(response.status, 303, "{path}: {}", response.body);
+    assert_response(&send_form(node, path, fields), 303, "");
 }
 
 /// Starts three nodes, and a topic with two replicas on the last two.
@@ -39,13 +30,9 @@ fn filled_with(settings: &[&str]) -> Cluster {
     let mut cluster = Cluster::alone(settings);
     cluster.grow(2, &[HTTP]);
     cluster.until_voters(&[1, 2, 3]);
-    let mut connection = cluster.connect();
-    assert_eq!(create_replicated(&mut connection, "orders", 2, 2, &[]), ErrorCode::NONE);
+    create_topic(&cluster, "orders", (2, 2), &[]);
     submit(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=2%2C+3&rate=");
     until("they are on 2 and 3", || replicas(&cluster) == [[2, 3]; 2]);
-    for node in &cluster.nodes {
-        until("the topic is known", || topic(&mut node.connect(), "orders").error_code.is_none());
-    }
     for partition in topic(&mut cluster.connect(), "orders").partitions {
         let leader = cluster.nodes.iter().find(|node| node.id == partition.leader_id.0);
         let mut connection = leader.expect("a leader").connect();
@@ -102,7 +89,7 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
 
     submit(cluster.node(1), "/console/nodes/3/drain", "rate=1");
     let drain = format!("number={}", migration(&page(cluster.node(1), "/console/moves")));
-    assert_eq!(send(cluster.node(1), "/console/migrations/undo", &drain).status, 404);
+    assert_eq!(send_form(cluster.node(1), "/console/migrations/undo", &drain).status, 404);
     submit(cluster.node(1), "/console/migrations/stop", &drain);
     until("no throttle", || page(cluster.node(1), "/console/moves").contains(">Unthrottled<"));
     assert_eq!(replicas(&cluster), [[2, 3]; 2]);
@@ -116,7 +103,8 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     submit(cluster.node(1), "/console/migrations/undo", &format!("number={}", migration(&moves)));
     until("they are back", || replicas(&cluster) == [[2, 3]; 2]);
 
-    let rejected = send(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=9&rate=");
+    let rejected =
+        send_form(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=9&rate=");
     assert!(rejected.status == 400 && rejected.body.contains("the live brokers are 1, 2, 3"));
     until("the other node's traffic is shown", || {
         page(&cluster.nodes[0], "/console/topics/orders").contains("Throughput over time")
@@ -191,10 +179,7 @@ fn a_certificate_that_ends_is_a_warning() {
         &format!("ssl.keystore.location={path}"),
         &format!("ssl.truststore.location={path}"),
     ]);
-    let health = || {
-        let command = ["cluster", "health", "-b", &rest.process.address];
-        Command::new(milena()).args(command).output().expect("it runs")
-    };
+    let health = || run_command(&rest.process.address, "cluster health");
     until("the command warns", || {
         String::from_utf8_lossy(&health().stdout).contains("warning: 1 certificate is invalid")
     });
@@ -210,7 +195,7 @@ fn a_node_that_hangs_is_named() {
     // With this timeout set, the node is not demoted while the page waits for its records.
     let mut cluster = filled_with(&[HTTP, "broker.session.timeout.ms=10000"]);
     page(cluster.node(1), "/console/nodes");
-    let leader = topic(&mut cluster.connect(), "orders").partitions[0].leader_id.0;
+    let leader = leader(&cluster, "orders").id;
     let hung = cluster.node(leader).pause();
     let records = page(cluster.node(1), "/console/topics/orders/records");
     assert!(records.contains("does not respond"), "{records}");

@@ -6,19 +6,13 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use milena_harness::group_client::{
-    NO_DELAY, commit_without_membership, write_in_open_transaction,
-};
+use milena_harness::group_client::{commit_without_membership, write_in_open_transaction};
 use milena_harness::milena;
 use milena_harness::process::broker::until;
-use milena_harness::rest_client::{Reply, Rest};
+use milena_harness::rest_client::Rest;
 use serde_json::json;
 
-fn page(rest: &Rest, path: &str) -> Reply {
-    let response = rest.call("GET", path, "");
-    assert_eq!(response.status, 200, "{path}: {}", response.body);
-    response
-}
+use crate::fixture::{post, produce_json, start, text};
 
 /// Runs a line in a shell that finds `milena` and the broker.
 fn run(rest: &Rest, line: &str) -> String {
@@ -35,10 +29,10 @@ fn run(rest: &Rest, line: &str) -> String {
 /// Returns the text between each `begin` and the next `end`.
 fn between(page: &str, begin: &str, end: &str) -> Vec<String> {
     let found = page.split(begin).skip(1).filter_map(|rest| Some(rest.split_once(end)?.0));
-    let text = |html: &str| {
+    let unescape = |html: &str| {
         html.replace("&lt;", "<").replace("&gt;", ">").replace("&quot;", "\"").replace("&amp;", "&")
     };
-    found.map(text).collect()
+    found.map(unescape).collect()
 }
 
 /// Fills in the fields of a form's command template.
@@ -63,11 +57,10 @@ fn filled(template: &str) -> String {
 
 #[test]
 fn commands_on_pages_work() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("orders", 3);
+    let rest = start("orders", 3);
     let origin = json!({"name": "__dlq.errors.topic", "value": "b3JkZXJz"});
     let record = json!({"headers": [origin], "value": {"type": "STRING", "data": "it's tea"}});
-    rest.json("POST", &rest.at("/topics/orders/records"), &record.to_string());
+    post(&rest, "/topics/orders/records", &record);
     rest.json("PUT", &rest.at("/topics/orders/configs/retention.ms"), r#"{"value":"900000"}"#);
     let mut connection = rest.process.connect();
     write_in_open_transaction(&mut connection, "bill's", "orders", 0);
@@ -91,7 +84,7 @@ fn commands_on_pages_work() {
         "/console/transactions",
         "/console/access",
     ] {
-        let page = page(&rest, path).body;
+        let page = rest.page(path);
         let of_forms = between(&page, "data-template=\"", "\"");
         let all = between(&page, "<span class=\"command\"><code>", "</code>");
         // A form also shows its command.
@@ -100,15 +93,8 @@ fn commands_on_pages_work() {
         forms.extend(of_forms);
         assert!(!all.is_empty(), "{path}: {page}");
     }
-    let fields = "topic=orders&to=EARLIEST";
-    let preview = format!(
-        "POST /console/groups/my%20readers/offsets HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
-         Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n\
-         Content-Length: {}\r\n\r\n{fields}",
-        rest.address,
-        fields.len()
-    );
-    let preview = rest.raw(preview.as_bytes()).body;
+    let preview =
+        rest.submit("/console/groups/my%20readers/offsets", "topic=orders&to=EARLIEST").body;
     commands.extend(between(&preview, "<span class=\"command\"><code>", "</code>"));
     assert!(commands.iter().any(|line| line.starts_with("milena group seek")), "{commands:?}");
     for line in &commands {
@@ -128,14 +114,11 @@ fn commands_on_pages_work() {
 
 #[test]
 fn the_command_of_a_search_finds_the_same() {
-    let rest = Rest::start();
-    rest.create("orders", 2);
-    for (partition, text) in [(0, "tea"), (1, "50% of it's"), (1, "more")] {
-        let value = json!({"type": "STRING", "data": text});
-        let record = json!({"partition_id": partition, "value": value}).to_string();
-        assert_eq!(rest.json("POST", &rest.at("/topics/orders/records"), &record).0, 200);
+    let rest = start("orders", 2);
+    for (partition, value) in [(0, "tea"), (1, "50% of it's"), (1, "more")] {
+        produce_json(&rest, "orders", &json!({"partition_id": partition, "value": text(value)}));
     }
-    let search = page(&rest, "/console/topics/orders/records?value=50%25+of+it%27s").body;
+    let search = rest.page("/console/topics/orders/records?value=50%25+of+it%27s");
     let commands = between(&search, "<span class=\"command\"><code>", "</code>");
     let command = commands.iter().find(|line| line.starts_with("curl ")).expect("a command");
     let addresses: Vec<&str> = command
@@ -155,24 +138,19 @@ fn the_command_of_a_search_finds_the_same() {
 /// Also checks that they are searchable.
 #[test]
 fn records_with_a_schema_are_decoded() {
-    let rest = Rest::start();
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     rest.create("_schemas", 1);
-    let write = |topic: &str, record: &serde_json::Value| {
-        let path = rest.at(&format!("/topics/{topic}/records"));
-        let (status, report) = rest.json("POST", &path, &record.to_string());
-        assert_eq!(status, 200, "{report}");
-    };
     let binary = |base64: &str| json!({"value": {"type": "BINARY", "data": base64}});
     // Id 7, then the text "tea"; then one that ends within the text; then an unknown id.
     for base64 in ["AAAAAAcGdGVh", "AAAAAAcGdA==", "AAAAAAkGdGVh"] {
-        write("orders", &binary(base64));
+        produce_json(&rest, "orders", &binary(base64));
     }
     let path = "/console/topics/orders/records";
-    let before = page(&rest, path).body;
+    let before = rest.page(path);
     assert!(before.contains("\\u{7}\\u{6}tea") && !before.contains("orders-value"), "{before}");
     let schema = r#"{"type":"record","name":"Order","fields":[{"name":"item","type":"string"}]}"#;
-    write(
+    produce_json(
+        &rest,
         "_schemas",
         &json!({
             "key": {"type": "JSON", "data":
@@ -181,7 +159,7 @@ fn records_with_a_schema_are_decoded() {
                 "schema": schema, "deleted": false}},
         }),
     );
-    let all = page(&rest, path).body;
+    let all = rest.page(path);
     for expected in [
         r#"{&quot;item&quot;:&quot;tea&quot;}"#,
         "orders-value, version 1, Avro",
@@ -195,7 +173,7 @@ fn records_with_a_schema_are_decoded() {
         ("value=tea%22", "1 record"),
         ("json=item%3Dmilk", "0 records"),
     ] {
-        let found = page(&rest, &format!("{path}?{query}")).body;
+        let found = rest.page(&format!("{path}?{query}"));
         assert!(found.contains(&format!("{count} of 3")), "{query}: {found}");
     }
     let output = run(&rest, "milena topic consume orders --exit --decode --count 1");
@@ -209,8 +187,7 @@ fn records_with_a_schema_are_decoded() {
 /// Covers group names that browsers would drop from a path.
 #[test]
 fn every_group_has_a_page() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     let names = ["..", ".", "a/b", "50% \"off\"", "~.", "it's"];
     for name in names {
         commit_without_membership(&mut rest.process.connect(), name, ("orders", 0, 0));
@@ -218,12 +195,12 @@ fn every_group_has_a_page() {
     // The page leaves out the groups of a coordinator that is slow to respond.
     let mut links = Vec::new();
     until("all groups are listed", || {
-        links = between(&page(&rest, "/console/groups").body, "\"Group\"><a href=\"", "\"");
+        links = between(&rest.page("/console/groups"), "\"Group\"><a href=\"", "\"");
         links.len() == names.len()
     });
     for link in links {
         assert!(!link.split('/').any(|part| part == "." || part == ".."), "{link}");
-        let title = between(&page(&rest, &link).body, "<h1>", "</h1>");
+        let title = between(&rest.page(&link), "<h1>", "</h1>");
         assert!(names.contains(&title[0].as_str()), "{link}: {title:?}");
     }
 }

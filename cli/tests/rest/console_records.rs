@@ -4,22 +4,17 @@ use std::process::{Command, Stdio};
 
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
 use milena_harness::milena;
-use milena_harness::process::broker::{create_replicated, now_ms, until};
+use milena_harness::process::broker::{now_ms, until};
 use milena_harness::process::cluster::Cluster;
-use milena_harness::rest_client::{Reply, Rest, call, call_as};
-use milena_protocol::error_code::ErrorCode;
+use milena_harness::rest_client::{Reply, Rest, call};
 use serde_json::{Value, json};
 
-const RECORDS: &str = "/console/topics/orders/records";
-/// The headers that a browser sends with a form of this console.
-const FORM: &str =
-    "Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n";
+use crate::fixture::{
+    HTTP, add_acl, assert_contains, create_topic, produce_json, send_form, start,
+    start_with_authorizer, text,
+};
 
-fn start(partitions: i32) -> Rest {
-    let rest = Rest::start();
-    rest.create("orders", partitions);
-    rest
-}
+const RECORDS: &str = "/console/topics/orders/records";
 
 fn page(rest: &Rest, suffix: &str) -> String {
     rest.page(&format!("{RECORDS}{suffix}"))
@@ -30,13 +25,7 @@ fn submit(rest: &Rest, suffix: &str, fields: &str) -> Reply {
 }
 
 fn produce(rest: &Rest, record: &Value) {
-    let (status, report) =
-        rest.json("POST", &rest.at("/topics/orders/records"), &record.to_string());
-    assert_eq!(status, 200, "{report}");
-}
-
-fn text(data: &str) -> Value {
-    json!({"type": "STRING", "data": data})
+    produce_json(rest, "orders", record);
 }
 
 /// Produces the values `#0#`, `#1#` and so on to three partitions in turn, at `second(number)`.
@@ -69,7 +58,7 @@ fn stored(rest: &Rest) -> Value {
 
 #[test]
 fn pages_lead_to_older_records_and_back() {
-    let rest = start(3);
+    let rest = start("orders", 3);
     fill(&rest, 120, |number| number);
     let first = page(&rest, "");
     assert_eq!(numbers(&first), Vec::from_iter((70..120).rev()));
@@ -84,7 +73,7 @@ fn pages_lead_to_older_records_and_back() {
 
 #[test]
 fn unordered_timestamps_neither_repeat_nor_skip_records() {
-    let rest = start(3);
+    let rest = start("orders", 3);
     fill(&rest, 130, |number| number * 37 % 11);
     for (query, label) in [("", "Older"), ("?from=oldest", "Newer"), ("?value=%23", "Older")] {
         let (mut next, mut seen) = (Some(query.to_owned()), Vec::new());
@@ -100,7 +89,7 @@ fn unordered_timestamps_neither_repeat_nor_skip_records() {
 
 #[test]
 fn a_backward_search_passes_records_that_each_fill_a_page() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     produce(&rest, &json!({"value": text("#7#")}));
     (0..5).for_each(|_| produce(&rest, &json!({"value": text(&"x".repeat(600_000))})));
     let mut found = page(&rest, "?value=%237");
@@ -112,7 +101,7 @@ fn a_backward_search_passes_records_that_each_fill_a_page() {
 
 #[test]
 fn a_typed_offset_or_time_wins_over_the_drop_down_list() {
-    let rest = start(3);
+    let rest = start("orders", 3);
     fill(&rest, 9, |number| number);
     assert_eq!(numbers(&page(&rest, "?from=newest&at=2")), [6, 7, 8]);
     assert_eq!(numbers(&page(&rest, "?from=oldest&at=2026-01-01+00:00:07")), [7, 8]);
@@ -122,7 +111,7 @@ fn a_typed_offset_or_time_wins_over_the_drop_down_list() {
 
 #[test]
 fn a_start_offset_that_looks_like_a_time_is_pointed_out() {
-    let rest = start(3);
+    let rest = start("orders", 3);
     fill(&rest, 9, |number| number);
     let time = "2026-01-01T00:00:07Z";
     assert!(page(&rest, "?at=1767225607000").contains(&format!("<code>{time}</code>")));
@@ -132,14 +121,14 @@ fn a_start_offset_that_looks_like_a_time_is_pointed_out() {
 
 #[test]
 fn the_next_parameter_of_earlier_releases_still_works() {
-    let rest = start(3);
+    let rest = start("orders", 3);
     fill(&rest, 9, |number| number);
     assert_eq!(numbers(&page(&rest, "?from=oldest&next=1-2")), [2, 5, 7, 8]);
 }
 
 #[test]
 fn a_key_is_searched_where_clients_put_it_and_exported_from_everywhere() {
-    let rest = start(12);
+    let rest = start("orders", 12);
     for partition in 0..12 {
         let value = text(&format!("#{partition}#"));
         produce(&rest, &json!({"partition_id": partition, "key": text("anna")}));
@@ -156,7 +145,7 @@ fn a_key_is_searched_where_clients_put_it_and_exported_from_everywhere() {
 
 #[test]
 fn the_form_writes_to_the_partitions_that_hold_the_key() {
-    let rest = start(12);
+    let rest = start("orders", 12);
     let partitions_of = |value: Value| -> Vec<i64> {
         let records = export(&rest, "").into_iter().filter(|record| record["value"] == value);
         records.map(|record| record["partition_id"].as_i64().unwrap()).collect()
@@ -173,7 +162,7 @@ fn the_form_writes_to_the_partitions_that_hold_the_key() {
 
 #[test]
 fn uncommitted_records_are_marked() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     let mut connection = rest.process.connect();
     let states = || -> Value {
         let states =
@@ -202,7 +191,7 @@ fn states_of_page(rest: &Rest) -> (usize, usize) {
 
 #[test]
 fn the_command_line_imports_an_export_with_its_bytes() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     rest.create("copy", 1);
     let headers = json!([{"name": "h", "value": "/w=="}, {"name": "h", "value": null}]);
     let binary = json!({"type": "BINARY", "data": "/wA="});
@@ -231,7 +220,7 @@ fn the_command_line_imports_an_export_with_its_bytes() {
 
 #[test]
 fn rest_produces_a_record_as_it_returned_it_and_names_a_bad_header() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     produce(&rest, &json!({"key": text("k"), "value": text("v")}));
     produce(&rest, &stored(&rest)[0]);
     assert_eq!(stored(&rest)[1]["value"], text("v"));
@@ -247,7 +236,7 @@ fn rest_produces_a_record_as_it_returned_it_and_names_a_bad_header() {
 
 #[test]
 fn a_filter_is_applied_or_rejected() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     for (total, status) in [(299, "PAID"), (300, "PAID"), (301, "NEW")] {
         let data = json!({"total": total, "status": status});
         produce(&rest, &json!({"value": {"type": "JSON", "data": data}}));
@@ -263,21 +252,19 @@ fn a_filter_is_applied_or_rejected() {
 
 #[test]
 fn a_record_has_a_link_that_shows_all_of_it() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     let value = json!({"type": "JSON", "data": {"a": "x".repeat(9_000), "z": "end\u{202e}"}});
     produce(&rest, &json!({"key": {"type": "BINARY", "data": "/wA="}, "value": value}));
     let record = page(&rest, &link(&page(&rest, ""), "Open record").unwrap());
     let long = "x".repeat(9_000);
-    for expected in [long.as_str(), r"end\u{202e}", "<details open>", ">hex<", "ff00"] {
-        assert!(record.contains(expected), "{expected}: {record}");
-    }
+    assert_contains(&record, &[long.as_str(), r"end\u{202e}", "<details open>", ">hex<", "ff00"]);
     assert!(!record.contains('\u{202e}'));
     assert_eq!(rest.call("GET", &format!("{RECORDS}/view?partition=0&offset=1"), "").status, 404);
 }
 
 #[test]
 fn the_tail_returns_each_new_record_of_any_partition_once() {
-    let rest = start(3);
+    let rest = start("orders", 3);
     fill(&rest, 2, |number| number);
     let poll = |previous: &str| {
         let cursor = previous.split("data-cursor=\"").nth(1).unwrap().split('"').next().unwrap();
@@ -292,7 +279,7 @@ fn the_tail_returns_each_new_record_of_any_partition_once() {
 
 #[test]
 fn offsets_of_a_deleted_topic_are_not_applied_to_its_successor() {
-    let rest = start(3);
+    let rest = start("orders", 3);
     fill(&rest, 1, |number| number);
     let record = page(&rest, "/view?partition=0&offset=0");
     let permanent = link(&record, "Link to this record").unwrap();
@@ -309,7 +296,7 @@ fn offsets_of_a_deleted_topic_are_not_applied_to_its_successor() {
 
 #[test]
 fn an_export_has_all_matches_up_to_its_limit() {
-    let rest = start(3);
+    let rest = start("orders", 3);
     for total in 0..70 {
         produce(&rest, &json!({"value": {"type": "JSON", "data": {"total": total}}}));
     }
@@ -321,7 +308,7 @@ fn an_export_has_all_matches_up_to_its_limit() {
 
 #[test]
 fn csv_cells_are_not_formulas_or_numbers() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     let time = "2026-01-01T00:00:00Z";
     produce(&rest, &json!({"key": text("007"), "value": text("=1+\"1\""), "timestamp": time}));
     let csv = page(&rest, "/export?format=csv");
@@ -334,7 +321,7 @@ fn csv_cells_are_not_formulas_or_numbers() {
 
 #[test]
 fn the_form_produces_line_feeds_headers_and_tombstones() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     assert_eq!(submit(&rest, "", "value=a%0D%0Ab&headers=app%3Dweb%0D%0Aflag").status, 303);
     assert_eq!(submit(&rest, "", "key=k&value=ignored&tombstone=yes").status, 303);
     let records = stored(&rest);
@@ -346,7 +333,7 @@ fn the_form_produces_line_feeds_headers_and_tombstones() {
 
 #[test]
 fn a_rejected_form_keeps_its_input() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     let response = submit(&rest, "", "key=ann&value=%7Bbroken&value_format=json");
     assert_eq!(response.status, 400);
     for expected in ["This is not JSON", "value=\"ann\"", "{broken</textarea>"] {
@@ -357,7 +344,7 @@ fn a_rejected_form_keeps_its_input() {
 
 #[test]
 fn edit_and_resend_starts_from_the_stored_bytes() {
-    let rest = start(1);
+    let rest = start("orders", 1);
     let header = json!({"name": "trace", "value": "/w=="});
     produce(&rest, &json!({"value": text("[1.50,\n  2]"), "headers": [header]}));
     let record = page(&rest, "/view?partition=0&offset=0");
@@ -367,16 +354,12 @@ fn edit_and_resend_starts_from_the_stored_bytes() {
 
 #[test]
 fn a_produced_record_is_on_the_next_page_of_every_node() {
-    let http = "http.listeners=http://127.0.0.1:0";
-    let mut cluster = Cluster::alone(&[http]);
-    cluster.grow(2, &[http]);
+    let mut cluster = Cluster::alone(&[HTTP]);
+    cluster.grow(2, &[HTTP]);
     cluster.until_voters(&[1, 2, 3]);
-    assert_eq!(create_replicated(&mut cluster.connect(), "orders", 1, 3, &[]), ErrorCode::NONE);
-    for node in &cluster.nodes {
-        until("the topic is known", || call(node, "GET", RECORDS, "").status == 200);
-    }
+    create_topic(&cluster, "orders", (1, 3), &[]);
     for (number, node) in cluster.nodes.iter().cycle().take(24).enumerate() {
-        let sent = call_as(FORM, node, "POST", RECORDS, &format!("value=%23{number}%23"));
+        let sent = send_form(node, RECORDS, &format!("value=%23{number}%23"));
         assert_eq!(sent.status, 303, "{}", sent.body);
         assert_eq!(numbers(&call(node, "GET", RECORDS, "").body).first(), Some(&number));
     }
@@ -384,27 +367,16 @@ fn a_produced_record_is_on_the_next_page_of_every_node() {
 
 #[test]
 fn reading_and_producing_each_need_their_permission() {
-    let rest = Rest::start_with(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "allow.everyone.if.no.acl.found=true",
-        "http.authentication=optional",
-    ]);
+    let rest = start_with_authorizer();
     rest.create("orders", 1);
     produce(&rest, &json!({"value": text("#1#")}));
-    let add_acl = |operation: &str, permission: &str| {
-        let acl = json!({
-            "resource_type": "TOPIC", "resource_name": "orders", "pattern_type": "LITERAL",
-            "principal": "User:*", "host": "*", "operation": operation, "permission": permission,
-        });
-        assert_eq!(rest.call("POST", &rest.at("/acls"), &acl.to_string()).status, 201);
-    };
-    add_acl("READ", "ALLOW");
+    add_acl(&rest, "User:* ALLOW READ TOPIC orders");
     until("Produce is disabled", || page(&rest, "").contains("You need the"));
     assert_eq!(submit(&rest, "", "value=v").status, 403);
     let one = "/view?partition=0&offset=0";
     assert_eq!(link(&page(&rest, one), "Edit and resend"), None);
 
-    add_acl("READ", "DENY");
+    add_acl(&rest, "User:* DENY READ TOPIC orders");
     until("reading is denied", || rest.call("GET", RECORDS, "").status == 403);
     let download = format!("{one}&download=value");
     for suffix in [one, download.as_str(), "/new?partition=0&offset=0", "/export"] {
@@ -415,24 +387,13 @@ fn reading_and_producing_each_need_their_permission() {
 
 #[test]
 fn a_user_with_only_topic_permissions_lands_on_the_topics() {
-    let rest = Rest::start_with(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "allow.everyone.if.no.acl.found=true",
-        "http.authentication=optional",
-    ]);
+    let rest = start_with_authorizer();
     rest.create("orders", 2);
     let headers = format!("Host: {}\r\nConnection: close\r\nAccept: text/html", rest.address);
     let visit = || rest.raw(format!("GET /console HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes());
     assert_eq!(visit().status, 200);
-    let add_acl = |kind: &str, name: &str, principal: &str, operation: &str| {
-        let acl = json!({
-            "resource_type": kind, "resource_name": name, "pattern_type": "LITERAL",
-            "principal": principal, "host": "*", "operation": operation, "permission": "ALLOW",
-        });
-        assert_eq!(rest.call("POST", &rest.at("/acls"), &acl.to_string()).status, 201);
-    };
-    add_acl("TOPIC", "orders", "User:*", "WRITE");
-    add_acl("CLUSTER", "kafka-cluster", "User:admin", "ALL");
+    add_acl(&rest, "User:* ALLOW WRITE TOPIC orders");
+    add_acl(&rest, "User:admin ALLOW ALL CLUSTER kafka-cluster");
     until("the overview redirects", || visit().status == 303);
     let topics = rest.call("GET", "/console/topics", "");
     assert!(topics.status == 200 && topics.body.contains("topics/orders"), "{topics:?}");

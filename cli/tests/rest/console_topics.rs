@@ -1,14 +1,11 @@
 //! The console's topic pages, and how its forms and tables behave.
 
-use milena_harness::group_client::{NO_DELAY, commit_without_membership};
+use milena_harness::group_client::commit_without_membership;
 use milena_harness::process::broker::{batch, now_ms, produce, until};
-use milena_harness::rest_client::{Reply, Rest};
+use milena_harness::rest_client::Rest;
 use serde_json::Value;
 
-#[track_caller]
-fn assert_response(response: &Reply, status: u16, text: &str) {
-    assert!(response.status == status && response.body.contains(text), "{response:?}");
-}
+use crate::fixture::{assert_response, start};
 
 fn setting(rest: &Rest, topic: &str, name: &str) -> Value {
     rest.get(&rest.at(&format!("/topics/{topic}/configs/{name}"))).1["value"].clone()
@@ -32,8 +29,7 @@ fn a_topic_is_created_with_settings_that_have_units() {
 
 #[test]
 fn a_retention_of_seven_milliseconds_must_be_confirmed() {
-    let rest = Rest::start();
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     let (path, fields) = ("/console/topics/orders/settings", "name=retention.ms&value=7");
     assert_response(&rest.submit(path, fields), 400, "means 7 milliseconds");
     assert_ne!(setting(&rest, "orders", "retention.ms"), "7");
@@ -43,8 +39,7 @@ fn a_retention_of_seven_milliseconds_must_be_confirmed() {
 
 #[test]
 fn a_setting_that_can_delete_records_must_be_confirmed() {
-    let rest = Rest::start();
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     let path = "/console/topics/orders/settings";
     for (name, value) in
         [("retention.ms", "1h"), ("retention.bytes", "1GB"), ("cleanup.policy", "compact")]
@@ -68,8 +63,7 @@ fn a_setting_that_can_delete_records_must_be_confirmed() {
 
 #[test]
 fn a_rejected_form_keeps_its_input_and_marks_the_field() {
-    let rest = Rest::start();
-    rest.create("taken", 1);
+    let rest = start("taken", 1);
     for (fields, field) in [
         ("name=orders&partitions=many", "partitions"),
         ("name=orders&replicas=9", "replicas"),
@@ -86,20 +80,19 @@ fn a_rejected_form_keeps_its_input_and_marks_the_field() {
 
 #[test]
 fn a_trim_deletes_only_what_was_previewed() {
-    let rest = Rest::start();
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     produce(&mut rest.process.connect(), "orders", batch(&[now_ms(); 10]), -1);
     let offsets = rest.at("/topics/orders/partitions/0/offset");
-    let start = || rest.get(&offsets).1["earliest_offset"].clone();
+    let earliest = || rest.get(&offsets).1["earliest_offset"].clone();
     let path = "/console/topics/orders/trim";
     let preview = rest.submit(path, "offset=4");
     assert_response(&preview, 200, "4 records in 1 partition will be deleted");
     let token = between(&preview.body, r#"name="previewed" value=""#, "\"").replace('=', "%3D");
     let changed = rest.submit(path, &format!("offset=9&previewed={token}"));
     assert_response(&changed, 200, "9 records in 1 partition will be deleted");
-    assert_eq!(start(), 0);
+    assert_eq!(earliest(), 0);
     assert_response(&rest.submit(path, &format!("offset=4&previewed={token}")), 303, "");
-    assert_eq!(start(), 4);
+    assert_eq!(earliest(), 4);
 }
 
 #[test]
@@ -122,16 +115,14 @@ fn the_preview_of_a_trim_does_not_apply_to_a_recreated_topic() {
 
 #[test]
 fn a_trim_rejects_an_offset_together_with_all_records() {
-    let rest = Rest::start();
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     let response = rest.submit("/console/topics/orders/trim", "offset=4&all=yes");
     assert_response(&response, 400, "exactly one");
 }
 
 #[test]
 fn a_topic_lists_only_its_own_groups_with_their_lag() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     rest.create("other", 1);
     let mut connection = rest.process.connect();
     produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
@@ -148,8 +139,7 @@ fn a_topic_lists_only_its_own_groups_with_their_lag() {
 
 #[test]
 fn a_direction_override_in_a_name_is_spelled_out() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     commit_without_membership(&mut rest.process.connect(), "a\u{202e}b", ("orders", 0, 0));
     let mut groups = String::new();
     until("the group is listed", || {
@@ -161,8 +151,7 @@ fn a_direction_override_in_a_name_is_spelled_out() {
 
 #[test]
 fn tables_are_sorted_filtered_and_paged_on_the_server() {
-    let rest = Rest::start();
-    rest.create("small", 1);
+    let rest = start("small", 1);
     rest.create("wide", 60);
     let sorted = rest.page("/console/topics?sort=partitions");
     assert!(between(&sorted, "<tbody>", "</tr>").contains("wide"), "{sorted}");
@@ -173,8 +162,7 @@ fn tables_are_sorted_filtered_and_paged_on_the_server() {
 
 #[test]
 fn the_node_page_offers_no_command_that_changes_the_cluster() {
-    let rest = Rest::start();
-    rest.create("orders", 1);
+    let rest = start("orders", 1);
     let link = between(&rest.page("/console/nodes"), r#"href="/console/nodes/"#, "\"").to_owned();
     let node = rest.page(&format!("/console/nodes/{link}"));
     assert!(!node.contains("milena cluster drain") && !node.contains("cluster remove"), "{node}");

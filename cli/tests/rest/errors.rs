@@ -5,6 +5,8 @@ use std::io::Write;
 use milena_harness::rest_client::{Reply, Rest};
 use serde_json::{Value, json};
 
+use crate::fixture::{resource, start};
+
 fn check(response: &Reply, status: u16, error_code: u32, what: &str) {
     let body = response.json();
     assert_eq!(
@@ -22,8 +24,7 @@ fn check(response: &Reply, status: u16, error_code: u32, what: &str) {
 /// Clients parse Confluent's error format.
 #[test]
 fn errors_have_one_form() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let config = "/topics/t/configs/retention.ms";
     let grow = r#"{"partitions_count":1}"#;
     let replicated = r#"{"topic_name":"u","replication_factor":3}"#;
@@ -120,8 +121,7 @@ fn a_wrong_method_gets_the_allowed_ones() {
 /// through a browser.
 #[test]
 fn only_json_is_read() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let send = |path: &str, kind: &str| {
         let head = format!(
             "POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{kind}\
@@ -166,8 +166,7 @@ fn foreign_hosts_are_rejected() {
 /// One request must not fill memory, and a slow one must not block the others.
 #[test]
 fn bodies_are_bounded() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let large = |bytes: usize| format!("{{\"topic_name\":\"{}\"}}", "x".repeat(bytes));
     check(&rest.call("POST", &rest.at("/topics"), &large(2 << 20)), 413, 413, "a large body");
     let entries = format!("{{\"entries\":[{}\"\"]}}", " ".repeat(17 << 20));
@@ -204,7 +203,7 @@ fn nonsense_is_survived() {
     let long = format!("/{}", "x".repeat(60_000));
     assert!(rest.call("GET", &long, "").status >= 400);
     assert_eq!(rest.get("/healthz"), (200, json!({ "status": "alive" })));
-    let (_, page) = rest.get(&rest.at("/topics/t/partitions/0/records"));
+    let page = resource(&rest, "/topics/t/partitions/0/records");
     assert_ne!(page["data"], Value::Null);
 }
 

@@ -7,12 +7,7 @@ use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::Rest;
 use serde_json::{Value, json};
 
-/// Fetches the resource at a path below the cluster, which must exist.
-fn found(rest: &Rest, path: &str) -> Value {
-    let (status, found) = rest.get(&rest.at(path));
-    assert_eq!(status, 200, "{path}: {found}");
-    found
-}
+use crate::fixture::{each, resource, start};
 
 /// Removes a field that Confluent's API does not have.
 fn without(mut found: Value, ours: &str) -> Value {
@@ -51,9 +46,9 @@ fn a_classic_group_has_the_shapes_of_confluent() {
         "consumers": { "related": url("/consumer-groups/group-1/consumers") },
         "lag_summary": { "related": url("/consumer-groups/group-1/lag-summary") },
     });
-    assert_eq!(found(&rest, "/consumer-groups/group-1"), group);
+    assert_eq!(resource(&rest, "/consumer-groups/group-1"), group);
     assert_eq!(
-        found(&rest, "/consumer-groups"),
+        resource(&rest, "/consumer-groups"),
         json!({
             "kind": "KafkaConsumerGroupList",
             "metadata": list("/consumer-groups"),
@@ -73,8 +68,8 @@ fn a_classic_group_has_the_shapes_of_confluent() {
         "client_id": "test",
         "assignments": { "related": url(&format!("{path}/assignments")) },
     });
-    assert_eq!(found(&rest, &path), member);
-    let consumers = found(&rest, "/consumer-groups/group-1/consumers");
+    assert_eq!(resource(&rest, &path), member);
+    let consumers = resource(&rest, "/consumer-groups/group-1/consumers");
     assert_eq!(
         (&consumers["kind"], &consumers["data"]),
         (&json!("KafkaConsumerList"), &json!([member]))
@@ -95,8 +90,8 @@ fn a_classic_group_has_the_shapes_of_confluent() {
         "partition": { "related": url(&format!("/topics/{partition}")) },
         "lag": { "related": url(&format!("/consumer-groups/group-1/lags/{partition}")) },
     });
-    assert_eq!(found(&rest, &format!("{path}/assignments/{partition}")), assignment);
-    let assignments = found(&rest, &format!("{path}/assignments"));
+    assert_eq!(resource(&rest, &format!("{path}/assignments/{partition}")), assignment);
+    let assignments = resource(&rest, &format!("{path}/assignments"));
     assert_eq!(assignments["kind"], "KafkaConsumerAssignmentList");
     assert_eq!(assignments["data"].as_array().map(Vec::len), Some(2));
     assert_eq!(assignments["data"][1], assignment);
@@ -116,8 +111,8 @@ fn a_classic_group_has_the_shapes_of_confluent() {
         "log_end_offset": 10,
         "lag": 9,
     });
-    assert_eq!(without(found(&rest, path), "lag_seconds"), lag);
-    let mut lags = found(&rest, "/consumer-groups/group-1/lags");
+    assert_eq!(without(resource(&rest, path), "lag_seconds"), lag);
+    let mut lags = resource(&rest, "/consumer-groups/group-1/lags");
     assert_eq!(
         (&lags["kind"], &lags["metadata"]),
         (&json!("KafkaConsumerLagList"), &list("/consumer-groups/group-1/lags"))
@@ -142,43 +137,30 @@ fn a_classic_group_has_the_shapes_of_confluent() {
         },
         "max_lag_partition": { "related": url("/topics/topic-1/partitions/0") },
     });
-    assert_eq!(without(found(&rest, path), "max_lag_seconds"), summary);
+    assert_eq!(without(resource(&rest, path), "max_lag_seconds"), summary);
 }
 
 /// Covers groups of the consumer protocol, groups that only store offsets, and unusual names in
 /// links.
 #[test]
 fn groups_of_all_kinds_are_displayed() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("t", 1);
-    assert_eq!(found(&rest, "/consumer-groups")["data"], json!([]));
+    let rest = start("t", 1);
+    assert_eq!(resource(&rest, "/consumer-groups")["data"], json!([]));
     let mut connection = rest.process.connect();
     join_consumers(&mut connection, "new", "member", "t");
     commit_without_membership(&mut connection, "a b/ü", ("t", 0, 0));
-    let groups = found(&rest, "/consumer-groups");
-    let reported: Vec<Value> = groups["data"]
-        .as_array()
-        .expect("a list")
-        .iter()
-        .map(|group| {
-            json!([
-                group["consumer_group_id"],
-                group["type"],
-                group["state"],
-                group["is_simple"],
-                group["partition_assignor"]
-            ])
-        })
-        .collect();
-    assert_eq!(
-        reported,
-        [
-            json!(["a b/ü", "CLASSIC", "EMPTY", true, ""]),
-            json!(["new", "CONSUMER", "STABLE", false, "uniform"]),
-        ]
-    );
+    let groups = resource(&rest, "/consumer-groups");
+    for (field, expected) in [
+        ("consumer_group_id", json!(["a b/ü", "new"])),
+        ("type", json!(["CLASSIC", "CONSUMER"])),
+        ("state", json!(["EMPTY", "STABLE"])),
+        ("is_simple", json!([true, false])),
+        ("partition_assignor", json!(["", "uniform"])),
+    ] {
+        assert_eq!(json!(each(&groups["data"], field)), expected, "{field}");
+    }
     let path = "/consumer-groups/new/consumers/member/assignments/t/partitions/0";
-    assert_eq!(found(&rest, path)["kind"], "KafkaConsumerAssignment");
+    assert_eq!(resource(&rest, path)["kind"], "KafkaConsumerAssignment");
     let odd = groups["data"][0]["metadata"]["self"].as_str().expect("an address");
     let odd = odd.strip_prefix(&format!("http://{}", rest.address)).expect("our address");
     assert_eq!(rest.get(odd), (200, groups["data"][0].clone()));
@@ -190,8 +172,7 @@ fn groups_of_all_kinds_are_displayed() {
 /// Clients must be able to distinguish an error from an empty group, and recognise the error code.
 #[test]
 fn what_is_not_there_is_404() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let paths = [
         "",
         "/consumers",

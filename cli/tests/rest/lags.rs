@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_harness::group_client::{
-    NO_DELAY, commit_each, commit_without_membership, find, init_producer, join_classic,
+    commit_each, commit_without_membership, find, init_producer, join_classic,
     write_in_open_transaction,
 };
 use milena_harness::process::broker::{batch, batch_with, now_ms, produce};
@@ -14,14 +14,11 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::{BatchOptions, Compression};
 use serde_json::Value;
 
-const HOUR_MS: i64 = 3_600_000;
+use crate::fixture::{HOUR_MS, resource, start};
 
 /// Returns the group's lag in partition 0 of `t`.
 fn lag(rest: &Rest, query: &str) -> Value {
-    let path = rest.at(&format!("/consumer-groups/g/lags/t/partitions/0{query}"));
-    let (status, lag) = rest.get(&path);
-    assert_eq!(status, 200, "{lag}");
-    lag
+    resource(rest, &format!("/consumer-groups/g/lags/t/partitions/0{query}"))
 }
 
 /// Compares a lag in seconds with the time of the group's next record.
@@ -36,8 +33,7 @@ fn check_age(rest: &Rest, query: &str, written_at: i64) {
 
 #[test]
 fn lag_is_exact_in_offsets_and_in_seconds() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let mut connection = rest.process.connect();
     let now = now_ms();
     let times = [5, 4, 3, 2, 1].map(|hours| now - hours * HOUR_MS);
@@ -68,8 +64,7 @@ fn lag_is_exact_in_offsets_and_in_seconds() {
 /// Alerts rely on these metrics.
 #[test]
 fn metrics_are_those_of_the_groups() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("t", 2);
+    let rest = start("t", 2);
     let mut connection = rest.process.connect();
     let written_at = now_ms() - HOUR_MS;
     produce(&mut connection, "t", batch(&[written_at; 3]), -1);
@@ -97,8 +92,8 @@ fn metrics_are_those_of_the_groups() {
         "lag_seconds{consumergroup=\"g\",topic=\"t\",partition=\"0\"} ",
         "max_lag_seconds{consumergroup=\"g\"} ",
     ] {
-        let start = format!("kafka_consumergroup_{labels}");
-        let value = page.lines().find_map(|line| line.strip_prefix(&start)).expect(labels);
+        let name = format!("kafka_consumergroup_{labels}");
+        let value = page.lines().find_map(|line| line.strip_prefix(&name)).expect(labels);
         let seconds: f64 = value.parse().expect("a number");
         assert!(bounds[0] <= seconds && seconds <= bounds[1], "{seconds} is not in {bounds:?}");
     }
@@ -111,8 +106,7 @@ fn metrics_are_those_of_the_groups() {
 /// Many groups must not make the page too large to scrape, or keep the node busy.
 #[test]
 fn metrics_of_groups_are_bounded() {
-    let rest = Rest::start();
-    rest.create("t", 100);
+    let rest = start("t", 100);
     let mut connection = rest.process.connect();
     find(&mut connection, "g", 0);
     for number in 0..101 {
@@ -129,8 +123,7 @@ fn metrics_of_groups_are_bounded() {
 /// Deleted records do not count as lag.
 #[test]
 fn records_and_topics_that_are_gone_are_no_lag() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let mut connection = rest.process.connect();
     let now = now_ms();
     for hours in [3, 2, 1] {
@@ -154,8 +147,7 @@ fn records_and_topics_that_are_gone_are_no_lag() {
 /// Neither do records of open transactions.
 #[test]
 fn transactions_count_as_groups_see_them() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let mut connection = rest.process.connect();
     let now = now_ms();
     produce(&mut connection, "t", batch(&[now - 2 * HOUR_MS]), -1);

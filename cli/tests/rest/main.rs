@@ -11,6 +11,7 @@ mod console_locks;
 mod console_records;
 mod console_topics;
 mod errors;
+mod fixture;
 mod groups;
 mod lags;
 mod metrics;

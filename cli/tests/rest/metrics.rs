@@ -8,6 +8,8 @@ use milena_harness::process::broker::{Broker, batch, corrupted, fetch_request, u
 use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::error_code::ErrorCode;
 
+use crate::fixture::HTTP;
+
 /// Returns the value of the first metric whose name and labels contain all of these parts.
 fn metric(process: &Process, parts: &[&str]) -> Option<f64> {
     let address = process.http.as_ref().expect("HTTP is served");
@@ -26,7 +28,7 @@ fn metric(process: &Process, parts: &[&str]) -> Option<f64> {
 /// Also checks that the metrics of deleted topics are removed.
 #[test]
 fn failures_are_counted() {
-    let mut broker = Broker::start(&["http.listeners=http://127.0.0.1:0"]);
+    let mut broker = Broker::start(&[HTTP]);
     broker.create("t", &[]);
     broker.produce("t", batch(&[1]));
     let produces = ["failedproducerequests", "topic=\"t\""];
@@ -51,7 +53,7 @@ fn failures_are_counted() {
 
 #[test]
 fn rejected_connections_are_counted() {
-    let settings = ["http.listeners=http://127.0.0.1:0", "max.connections.per.ip=1"];
+    let settings = [HTTP, "max.connections.per.ip=1"];
     let broker = Broker::start(&settings);
     assert_eq!(broker.process.connect().frame(), None);
     until("the refusal to be counted", || {

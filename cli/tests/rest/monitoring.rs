@@ -1,11 +1,9 @@
 //! Health, history and storage of a cluster, requested from any node.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use milena_harness::milena;
-use milena_harness::process::broker::{create_replicated, large, produce, until};
-use milena_harness::process::cluster::{Cluster, FindBy, Node, topic};
+use milena_harness::process::broker::{large, produce, until};
+use milena_harness::process::cluster::{Cluster, FindBy, Node};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
@@ -14,32 +12,18 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, ProducerId};
 use serde_json::{Value, json};
 
+use crate::fixture::{HTTP, create_topic, get, leader, run_command, three_nodes};
+
 /// Longer than two samples of a group take.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 
-fn get(node: &Node, path: &str) -> Value {
-    let response = call(node, "GET", &format!("{}{path}", cluster_path(node)), "");
-    assert_eq!(response.status, 200, "{path}: {}", response.body);
-    response.json()
-}
-
 /// Starts three nodes with the topic `orders`, which has one batch in its one partition.
 fn cluster_with_topic(replicas: i16) -> Cluster {
-    let cluster = Cluster::start(3, &["http.listeners=http://127.0.0.1:0"]);
-    cluster.until_live(&[1, 2, 3]);
-    let mut connection = cluster.connect();
-    until("the topic", || {
-        let code = create_replicated(&mut connection, "orders", 1, replicas, &[]);
-        code == ErrorCode::NONE || code == ErrorCode::TOPIC_ALREADY_EXISTS
-    });
-    for node in &cluster.nodes {
-        let mut connection = node.connect();
-        until("the topic is known", || topic(&mut connection, "orders").error_code.is_none());
-    }
-    let leader = topic(&mut connection, "orders").partitions[0].leader_id.0;
-    let mut leader = cluster.nodes.iter().find(|node| node.id == leader).expect("a node").connect();
-    until("a write", || produce(&mut leader, "orders", large(50_000), -1).error_code.is_none());
+    let cluster = three_nodes();
+    create_topic(&cluster, "orders", (1, replicas), &[]);
+    let mut connection = leader(&cluster, "orders").connect();
+    until("a write", || produce(&mut connection, "orders", large(50_000), -1).error_code.is_none());
     cluster
 }
 
@@ -106,9 +90,8 @@ fn a_killed_node_is_one_cause_everywhere_and_never_healthy() {
     assert_eq!(causes[0]["node_ids"], json!([3]));
     assert_eq!(get(node, "/history")["missing_broker_ids"], json!([3]));
 
-    let address = &node.process().address;
-    let output = Command::new(milena()).args(["cluster", "health", "-b", address]).output();
-    let printed = String::from_utf8(output.expect("it runs").stdout).expect("text");
+    let printed = run_command(&node.process().address, "cluster health").stdout;
+    let printed = String::from_utf8(printed).expect("text");
     let page = call(node, "GET", "/console", "").body;
     for text in [&printed, &page] {
         assert!(text.contains("Node 3 is down or unreachable"), "{text}");
@@ -120,13 +103,12 @@ fn a_killed_node_is_one_cause_everywhere_and_never_healthy() {
 
 /// Appends a transaction marker to `orders`.
 fn write_marker(cluster: &Cluster, producer: i64) {
-    let leader = topic(&mut cluster.connect(), "orders").partitions[0].leader_id.0;
-    let leader = cluster.nodes.iter().find(|node| node.id == leader).expect("a node");
     let partition_indexes = vec![PartitionIndex(0)];
     let topics = vec![WriteTxnMarkersTopic { name: "orders".into(), partition_indexes }];
     let marker =
         WriteTxnMarkersMarker { producer_id: ProducerId(producer), topics, ..Default::default() };
-    let response = leader.connect().ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    let markers = WriteTxnMarkersRequest { markers: vec![marker] };
+    let response = leader(cluster, "orders").connect().ask(&markers, 1);
     assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
 }
 
@@ -164,7 +146,7 @@ fn transaction_markers_are_no_lag_in_metrics_and_charts() {
 
 #[test]
 fn a_dedicated_controller_serves_the_console_metrics_probes_and_history() {
-    let cluster = Cluster::split(1, 1, FindBy::Voters, &["http.listeners=http://127.0.0.1:0"]);
+    let cluster = Cluster::split(1, 1, FindBy::Voters, &[HTTP]);
     cluster.until_live(&[2]);
     for node in &cluster.nodes {
         let history = format!("{}/history", cluster_path(node));

@@ -1,14 +1,11 @@
 //! Resetting and deleting the offsets of groups over HTTP.
 
-use milena_harness::group_client::{
-    NO_DELAY, commit_without_membership, join_classic, join_consumers,
-};
+use milena_harness::group_client::{commit_without_membership, join_classic, join_consumers};
 use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::Rest;
 use serde_json::{Value, json};
 
-const HOUR_MS: i64 = 3_600_000;
-const ALTER: &str = "/consumer-groups/g/offsets:alter";
+use crate::fixture::{HOUR_MS, each, post, resource, start};
 
 /// Returns the group's committed offset in each partition of `t`.
 fn committed(rest: &Rest) -> Vec<Value> {
@@ -19,14 +16,13 @@ fn committed(rest: &Rest) -> Vec<Value> {
 }
 
 fn alter(rest: &Rest, body: &Value) -> (u16, Value) {
-    rest.json("POST", &rest.at(ALTER), &body.to_string())
+    post(rest, "/consumer-groups/g/offsets:alter", body)
 }
 
 /// A group resumes at exactly the requested position.
 #[test]
 fn a_group_resumes_at_the_reset_offset() {
-    let rest = Rest::start();
-    rest.create("t", 2);
+    let rest = start("t", 2);
     let mut connection = rest.process.connect();
     let now = now_ms();
     for hours in [5, 4, 3, 2, 1] {
@@ -49,12 +45,7 @@ fn a_group_resumes_at_the_reset_offset() {
         let body = json!({ "topic_name": "t", "to": to });
         let (status, altered) = alter(&rest, &body);
         assert_eq!((status, &altered["kind"]), (200, &json!("KafkaConsumerGroupOffsetList")));
-        let reported: Vec<_> = altered["data"]
-            .as_array()
-            .expect("a list")
-            .iter()
-            .map(|one| one["current_offset"].clone())
-            .collect();
+        let reported = each(&altered["data"], "current_offset");
         assert_eq!(reported, [json!(partition_0), json!(partition_1)], "{to}");
         assert_eq!(committed(&rest), reported, "{to}");
     }
@@ -71,8 +62,7 @@ fn a_group_resumes_at_the_reset_offset() {
 /// A share group resumes at the requested record, and its offsets are deleted with it.
 #[test]
 fn share_groups_are_moved_and_deleted() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     produce(&mut rest.process.connect(), "t", batch(&[now_ms(); 5]), -1);
     let path = |end: &str| rest.at(&format!("/share-groups/g{end}"));
     assert_eq!(rest.get(&path("")).0, 404);
@@ -81,9 +71,9 @@ fn share_groups_are_moved_and_deleted() {
     assert_eq!((status, &altered["data"][0]["current_offset"]), (200, &json!(2)), "{altered}");
     let (_, lags) = rest.get(&path("/lags"));
     assert_eq!((&lags["data"][0]["start_offset"], &lags["data"][0]["lag"]), (&json!(2), &json!(3)));
-    let (_, groups) = rest.get(&rest.at("/share-groups"));
+    let groups = resource(&rest, "/share-groups");
     assert_eq!(groups["data"][0]["share_group_id"], "g");
-    let (_, others) = rest.get(&rest.at("/consumer-groups"));
+    let others = resource(&rest, "/consumer-groups");
     assert_eq!(others["data"], json!([]));
     assert_eq!(rest.json("DELETE", &path(""), "").0, 204);
     assert_eq!(rest.get(&path("/lags")).0, 404);
@@ -92,8 +82,7 @@ fn share_groups_are_moved_and_deleted() {
 /// An invalid position is rejected with an explanation.
 #[test]
 fn places_that_make_no_sense_are_rejected() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let earliest = json!({ "type": "EARLIEST" });
     let cases = [
         (json!({}), 400, 400),
@@ -121,15 +110,14 @@ fn places_that_make_no_sense_are_rejected() {
     assert_eq!(rest.get(&rest.at("/consumer-groups/g")).0, 404, "no group was created");
     let dry = json!({ "topic_name": "t", "to": earliest, "validate_only": true });
     assert_eq!(alter(&rest, &dry).0, 200);
-    let (_, topics) = rest.get(&rest.at("/topics"));
+    let topics = resource(&rest, "/topics");
     assert_eq!(topics["data"].as_array().map(Vec::len), Some(1), "no internal topic was created");
 }
 
 /// The offsets of a group with members cannot be reset or deleted.
 #[test]
 fn a_group_with_members_stays_as_it_is() {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let mut connection = rest.process.connect();
     join_classic(&mut connection, "classic", "instance", ("t", 1));
     join_consumers(&mut connection, "consumer", "member", "t");
@@ -152,8 +140,7 @@ fn a_group_with_members_stays_as_it_is() {
 /// Exactly the requested offsets are deleted.
 #[test]
 fn offsets_and_groups_are_forgotten() {
-    let rest = Rest::start();
-    rest.create("t", 3);
+    let rest = start("t", 3);
     rest.create("u", 1);
     let mut connection = rest.process.connect();
     for place in [("t", 0, 0), ("t", 1, 0), ("t", 2, 0), ("u", 0, 0)] {

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_harness::rest_client::{Reply, Rest, schema};
 use serde_json::Value;
 
+use crate::fixture::start;
+
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
 /// A method, a path and their description in the document.
@@ -25,6 +27,19 @@ fn operations(document: &Value) -> Vec<RestOperation<'_>> {
 
 fn template_names(path: &str) -> BTreeSet<&str> {
     path.split('{').skip(1).filter_map(|rest| rest.split_once('}')).map(|(name, _)| name).collect()
+}
+
+/// Replaces the parameters of a path template.
+fn fill_in(rest: &Rest, path: &str, (topic, broker, config): (&str, &str, &str)) -> String {
+    path.replace("{cluster_id}", &rest.cluster)
+        .replace("{topic_name}", topic)
+        .replace("{partition_id}", "0")
+        .replace("{broker_id}", broker)
+        .replace("{consumer_group_id}", &format!("{topic}-readers"))
+        .replace("{consumer_id}", "none")
+        .replace("{group_id}", "none")
+        .replace("{user_name}", "none")
+        .replace("{name}", config)
 }
 
 /// Client generators and other tools depend on a valid document.
@@ -87,16 +102,7 @@ fn what_is_documented_is_served() {
     let rest = Rest::start();
     let (_, document) = rest.get("/openapi.json");
     for (method, path, _) in operations(&document) {
-        let concrete = path
-            .replace("{cluster_id}", &rest.cluster)
-            .replace("{topic_name}", "none")
-            .replace("{partition_id}", "0")
-            .replace("{broker_id}", "99")
-            .replace("{consumer_group_id}", "none")
-            .replace("{consumer_id}", "none")
-            .replace("{group_id}", "none")
-            .replace("{user_name}", "none")
-            .replace("{name}", "none");
+        let concrete = fill_in(&rest, path, ("none", "99", "none"));
         let mut served = vec![concrete.clone()];
         if path.starts_with("/v3") {
             served.push(format!("/kafka{concrete}"));
@@ -112,8 +118,7 @@ fn what_is_documented_is_served() {
 /// Covers both successful and error responses.
 #[test]
 fn responses_are_as_documented() {
-    let rest = Rest::start();
-    rest.create("t", 2);
+    let rest = start("t", 2);
     let record = r#"{"key":{"type":"STRING","data":"k"},"value":{"type":"JSON","data":{"n":1}},
         "headers":[{"name":"h","value":"AA=="},{"name":"n"}],"partition_id":0}"#;
     let batch = format!(
@@ -158,16 +163,7 @@ fn responses_are_as_documented() {
         for (topic, broker, config) in [("none", "9", "none"), ("t", "1", "log.retention.ms")] {
             let config =
                 if path.contains("{topic_name}") && topic == "t" { "retention.ms" } else { config };
-            let concrete = path
-                .replace("{cluster_id}", &rest.cluster)
-                .replace("{topic_name}", topic)
-                .replace("{partition_id}", "0")
-                .replace("{broker_id}", broker)
-                .replace("{consumer_group_id}", &format!("{topic}-readers"))
-                .replace("{consumer_id}", "none")
-                .replace("{group_id}", "none")
-                .replace("{user_name}", "none")
-                .replace("{name}", config);
+            let concrete = fill_in(&rest, path, (topic, broker, config));
             let response = rest.call(&method, &concrete, body);
             check_response(&document, operation, &response, &format!("{method} {concrete}"));
         }

@@ -1,44 +1,29 @@
 //! Operations that the command line and the REST API share give the same result through both.
 
-use std::process::{Command, Output, Stdio};
-
 use milena_harness::group_client::{
-    NO_DELAY, commit_without_membership, init_producer, join_classic, write_in_open_transaction,
+    commit_without_membership, init_producer, join_classic, write_in_open_transaction,
 };
-use milena_harness::milena;
 use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::Rest;
 use serde_json::{Value, json};
 
-const HOUR_MS: i64 = 3_600_000;
-
-fn run(rest: &Rest, line: &str) -> Output {
-    let mut command = Command::new(milena());
-    command.args(line.split(' ')).args(["--bootstrap", &rest.process.address]);
-    command.stdin(Stdio::null()).output().unwrap()
-}
+use crate::fixture::{HOUR_MS, each, post, resource, run_command, start};
 
 fn run_json(rest: &Rest, line: &str) -> Value {
-    let output = run(rest, &format!("{line} --json"));
+    let output = run_command(&rest.process.address, &format!("{line} --json"));
     assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-fn post(rest: &Rest, path: &str, body: &Value) -> (u16, Value) {
-    rest.json("POST", &rest.at(path), &body.to_string())
-}
-
 /// The values of one field in the items of a list.
 fn column(list: &Value, field: &str) -> Value {
-    let items = list["data"].as_array().unwrap_or_else(|| panic!("{list}"));
-    items.iter().map(|item| item[field].clone()).collect()
+    each(&list["data"], field).into()
 }
 
 /// Starts a node whose topic `t` has records that are 3, 2 and 1 hours old in the first of its two
 /// partitions.
-fn start() -> Rest {
-    let rest = Rest::start_with(&[NO_DELAY]);
-    rest.create("t", 2);
+fn start_with_records() -> Rest {
+    let rest = start("t", 2);
     let mut connection = rest.process.connect();
     for hours in [3, 2, 1] {
         produce(&mut connection, "t", batch(&[now_ms() - hours * HOUR_MS]), -1);
@@ -54,7 +39,7 @@ fn lag_and_hours(lag: &Value) -> (i64, i64) {
 
 #[test]
 fn lag_agrees_at_both_isolation_levels() {
-    let rest = start();
+    let rest = start_with_records();
     let mut connection = rest.process.connect();
     write_in_open_transaction(&mut connection, "x", "t", now_ms() - 5 * HOUR_MS);
     commit_without_membership(&mut connection, "g", ("t", 0, 3));
@@ -63,8 +48,7 @@ fn lag_agrees_at_both_isolation_levels() {
             ("read_committed", " --read-committed", committed),
             ("read_uncommitted", "", uncommitted),
         ] {
-            let (_, lags) =
-                rest.get(&rest.at(&format!("/consumer-groups/g/lags?isolation_level={level}")));
+            let lags = resource(&rest, &format!("/consumer-groups/g/lags?isolation_level={level}"));
             assert_eq!(lag_and_hours(&lags["data"][0]), expected, "REST, {level}");
             let described = run_json(&rest, &format!("group describe g{flag}"));
             assert_eq!(lag_and_hours(&described["partitions"][0]), expected, "command, {level}");
@@ -79,18 +63,18 @@ fn lag_agrees_at_both_isolation_levels() {
 
 #[test]
 fn trimmed_records_are_no_lag_of_a_share_group() {
-    let rest = start();
+    let rest = start_with_records();
     run_json(&rest, "group seek workers --share --topic t -p 0 --to beginning");
     run_json(&rest, "topic trim t --before 2");
     assert_eq!(rest.get(&rest.at("/share-groups/workers/lags")).1["data"][0]["lag"], 1);
     assert_eq!(run_json(&rest, "group describe workers")["partitions"][0]["lag"], 1);
-    let (_, groups) = rest.get(&rest.at("/share-groups?include_lag=true"));
+    let groups = resource(&rest, "/share-groups?include_lag=true");
     assert_eq!(groups["data"][0]["lag"]["total_lag"], 1);
 }
 
 #[test]
 fn the_group_list_has_the_lag_on_request() {
-    let rest = start();
+    let rest = start_with_records();
     let mut connection = rest.process.connect();
     commit_without_membership(&mut connection, "g", ("t", 0, 1));
     join_classic(&mut connection, "new", "instance", ("t", 2));
@@ -102,25 +86,26 @@ fn the_group_list_has_the_lag_on_request() {
 
 #[test]
 fn a_reset_of_an_active_group_is_rejected_for_the_same_reason() {
-    let rest = start();
+    let rest = start_with_records();
     join_classic(&mut rest.process.connect(), "g", "instance", ("t", 2));
     let body = json!({"topic_name": "t", "to": {"type": "EARLIEST"}});
     let (status, failure) = post(&rest, "/consumer-groups/g/offsets:alter", &body);
     assert_eq!(status, 400);
-    let output = run(&rest, "group seek g --topic t --to beginning");
+    let output = run_command(&rest.process.address, "group seek g --topic t --to beginning");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         !output.status.success() && errors.contains(failure["message"].as_str().unwrap()),
         "{errors}"
     );
-    let preview = run(&rest, "group seek g --topic t --to beginning --dry-run");
+    let preview =
+        run_command(&rest.process.address, "group seek g --topic t --to beginning --dry-run");
     let warning = String::from_utf8_lossy(&preview.stderr);
     assert!(preview.status.success() && warning.contains("has members"), "{warning}");
 }
 
 #[test]
 fn each_partition_is_reset_to_its_own_position() {
-    let rest = start();
+    let rest = start_with_records();
     let path = "/consumer-groups/g/offsets:alter";
     let target = |index: i32, to: Value| json!({"partition_id": index, "to": to});
     let latest = || json!({"type": "LATEST"});
@@ -136,13 +121,13 @@ fn each_partition_is_reset_to_its_own_position() {
     ] {
         assert_eq!(post(&rest, path, &body).0, status, "{body}");
     }
-    let (_, lags) = rest.get(&rest.at("/consumer-groups/g/lags"));
+    let lags = resource(&rest, "/consumer-groups/g/lags");
     assert_eq!(column(&lags, "current_offset"), json!([1, 0]), "a rejected reset changes nothing");
 }
 
 #[test]
 fn records_are_trimmed_after_a_preview() {
-    let rest = start();
+    let rest = start_with_records();
     let path = "/topics/t/records:trim";
     let first = || rest.get(&rest.at("/topics/t/partitions/0/offset")).1["earliest_offset"].clone();
     let older = json!({"type": "DURATION", "duration_ms": HOUR_MS * 3 / 2});
@@ -163,7 +148,7 @@ fn records_are_trimmed_after_a_preview() {
     ] {
         assert_eq!(post(&rest, path, &body).0, status, "{body}");
     }
-    assert!(!run(&rest, "topic trim t -p 0 --before 9").status.success());
+    assert!(!run_command(&rest.process.address, "topic trim t -p 0 --before 9").status.success());
     // As a timestamp in ListOffsets, -1 would mean the end of the log.
     run_json(&rest, "topic trim t --before-time=-1");
     assert_eq!(first(), 2);

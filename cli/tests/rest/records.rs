@@ -6,6 +6,8 @@ use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::{Reply, Rest};
 use serde_json::{Value, json};
 
+use crate::fixture::{resource, start, text};
+
 fn codes(lines: &[Value]) -> Vec<u64> {
     lines.iter().map(|line| line["error_code"].as_u64().expect("a code")).collect()
 }
@@ -24,8 +26,7 @@ fn chunked_head(path: &str) -> String {
 /// An invalid record neither fails the others nor counts as valid.
 #[test]
 fn every_record_has_a_report_of_its_own() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let cases = [
         (r#"{"value":{"type":"STRING","data":"good"}}"#, 200),
         (r#"{"value":{"type":"STRING","data":5}}"#, 400),
@@ -48,15 +49,14 @@ fn every_record_has_a_report_of_its_own() {
     let lines = response.lines();
     let expected: Vec<u64> = cases.iter().map(|(_, code)| *code).collect();
     assert_eq!(codes(&lines), expected, "{lines:#?}");
-    let (_, offsets) = rest.get(&rest.at("/topics/t/partitions/0/offset"));
+    let offsets = resource(&rest, "/topics/t/partitions/0/offset");
     assert_eq!(offsets["latest_offset"], 3);
 }
 
 /// After invalid JSON, the start of the next record cannot be found reliably.
 #[test]
 fn a_stream_ends_where_it_is_no_json() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let send = |body: &str| {
         let response = rest.call("POST", &rest.at("/topics/t/records"), body);
         (response.status, codes(&response.lines()))
@@ -68,8 +68,7 @@ fn a_stream_ends_where_it_is_no_json() {
 
 #[test]
 fn records_come_out_as_they_went_in() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let sent = r#"{"key":{"type":"BINARY","data":"AP8="},
         "value":{"type":"JSON","data":{"z":1.50,"a":[12345678901234567890123]}},
         "headers":[{"name":"h","value":"AA=="},{"name":"h"},{"name":"h","value":""}],
@@ -103,8 +102,7 @@ fn records_come_out_as_they_went_in() {
 /// Records with the same key go to one partition, and records without a key are spread round-robin.
 #[test]
 fn keys_decide_and_the_rest_goes_round() {
-    let rest = Rest::start();
-    rest.create("t", 3);
+    let rest = start("t", 3);
     let keyed = r#"{"key":{"type":"STRING","data":"test"}}"#.repeat(3);
     let partitions = |body: &str| -> Vec<i64> {
         let lines = rest.call("POST", &rest.at("/topics/t/records"), body).lines();
@@ -121,8 +119,7 @@ fn keys_decide_and_the_rest_goes_round() {
 /// A streaming client gets reports before its stream ends, so that it can react to them.
 #[test]
 fn a_stream_gets_responses_while_it_is_sent() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let mut stream = rest.connect();
     stream.write_all(chunked_head(&rest.at("/topics/t/records")).as_bytes()).unwrap();
     let mut responses = BufReader::new(stream.try_clone().unwrap());
@@ -155,8 +152,7 @@ fn a_stream_gets_responses_while_it_is_sent() {
 /// Otherwise, a client that sends `Expect: 100-continue`, as curl does, would wait for a second.
 #[test]
 fn expect_100_continue_is_honoured() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let mut stream = rest.connect();
     let head = chunked_head(&rest.at("/topics/t/records"));
     let head = head.replace("\r\n\r\n", "\r\nExpect: 100-continue\r\n\r\n");
@@ -172,13 +168,12 @@ fn expect_100_continue_is_honoured() {
 /// A client that reads nothing until it has sent everything must not deadlock.
 #[test]
 fn a_body_of_known_length_is_read_whole() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let count = 30_000;
     let body = "{}".repeat(count);
     let response = rest.call("POST", &rest.at("/topics/t/records"), &body);
     assert_eq!(response.lines().len(), count);
-    let (_, offsets) = rest.get(&rest.at("/topics/t/partitions/0/offset"));
+    let offsets = resource(&rest, "/topics/t/partitions/0/offset");
     assert_eq!(offsets["latest_offset"], count);
 }
 
@@ -187,13 +182,12 @@ fn a_body_of_known_length_is_read_whole() {
 fn a_batch_says_what_became_of_each_entry() {
     let rest = Rest::start_with(&["message.max.bytes=1000"]);
     rest.create("t", 1);
-    let value = |data: &str| json!({ "type": "STRING", "data": data });
     let batch = json!({ "entries": [
-        { "id": "first", "value": value("v"), "timestamp": "2021-02-05T19:14:42Z" },
+        { "id": "first", "value": text("v"), "timestamp": "2021-02-05T19:14:42Z" },
         { "id": "no-partition", "partition_id": 7 },
-        { "id": "large", "value": value(&"x".repeat(2000)) },
+        { "id": "large", "value": text(&"x".repeat(2000)) },
         { "id": "not_base64", "key": { "type": "BINARY", "data": "%" } },
-        { "id": "0", "value": value("w") },
+        { "id": "0", "value": text("w") },
     ]});
     let path = rest.at("/topics/t/records:batch");
     let (status, report) = rest.json("POST", &path, &batch.to_string());
@@ -219,8 +213,7 @@ fn a_batch_says_what_became_of_each_entry() {
 /// The results of a batch with duplicate ids could not be matched to its records.
 #[test]
 fn a_batch_without_a_valid_response_is_rejected_as_a_whole() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let many: Vec<Value> = (0..1001).map(|id| json!({ "id": id.to_string() })).collect();
     let cases = [
         (json!({ "entries": [] }), 422),
@@ -239,7 +232,7 @@ fn a_batch_without_a_valid_response_is_rejected_as_a_whole() {
         let (status, body) = rest.json("POST", &path, &batch.to_string());
         assert_eq!((status, &body["error_code"]), (code, &json!(code)), "{batch}");
     }
-    let (_, offsets) = rest.get(&rest.at("/topics/t/partitions/0/offset"));
+    let offsets = resource(&rest, "/topics/t/partitions/0/offset");
     assert_eq!(offsets["latest_offset"], 0);
 }
 
@@ -259,8 +252,7 @@ fn durable_batches_are_acknowledged() {
 /// A client that streams a deleted partition gets the reason instead of waiting for ever.
 #[test]
 fn a_watcher_is_notified_when_there_is_nothing_to_watch() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let mut stream = rest.connect();
     let path = rest.at("/topics/t/partitions/0/records:stream");
     let head = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
@@ -277,8 +269,7 @@ fn a_watcher_is_notified_when_there_is_nothing_to_watch() {
 /// A page of large records has a size limit.
 #[test]
 fn pages_are_bounded() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let large = json!({ "value": { "type": "STRING", "data": "x".repeat(400_000) } }).to_string();
     let response: Reply = rest.call("POST", &rest.at("/topics/t/records"), &large.repeat(6));
     assert_eq!(codes(&response.lines()), [200; 6]);
@@ -299,11 +290,10 @@ fn pages_are_bounded() {
 
 #[test]
 fn a_page_has_100_records_by_default_and_at_most_1000() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     produce(&mut rest.process.connect(), "t", batch(&[now_ms(); 1001]), -1);
     for (query, count) in [("", 100), ("?limit=7", 7), ("?limit=5000", 1000)] {
-        let (_, page) = rest.get(&rest.at(&format!("/topics/t/partitions/0/records{query}")));
+        let page = resource(&rest, &format!("/topics/t/partitions/0/records{query}"));
         assert_eq!(page["data"].as_array().map(Vec::len), Some(count), "{query}");
     }
 }

@@ -3,17 +3,13 @@
 use milena_harness::rest_client::Rest;
 use serde_json::{Value, json};
 
-fn kinds(list: &Value) -> Vec<&str> {
-    let data = list["data"].as_array().expect("a list");
-    data.iter().map(|item| item["kind"].as_str().expect("a kind")).collect()
-}
+use crate::fixture::{each, resource, start};
 
 /// No link leads to a 404.
 #[test]
 fn links_lead_to_what_they_say() {
-    let rest = Rest::start();
-    rest.create("t", 2);
-    let (_, cluster) = rest.get(&rest.at(""));
+    let rest = start("t", 2);
+    let cluster = resource(&rest, "");
     assert_eq!(cluster["kind"], "KafkaCluster");
     assert_eq!(cluster["metadata"]["resource_name"], format!("crn:///kafka={}", rest.cluster));
     let follow = |link: &Value| {
@@ -24,7 +20,7 @@ fn links_lead_to_what_they_say() {
         assert_eq!(found["metadata"]["self"], url);
         found
     };
-    let (_, controller) = (0, follow(&cluster["controller"]));
+    let controller = follow(&cluster["controller"]);
     assert_eq!(controller["kind"], "KafkaBroker");
     let lists = [
         ("brokers", "KafkaBrokerList"),
@@ -41,7 +37,7 @@ fn links_lead_to_what_they_say() {
     let port: u16 = rest.process.address.rsplit_once(':').unwrap().1.parse().unwrap();
     assert_eq!((&broker["host"], &broker["port"]), (&json!("127.0.0.1"), &json!(port)));
     assert_eq!(follow(&broker["configs"])["kind"], "KafkaBrokerConfigList");
-    assert_eq!(kinds(&follow(&broker["partition_replicas"])), ["KafkaReplica"; 2]);
+    assert_eq!(each(&follow(&broker["partition_replicas"])["data"], "kind"), ["KafkaReplica"; 2]);
     let topic = follow(&cluster["topics"])["data"][0].clone();
     assert_eq!(follow(&topic["configs"])["kind"], "KafkaTopicConfigList");
     assert_eq!(follow(&topic["partition_reassignments"])["data"], json!([]));
@@ -78,9 +74,9 @@ fn topics_are_imagined_and_made() {
     let location = made.header("location").expect("a location");
     assert_eq!(made.json()["metadata"]["self"], location);
     assert_eq!(made.json()["partitions_count"], 2);
-    let (_, topic) = rest.get(&rest.at("/topics/t"));
+    let topic = resource(&rest, "/topics/t");
     assert_eq!(topic["authorized_operations"], json!([]));
-    let (_, topic) = rest.get(&rest.at("/topics/t?include_authorized_operations=true"));
+    let topic = resource(&rest, "/topics/t?include_authorized_operations=true");
     let operations = topic["authorized_operations"].as_array().expect("operations");
     assert!(operations.contains(&json!("WRITE")), "{topic}");
     let dry = r#"{"partitions_count":5,"validate_only":true}"#;
@@ -91,29 +87,28 @@ fn topics_are_imagined_and_made() {
 /// The state of the brokers is reported too.
 #[test]
 fn a_single_node_is_reported_healthy() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let healthy = json!({
         "healthy": true, "causes": [], "findings": [], "reassignments": 0, "warnings": [],
         "hints": [],
     });
     assert_eq!(rest.get(&rest.at("/health")), (200, healthy));
-    let (_, broker) = rest.get(&rest.at("/brokers/1"));
+    let broker = resource(&rest, "/brokers/1");
     let reported = |name: &str| broker[name].clone();
     assert_eq!([reported("leaders_count"), reported("replicas_count")], [json!(1), json!(1)]);
     let flags = ["is_controller", "is_fenced", "is_in_controlled_shutdown"].map(reported);
     assert_eq!(flags, [json!(true), json!(false), json!(false)]);
     assert_eq!(broker["endpoints"][0]["port"], broker["port"]);
     assert!(broker["broker_epoch"].as_i64().is_some_and(|epoch| epoch >= 0), "{broker}");
-    let (_, quorum) = rest.get(&rest.at("/quorum"));
+    let quorum = resource(&rest, "/quorum");
     assert_eq!((&quorum["leader_id"], &quorum["observers"]), (&json!(1), &json!([])));
-    let (_, partition) = rest.get(&rest.at("/topics/t/partitions/0"));
+    let partition = resource(&rest, "/topics/t/partitions/0");
     let reported = ["assigned_replicas", "in_sync_replicas", "offline_replicas"];
     let reported = reported.map(|name| partition[name].clone());
     assert_eq!(reported, [json!([1]), json!([1]), json!([])]);
     assert_eq!(partition["is_at_min_isr"], true, "the only replica is needed: {partition}");
     let in_state = |state: &str| {
-        let (_, list) = rest.get(&rest.at(&format!("/topics/-/partitions?state={state}")));
+        let list = resource(&rest, &format!("/topics/-/partitions?state={state}"));
         list["data"].as_array().expect("a list").len()
     };
     let states = ["offline", "under-replicated", "under-min-isr", "at-min-isr", "reassigning"];
@@ -123,11 +118,10 @@ fn a_single_node_is_reported_healthy() {
 /// Clients need these offsets to compute consumer lag.
 #[test]
 fn offsets_are_reported() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let record = r#"{"value":{"type":"STRING","data":"v"}}"#.repeat(3);
     rest.call("POST", &rest.at("/topics/t/records"), &record);
-    let (_, offsets) = rest.get(&rest.at("/topics/t/partitions/0/offset"));
+    let offsets = resource(&rest, "/topics/t/partitions/0/offset");
     assert_eq!(offsets["kind"], "KafkaPartitionWithOffsets");
     assert_eq!((&offsets["earliest_offset"], &offsets["latest_offset"]), (&json!(0), &json!(3)));
 }
@@ -135,8 +129,7 @@ fn offsets_are_reported() {
 /// A change applies only to its resource, and is returned afterwards.
 #[test]
 fn configurations_belong_to_a_topic_a_broker_or_all() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let all = "/broker-configs";
     let cases = [
         ("/topics/t/configs", "retention.ms", "KafkaTopicConfig", "DYNAMIC_TOPIC_CONFIG"),
@@ -151,7 +144,7 @@ fn configurations_belong_to_a_topic_a_broker_or_all() {
         assert_eq!((&config["kind"], &config["source"]), (&json!(kind), &json!(source)));
         assert_eq!((&config["value"], &config["is_default"]), (&json!("86400000"), &json!(false)));
         assert_eq!(config["synonyms"][0]["source"], source);
-        let (_, list) = rest.get(&rest.at(path));
+        let list = resource(&rest, path);
         assert_eq!(list["kind"], format!("{kind}List"));
         assert!(list["data"].as_array().expect("a list").contains(&config), "{path}");
         assert_eq!(rest.call("DELETE", &at, "").status, 204);
@@ -169,26 +162,25 @@ fn configurations_of_all_are_listed() {
     assert_eq!(rest.get(&rest.at("/topics/-/configs")).1["data"], json!([]));
     rest.create("t", 1);
     rest.create("u", 1);
-    let (_, all_topics) = rest.get(&rest.at("/topics/-/configs"));
+    let all_topics = resource(&rest, "/topics/-/configs");
     assert_eq!(all_topics["kind"], "KafkaTopicConfigList");
     let data = all_topics["data"].as_array().expect("a list");
-    let (_, of_u) = rest.get(&rest.at("/topics/u/configs"));
+    let of_u = resource(&rest, "/topics/u/configs");
     assert_eq!(data[data.len() / 2..], *of_u["data"].as_array().expect("a list"));
-    let (_, all_brokers) = rest.get(&rest.at("/brokers/-/configs"));
+    let all_brokers = resource(&rest, "/brokers/-/configs");
     assert_eq!(all_brokers["data"][0]["broker_id"], 1);
 }
 
 /// Also checks that a validation changes nothing.
 #[test]
 fn alterations_are_made_together_or_not_at_all() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let alter = |changes: &Value| {
         let path = rest.at("/topics/t/configs:alter");
         rest.call("POST", &path, &changes.to_string()).status
     };
     let value = |name: &str| {
-        let (_, config) = rest.get(&rest.at(&format!("/topics/t/configs/{name}")));
+        let config = resource(&rest, &format!("/topics/t/configs/{name}"));
         config["value"].as_str().map(str::to_owned)
     };
     let retention = value("retention.ms");
@@ -213,11 +205,9 @@ fn alterations_are_made_together_or_not_at_all() {
 /// An existing topic's overrides must not appear as the defaults of a new one.
 #[test]
 fn defaults_are_those_of_a_new_topic() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let default = |topic: &str| {
-        let (status, list) = rest.get(&rest.at(&format!("/topics/{topic}/default-configs")));
-        assert_eq!(status, 200, "{list}");
+        let list = resource(&rest, &format!("/topics/{topic}/default-configs"));
         let data = list["data"].as_array().expect("a list").clone();
         let found = data.into_iter().find(|config| config["name"] == "retention.ms");
         found.expect("every topic has it")["value"].clone()
@@ -242,7 +232,7 @@ fn synonyms_list_each_source_of_a_value() {
         let body = json!({ "value": value }).to_string();
         assert_eq!(rest.call("PUT", &rest.at(path), &body).status, 204);
     }
-    let (_, config) = rest.get(&rest.at(config));
+    let config = resource(&rest, config);
     let synonyms = config["synonyms"].as_array().expect("a list");
     let values: Vec<_> = synonyms.iter().filter_map(|it| it["value"].as_str()).collect();
     assert_eq!(values, ["4000000", "3000000", "2000000", "1000000", "-1"]);

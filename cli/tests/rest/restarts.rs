@@ -1,31 +1,22 @@
 //! What an orchestrator checks around a restart: whether a node can stop, and whether it is back.
 
-use std::process::Command;
-
-use milena_harness::milena;
 use milena_harness::process::broker::{alter, create_replicated, large, produce, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
-const HTTP: &str = "http.listeners=http://127.0.0.1:0";
+use crate::fixture::{HTTP, create_topic, run_command, three_nodes};
 
 fn cluster_with_topic(configs: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::start(3, &[HTTP]);
-    cluster.until_live(&[1, 2, 3]);
-    assert_eq!(create_replicated(&mut cluster.connect(), "orders", 1, 3, configs), ErrorCode::NONE);
-    for id in 1..=3 {
-        let mut connection = cluster.node(id).connect();
-        until("the topic is known", || topic(&mut connection, "orders").error_code.is_none());
-    }
+    let cluster = three_nodes();
+    create_topic(&cluster, "orders", (1, 3), configs);
     cluster
 }
 
 /// Returns the exit code and the verdict of `milena cluster can-stop`.
 fn can_stop(via: &Node, id: i32) -> (Option<i32>, Value) {
-    let words = ["cluster", "can-stop", &id.to_string(), "--json", "-b", &via.process().address];
-    let output = Command::new(milena()).args(words).output().expect("it runs");
+    let output = run_command(&via.process().address, &format!("cluster can-stop {id} --json"));
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_default())
 }
 

@@ -7,19 +7,15 @@ use std::process::{Command, Stdio};
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::rest_client::{Reply, Rest};
-use serde_json::{Value, json};
+use serde_json::json;
+
+use crate::fixture::{assert_contains, produce_json, resource, run_command};
 
 const RECORDS: &str = "/console/topics/people/records";
 
-fn produce(rest: &Rest, topic: &str, record: &Value) {
-    let path = rest.at(&format!("/topics/{topic}/records"));
-    let (status, report) = rest.json("POST", &path, &record.to_string());
-    assert_eq!(status, 200, "{report}");
-}
-
 /// Produces the number 42 with the schema id 1.
 fn produce_value(rest: &Rest) {
-    produce(rest, "people", &json!({"value": {"type": "BINARY", "data": "AAAAAAFU"}}));
+    produce_json(rest, "people", &json!({"value": {"type": "BINARY", "data": "AAAAAAFU"}}));
 }
 
 /// Creates `_schemas` with one schema, which has the id 1 and one int field.
@@ -29,7 +25,7 @@ fn create_schemas(rest: &Rest, field: &str) {
     let key = json!({"keytype": "SCHEMA", "subject": "people-value", "version": 1});
     let value = json!({"id": 1, "schema": schema.to_string()});
     let typed = |data| json!({"type": "JSON", "data": data});
-    produce(rest, "_schemas", &json!({"key": typed(key), "value": typed(value)}));
+    produce_json(rest, "_schemas", &json!({"key": typed(key), "value": typed(value)}));
 }
 
 fn recreate_schemas(rest: &Rest, field: &str) {
@@ -37,7 +33,7 @@ fn recreate_schemas(rest: &Rest, field: &str) {
     create_schemas(rest, field);
 }
 
-fn start() -> Rest {
+fn start_with_schema() -> Rest {
     let rest = Rest::start();
     rest.create("people", 1);
     create_schemas(&rest, "price");
@@ -47,16 +43,16 @@ fn start() -> Rest {
 
 #[test]
 fn a_node_forgets_the_schemas_of_a_recreated_topic() {
-    let rest = start();
-    assert!(rest.call("GET", RECORDS, "").body.contains("{&quot;price&quot;:42}"));
+    let rest = start_with_schema();
+    assert!(rest.page(RECORDS).contains("{&quot;price&quot;:42}"));
     recreate_schemas(&rest, "age");
-    let page = rest.call("GET", RECORDS, "").body;
+    let page = rest.page(RECORDS);
     assert!(page.contains("{&quot;age&quot;:42}"), "{page}");
 }
 
 #[test]
 fn a_running_command_forgets_the_schemas_of_a_recreated_topic() {
-    let rest = start();
+    let rest = start_with_schema();
     let mut command = Command::new(milena());
     command.args(["topic", "consume", "people", "--decode", "-b", &rest.process.address]);
     let mut consumer = command.stdout(Stdio::piped()).spawn().unwrap();
@@ -77,11 +73,12 @@ fn submit(rest: &Rest, fields: &str) -> Reply {
 
 #[test]
 fn edited_json_is_encoded_with_the_schema_of_its_record() {
-    let rest = start();
-    let form = rest.call("GET", &format!("{RECORDS}/new?partition=0&offset=0"), "").body;
-    for expected in ["  &quot;price&quot;: 42\n", r#"name="value_prefix" value="0000000001""#] {
-        assert!(form.contains(expected), "{expected}: {form}");
-    }
+    let rest = start_with_schema();
+    let form = rest.page(&format!("{RECORDS}/new?partition=0&offset=0"));
+    assert_contains(
+        &form,
+        &["  &quot;price&quot;: 42\n", r#"name="value_prefix" value="0000000001""#],
+    );
     let resend = |json: &str| {
         submit(&rest, &format!("value_format=schema&value_prefix=0000000001&value={json}"))
     };
@@ -94,8 +91,8 @@ fn edited_json_is_encoded_with_the_schema_of_its_record() {
 
 /// Starts with a second record, which ends after its schema id.
 fn start_with_truncated_record() -> Rest {
-    let rest = start();
-    produce(&rest, "people", &json!({"value": {"type": "BINARY", "data": "AAAAAAE="}}));
+    let rest = start_with_schema();
+    produce_json(&rest, "people", &json!({"value": {"type": "BINARY", "data": "AAAAAAE="}}));
     rest
 }
 
@@ -116,15 +113,13 @@ fn a_filtered_stream_reports_a_record_that_cannot_be_decoded() {
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", rest.address).unwrap();
     let lines = BufReader::new(stream).lines().map(Result::unwrap);
     let before: String = lines.take_while(|line| line != "event: record").collect();
-    for expected in ["event: skipped", r#""offset":1"#, "it is truncated"] {
-        assert!(before.contains(expected), "{expected}: {before}");
-    }
+    assert_contains(&before, &["event: skipped", r#""offset":1"#, "it is truncated"]);
 }
 
 #[test]
 fn a_csv_export_says_why_a_row_is_not_decoded() {
     let rest = start_with_truncated_record();
-    let csv = rest.call("GET", &format!("{RECORDS}/export?format=csv"), "").body;
+    let csv = rest.page(&format!("{RECORDS}/export?format=csv"));
     let rows: Vec<&str> = csv.lines().collect();
     assert!(rows[1].ends_with(",\"\",") && rows[2].contains("Value: It does not match"), "{csv}");
 }
@@ -134,27 +129,28 @@ fn an_export_has_the_stored_bytes_of_decoded_records() {
     let rest = start_with_truncated_record();
     let exported = rest.call("GET", &format!("{RECORDS}/export"), "").lines();
     let topic = exported[0]["topic_name"].as_str().unwrap();
-    let (_, page) = rest.get(&rest.at(&format!("/topics/{topic}/partitions/0/records")));
+    let page = resource(&rest, &format!("/topics/{topic}/partitions/0/records"));
     assert_eq!(exported[0]["value"]["type"], "JSON");
     assert_eq!(exported[0]["value"]["stored"], page["data"][0]["value"]["data"]);
 }
 
 #[test]
 fn a_search_warns_while_there_is_no_schemas_topic() {
-    let rest = start();
+    let rest = start_with_schema();
     assert_eq!(rest.call("DELETE", &rest.at("/topics/_schemas"), "").status, 204);
-    let page = rest.call("GET", &format!("{RECORDS}?where=price%3D42"), "").body;
+    let page = rest.page(&format!("{RECORDS}?where=price%3D42"));
     assert!(page.contains("This search may miss records"), "{page}");
 }
 
 #[test]
 fn resending_stored_bytes_warns_of_a_value_that_no_longer_decodes() {
-    let rest = start();
+    let rest = start_with_schema();
     let path = format!("{RECORDS}/new?partition=0&offset=0&bytes=yes");
-    let form = rest.call("GET", &path, "").body;
-    for expected in ["The value is encoded with a schema", "value_schema", "000000000154<"] {
-        assert!(form.contains(expected), "{expected}: {form}");
-    }
+    let form = rest.page(&path);
+    assert_contains(
+        &form,
+        &["The value is encoded with a schema", "value_schema", "000000000154<"],
+    );
     for (fields, expected) in [
         ("value_format=hex&value=0000000001", "it is truncated"),
         ("value_format=json&value=%7B%7D", "It has no schema id"),
@@ -185,7 +181,7 @@ fn filters_do_not_silently_omit_records_while_the_registry_is_unavailable() {
     let rest = Rest::start_with(&[url.as_str()]);
     rest.create("people", 1);
     produce_value(&rest);
-    let page = rest.call("GET", &format!("{RECORDS}?where=price%3D42"), "").body;
+    let page = rest.page(&format!("{RECORDS}?where=price%3D42"));
     assert!(page.contains("This search may miss records"), "{page}");
     assert!(!is_exported(&rest, "where=price%3D42"), "matches may be missing");
     assert!(is_exported(&rest, "format=jsonl"), "without filters, no record is missing");
@@ -196,8 +192,7 @@ fn a_command_without_schemas_names_the_property_of_a_registry() {
     let rest = Rest::start();
     rest.create("people", 1);
     produce_value(&rest);
-    let mut command = Command::new(milena());
-    command.args(["topic", "consume", "people", "--exit", "--decode", "-b", &rest.process.address]);
-    let error = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    let output = run_command(&rest.process.address, "topic consume people --exit --decode");
+    let error = String::from_utf8(output.stderr).unwrap();
     assert!(error.contains("schema.registry.url"), "{error}");
 }

@@ -36,9 +36,7 @@ impl Collector {
             }
         }
     }
-}
 
-impl Collector {
     /// Receives spans until there is one with this name, and returns all of them.
     fn spans_until(&self, name: &str) -> Vec<Value> {
         let mut spans: Vec<Value> = Vec::new();

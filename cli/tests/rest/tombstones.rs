@@ -4,23 +4,17 @@ use milena_harness::process::broker::until;
 use milena_harness::rest_client::Rest;
 use serde_json::{Value, json};
 
+use crate::fixture::{add_acl, post, resource, start_with_authorizer, text};
+
 /// Starts a node whose topic `t` has the key `ann` in partition 3, where librdkafka puts it. Java
 /// clients put it in 2.
 fn start(policy: &str) -> Rest {
-    let rest = Rest::start_with(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "allow.everyone.if.no.acl.found=true",
-        "http.authentication=optional",
-    ]);
+    let rest = start_with_authorizer();
     let configs = json!([{"name": "cleanup.policy", "value": policy}]);
     let topic = json!({"topic_name": "t", "partitions_count": 12, "configs": configs});
     assert_eq!(rest.call("POST", &rest.at("/topics"), &topic.to_string()).status, 201);
     produce(&rest, &[json!({"partition_id": 3, "key": text("ann"), "value": text("a")})]);
     rest
-}
-
-fn text(data: &str) -> Value {
-    json!({"type": "STRING", "data": data})
 }
 
 fn produce(rest: &Rest, records: &[Value]) -> Vec<Value> {
@@ -44,14 +38,14 @@ fn a_tombstone_over_rest_goes_to_the_partitions_that_hold_its_key() {
     let value = json!({"key": text("ann"), "value": text("b")});
     let reports = produce(&rest, &[tombstone(), value, tombstone()]);
     assert_eq!(reports.iter().map(partitions).collect::<Value>(), json!([[3], [2], [2, 3]]));
-    let (_, page) = rest.get(&rest.at("/topics/t/partitions/3/records?offset=2"));
+    let page = resource(&rest, "/topics/t/partitions/3/records?offset=2");
     assert_eq!((&page["data"][0]["key"], &page["data"][0]["value"]), (&text("ann"), &Value::Null));
 
     let entries = json!({"entries": [
         {"id": "found", "key": text("ann"), "value": {"type": "STRING", "data": null}},
         {"id": "chosen", "key": text("ann"), "partition_id": 5},
     ]});
-    let (_, report) = rest.json("POST", &rest.at("/topics/t/records:batch"), &entries.to_string());
+    let (_, report) = post(&rest, "/topics/t/records:batch", &entries);
     let successes = report["successes"].as_array().expect("a list");
     assert_eq!(successes.iter().map(partitions).collect::<Value>(), json!([[2, 3], [5]]));
     assert!(!report.to_string().contains("warning"), "{report}");
@@ -66,11 +60,7 @@ fn a_record_without_a_value_follows_its_hash_in_a_topic_that_is_not_compacted() 
 #[test]
 fn a_tombstone_whose_key_cannot_be_searched_is_written_with_a_warning() {
     let rest = start("compact");
-    let acl = json!({
-        "resource_type": "TOPIC", "resource_name": "t", "pattern_type": "LITERAL",
-        "principal": "User:*", "host": "*", "operation": "WRITE", "permission": "ALLOW",
-    });
-    assert_eq!(rest.call("POST", &rest.at("/acls"), &acl.to_string()).status, 201);
+    add_acl(&rest, "User:* ALLOW WRITE TOPIC t");
     until("reading is denied", || rest.get(&rest.at("/topics/t/partitions/3/records")).0 == 403);
     let report = produce(&rest, &[json!({"key": text("ann")})]).remove(0);
     assert_eq!(partitions(&report), json!([2]));

@@ -3,6 +3,8 @@
 use milena_harness::rest_client::Rest;
 use serde_json::json;
 
+use crate::fixture::start;
+
 /// Sends a request that must get this status, and returns its `Warning` headers.
 fn warnings(rest: &Rest, (method, path): (&str, &str), body: &str, status: u16) -> Vec<String> {
     let response = rest.call(method, &rest.at(path), body);
@@ -13,8 +15,7 @@ fn warnings(rest: &Rest, (method, path): (&str, &str), body: &str, status: u16) 
 
 #[test]
 fn a_setting_that_can_delete_records_gets_a_warning_also_in_a_dry_run() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let retention = "/topics/t/configs/retention.ms";
     let value = || rest.get(&rest.at(retention)).1["value"].clone();
     let both = ["retention.ms=7 can delete records.", "retention.ms=7 means 7 milliseconds."];
@@ -37,8 +38,7 @@ fn a_setting_that_can_delete_records_gets_a_warning_also_in_a_dry_run() {
 
 #[test]
 fn an_offset_of_a_page_that_looks_like_a_time_gets_a_hint() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let (status, error) = rest.get(&rest.at("/topics/t/partitions/0/records?offset=1765000000000"));
     assert_eq!(status, 400);
     assert!(error.to_string().contains("looks like the time 2025-12-06T05:46:40Z"), "{error}");
@@ -46,8 +46,7 @@ fn an_offset_of_a_page_that_looks_like_a_time_gets_a_hint() {
 
 #[test]
 fn a_dry_run_or_a_partition_in_the_query_string_deletes_nothing() {
-    let rest = Rest::start();
-    rest.create("t", 2);
+    let rest = start("t", 2);
     rest.call("POST", &rest.at("/topics/t/records"), r#"{"partition_id":0}"#);
     let trim = |query: &str| {
         let path = rest.at(&format!("/topics/t/records:trim?{query}"));
@@ -63,8 +62,7 @@ fn a_dry_run_or_a_partition_in_the_query_string_deletes_nothing() {
 
 #[test]
 fn an_export_from_an_offset_that_looks_like_a_time_fails() {
-    let rest = Rest::start();
-    rest.create("t", 1);
+    let rest = start("t", 1);
     let response = rest.call("GET", "/console/topics/t/records/export?at=1765000000000", "");
     assert_eq!(response.status, 400);
     assert!(response.body.contains("2025-12-06T05:46:40Z"), "{}", response.body);

@@ -1,0 +1,138 @@
+//! Nodes with topics, and requests to them, for all modules of this binary.
+
+use std::process::{Command, Output};
+
+use milena_harness::group_client::NO_DELAY;
+use milena_harness::milena;
+use milena_harness::process::broker::{create_replicated, until};
+use milena_harness::process::cluster::{Cluster, Node, topic};
+use milena_harness::rest_client::{Reply, Rest, call, call_as, cluster_path};
+use milena_protocol::error_code::ErrorCode;
+use serde_json::{Value, json};
+
+pub const HTTP: &str = "http.listeners=http://127.0.0.1:0";
+pub const HOUR_MS: i64 = 3_600_000;
+
+/// Starts a node with a topic. Its groups form without a delay.
+pub fn start(topic: &str, partitions: i32) -> Rest {
+    let rest = Rest::start_with(&[NO_DELAY]);
+    rest.create(topic, partitions);
+    rest
+}
+
+/// Starts a node on which a resource is open to all until it has an ACL.
+pub fn start_with_authorizer() -> Rest {
+    Rest::start_with(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+        "http.authentication=optional",
+    ])
+}
+
+/// Adds a literal ACL, such as `User:* ALLOW READ TOPIC orders`.
+pub fn add_acl(rest: &Rest, acl: &str) {
+    let words: Vec<&str> = acl.split(' ').collect();
+    let acl = json!({
+        "principal": words[0], "permission": words[1], "operation": words[2], "host": "*",
+        "resource_type": words[3], "resource_name": words[4], "pattern_type": "LITERAL",
+    });
+    assert_eq!(post(rest, "/acls", &acl).0, 201);
+}
+
+/// Returns the resource at a path below the cluster, which must exist.
+#[track_caller]
+pub fn resource(rest: &Rest, path: &str) -> Value {
+    let (status, found) = rest.get(&rest.at(path));
+    assert_eq!(status, 200, "{path}: {found}");
+    found
+}
+
+/// Posts to a path below the cluster.
+pub fn post(rest: &Rest, path: &str, body: &Value) -> (u16, Value) {
+    rest.json("POST", &rest.at(path), &body.to_string())
+}
+
+#[track_caller]
+pub fn produce_json(rest: &Rest, topic: &str, record: &Value) {
+    let (status, report) = post(rest, &format!("/topics/{topic}/records"), record);
+    assert_eq!(status, 200, "{report}");
+}
+
+/// A key or a value of a record.
+pub fn text(data: &str) -> Value {
+    json!({"type": "STRING", "data": data})
+}
+
+/// Collects a field of every item in an array.
+#[track_caller]
+pub fn each(items: &Value, field: &str) -> Vec<Value> {
+    items.as_array().expect("an array").iter().map(|item| item[field].clone()).collect()
+}
+
+#[track_caller]
+pub fn assert_response(response: &Reply, status: u16, text: &str) {
+    assert!(response.status == status && response.body.contains(text), "{response:?}");
+}
+
+#[track_caller]
+pub fn assert_contains(page: &str, expected: &[&str]) {
+    for text in expected {
+        assert!(page.contains(text), "no {text} in {page}");
+    }
+}
+
+/// Runs a `milena` command, whose words have no spaces, against a broker.
+pub fn run_command(address: &str, line: &str) -> Output {
+    Command::new(milena()).args(line.split(' ')).args(["-b", address]).output().expect("it runs")
+}
+
+/// Starts three nodes that serve HTTP, and waits until all are live.
+pub fn three_nodes() -> Cluster {
+    let cluster = Cluster::start(3, &[HTTP]);
+    cluster.until_live(&[1, 2, 3]);
+    cluster
+}
+
+/// Creates a topic, and waits until every node knows it.
+pub fn create_topic(
+    cluster: &Cluster,
+    name: &str,
+    (partitions, replicas): (i32, i16),
+    configs: &[(&str, &str)],
+) {
+    let mut connection = cluster.connect();
+    until("a topic", || {
+        let code = create_replicated(&mut connection, name, partitions, replicas, configs);
+        code == ErrorCode::NONE || code == ErrorCode::TOPIC_ALREADY_EXISTS
+    });
+    for node in cluster.up() {
+        let mut connection = node.connect();
+        until("the topic is known", || topic(&mut connection, name).error_code.is_none());
+    }
+}
+
+/// Returns the leader of a topic's first partition.
+pub fn leader<'a>(cluster: &'a Cluster, name: &str) -> &'a Node {
+    let id = topic(&mut cluster.connect(), name).partitions[0].leader_id.0;
+    cluster.nodes.iter().find(|node| node.id == id).expect("a leader")
+}
+
+/// Sends a request for a path below the cluster to a node. A null body is left out.
+pub fn request(node: &Node, method: &str, path: &str, body: &Value) -> Reply {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    call(node, method, &format!("{}{path}", cluster_path(node)), &body)
+}
+
+/// As [`resource`], from a node of a cluster.
+#[track_caller]
+pub fn get(node: &Node, path: &str) -> Value {
+    let response = request(node, "GET", path, &Value::Null);
+    assert_response(&response, 200, "");
+    response.json()
+}
+
+/// Submits a form to a node, as a page of the console does.
+pub fn send_form(node: &Node, path: &str, fields: &str) -> Reply {
+    let form = "Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n";
+    call_as(form, node, "POST", path, fields)
+}
