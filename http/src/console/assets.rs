@@ -4,10 +4,10 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::LazyLock;
 
-use axum::extract::Path;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{IntoResponse, Response};
 
+use super::fields::PathName;
 use crate::context::error::Failure;
 
 /// The files by name. A page loads those that are not in a list below with `Page::asset`.
@@ -39,9 +39,9 @@ pub fn url(name: &str) -> String {
 }
 
 /// Serves a file.
-pub async fn serve(Path(name): Path<String>) -> Result<Response, Failure> {
-    let found = FILES.iter().find(|(known, _)| *known == name);
-    let missing = || Failure::not_found(format!("the console has no file {name}"));
+pub async fn serve(name: PathName) -> Result<Response, Failure> {
+    let found = FILES.iter().find(|(known, _)| known == &*name);
+    let missing = || Failure::not_found(format!("the console has no file {}", *name));
     let (_, content) = found.ok_or_else(missing)?;
     let media_type = match name.rsplit('.').next() {
         Some("css") => "text/css; charset=utf-8",

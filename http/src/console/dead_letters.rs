@@ -16,7 +16,7 @@ use milena_protocol::api::ApiKey;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::fields::NameInPath;
+use super::fields::PathName;
 use super::records::list::{inline_data, record_path};
 use super::topics::header::{TopicTab, topic_page, topic_path};
 use super::ui::format::{count, number};
@@ -25,7 +25,7 @@ use super::ui::{
     empty_state, link_button, long_text, user_link,
 };
 use crate::context::error::Failure;
-use crate::context::request_context::HttpRequestContext;
+use crate::context::request_context::{HttpRequestContext, run_to_completion};
 use crate::context::request_limits;
 use crate::records::preview::{DataPreview, PREVIEW_CHARACTERS};
 use crate::records::record_view::ShownData;
@@ -100,11 +100,7 @@ fn path(name: &str) -> String {
 }
 
 /// Shows the pending dead-letter records.
-pub async fn show(
-    at: HttpRequestContext,
-    NameInPath(name): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn show(at: HttpRequestContext, name: PathName, input: FormInput) -> PageResult {
     let query = DeadLetterQuery::read(&input);
     check_read(&at, &name)?;
     let quota = at.within_quota(QuotaKind::Fetch).await;
@@ -242,19 +238,14 @@ async fn send(
 }
 
 /// Sends the chosen records back to the topics that the caller may write to.
-pub async fn send_back(
-    at: HttpRequestContext,
-    NameInPath(name): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn send_back(at: HttpRequestContext, name: PathName, input: FormInput) -> PageResult {
     let query = DeadLetterQuery::read(&input);
     check_read(&at, &name)?;
     at.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(NOTES_TOPIC)))?;
     let id = DeadLetterTopic::transactional_id(&name);
     at.check(ApiKey::InitProducerId, (AclOperation::Write, AclResource::TransactionalId(&id)))?;
-    // In its own task, so that the audit log has it even if the client disconnects.
-    let sent = tokio::spawn(send(at.clone(), name.clone(), query.clone())).await;
-    let (sent, denied) = sent.map_err(|_| Failure::not_ready("the node is stopping"))??;
+    let sending = send(at.clone(), name.clone(), query.clone());
+    let (sent, denied) = run_to_completion(sending).await?;
     let content = html! {
         (alert(Tone::Info, &format!("{} sent back", count(sent.sent, "record")), &html! {}))
         @if sent.is_incomplete {

@@ -1,23 +1,37 @@
 //! Parsing of the console's input fields.
 
-use axum::extract::{FromRequestParts, Path};
-use axum::http::request::Parts;
+use std::ops::Deref;
+
 use milena_admin::format::timestamp;
-use milena_protocol::ids::{PartitionIndex, Timestamp};
+use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 
 use super::ui::{PageFailure, is_folder};
 use crate::context::error::Failure;
+use crate::context::handler::{Argument, ArgumentError, IncomingRequest};
+use crate::context::path::path_parameter;
 
 /// The name at the end of a path built by [`path_of`](super::ui::path_of).
-pub struct NameInPath(pub String);
+pub struct PathName(String);
 
-impl<S: Send + Sync> FromRequestParts<S> for NameInPath {
-    type Rejection = PageFailure;
+impl Argument for PathName {
+    fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {
+        let parameter = request.path_parameters().map_err(PageFailure::from)?.iter().next();
+        Ok(Self(name_of(parameter.map_or("", |(_, segment)| segment)).to_owned()))
+    }
+}
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, PageFailure> {
-        let found = Path::<String>::from_request_parts(parts, state).await;
-        let Path(segment) = found.map_err(|error| Failure::not_found(error.body_text()))?;
-        Ok(Self(name_of(&segment).to_owned()))
+impl Deref for PathName {
+    type Target = String;
+
+    fn deref(&self) -> &String {
+        &self.0
+    }
+}
+
+/// The node of a path under `/console/nodes`.
+impl Argument for NodeId {
+    fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {
+        Ok(Self(path_parameter(request, "id").map_err(PageFailure::from)?))
     }
 }
 

@@ -22,6 +22,7 @@ use super::ui::{
 use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
+use crate::context::sorting::sort_by;
 
 const SESSIONS_PATH: &str = "/console/locks/sessions";
 /// How long a page waits for the leader of the service.
@@ -67,7 +68,7 @@ fn lock_rows(sessions: &[ZooKeeperSession]) -> Vec<LockRow<'_>> {
     }
     let mut rows = Vec::new();
     for (path, mut queue) in queues {
-        queue.sort_by_key(|contender| contender.znode.czxid);
+        sort_by(&mut queue, |a, b| a.znode.czxid.cmp(&b.znode.czxid));
         let holders = queue.iter().take_while(|contender| contender.is_shared).count().max(1);
         let waiting = queue.split_off(holders).len();
         rows.extend(queue.into_iter().map(|holder| LockRow { path, holder, waiting }));

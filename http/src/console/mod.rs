@@ -21,22 +21,20 @@ mod ui;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::response::Redirect;
 use axum::routing::{get, post};
 use milena_broker::api::Broker;
 
 pub use self::cluster::submissions::Submissions;
 use self::cluster::{reassignment_forms, submissions};
-use self::ui::MAX_FORM_BYTES;
-use crate::context::erased_handler::erased;
+use crate::context::handler::erased;
 
 /// Returns the routes under `/console`. `/` redirects there.
 pub fn router() -> Router<Arc<Broker>> {
     Router::new()
-        .route("/", get(|| async { Redirect::to("/console") }))
+        .route("/", get(erased!(to_overview)))
         .route("/console", get(erased!(overview::show)))
-        .route("/console/", get(|| async { Redirect::to("/console") }))
+        .route("/console/", get(erased!(to_overview)))
         .route(
             "/console/topics",
             get(erased!(topics::list::show)).post(erased!(topics::create::submit)),
@@ -120,5 +118,8 @@ pub fn router() -> Router<Arc<Broker>> {
         )
         .route("/console/access/quotas/remove", post(erased!(access::quotas::remove)))
         .route("/console/assets/{name}", get(erased!(assets::serve)))
-        .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
+}
+
+async fn to_overview() -> Redirect {
+    Redirect::to("/console")
 }

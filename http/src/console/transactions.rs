@@ -20,7 +20,7 @@ use super::ui::{
 };
 use crate::context::error::{Failure, is_unconfirmed};
 use crate::context::permissions::DESCRIBE_CLUSTER;
-use crate::context::request_context::HttpRequestContext;
+use crate::context::request_context::{HttpRequestContext, run_to_completion};
 use crate::context::response_cache::{CachedResponse, TIMEOUT};
 
 /// The maximum number of transactions that each coordinator describes.
@@ -40,15 +40,12 @@ async fn of_coordinator(
     context: &HttpRequestContext,
     node: NodeId,
 ) -> CachedResponse<CoordinatedTransactions> {
-    let caller = context.clone();
     if node == context.broker.node_id {
         // This node's response depends on the caller's permissions, so it is not cached.
-        return CachedResponse {
-            response: query(caller, node).await.map(Arc::new),
-            silent_for: None,
-        };
+        let response = query(context.clone(), node).await.map(Arc::new);
+        return CachedResponse { response, silent_for: None };
     }
-    context.nodes.transactions.refresh(node, TIMEOUT, move || query(caller.clone(), node)).await
+    context.nodes.transactions.refresh(node, TIMEOUT, context, query).await
 }
 
 /// Shows the transactions.
@@ -167,12 +164,11 @@ fn abort_form<'a>(
 /// transactional id would.
 pub async fn abort(context: HttpRequestContext, input: FormInput) -> PageResult {
     let id = input.raw("id").unwrap_or_default().to_owned();
-    // In its own task, so that the audit log has it even if the client disconnects.
-    let aborted = tokio::spawn(async move { abort_and_audit(&context, &id).await }).await;
-    aborted.map_err(|_| Failure::not_ready("the node is stopping"))?
+    run_to_completion(async move { abort_and_audit(&context, &id).await }).await?;
+    Ok(redirect(Section::Transactions.path()))
 }
 
-async fn abort_and_audit(context: &HttpRequestContext, id: &str) -> PageResult {
+async fn abort_and_audit(context: &HttpRequestContext, id: &str) -> Result<(), Failure> {
     let permission = (AclOperation::Write, AclResource::TransactionalId(id));
     context.check(ApiKey::InitProducerId, permission)?;
     let aborted = transactions::abort(&context.admin(), id).await;
@@ -191,8 +187,7 @@ async fn abort_and_audit(context: &HttpRequestContext, id: &str) -> PageResult {
             "the transaction of {id} is being aborted, which completes once all its partitions \
              are available"
         );
-        return Err(Failure::not_ready(message).into());
+        return Err(Failure::not_ready(message));
     }
-    aborted.map_err(|error| context.failure(error, permission))?;
-    Ok(redirect(Section::Transactions.path()))
+    aborted.map(drop).map_err(|error| context.failure(error, permission))
 }

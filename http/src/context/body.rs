@@ -1,11 +1,9 @@
 //! Request bodies: JSON within a size limit, a time limit and the broker's memory budget for
 //! requests. Memory grows with the bytes received, never with an announced length.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body as Raw;
-use axum::extract::{FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::BytesMut;
@@ -14,7 +12,6 @@ use serde::de::DeserializeOwned;
 
 use crate::context::error::Failure;
 use milena_broker::admission::MemoryReservation;
-use milena_broker::api::Broker;
 
 /// The maximum size of a body with records, and of one record in a stream, in bytes.
 pub const MAX_RECORD_BODY_BYTES: usize = 16 << 20;
@@ -25,17 +22,6 @@ const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A JSON body of at most `MAX` bytes.
 pub struct JsonBody<T, const MAX: usize = MAX_PLAIN_BYTES>(pub T);
-
-impl<T: DeserializeOwned, const MAX: usize> FromRequest<Arc<Broker>> for JsonBody<T, MAX> {
-    type Rejection = Failure;
-
-    async fn from_request(request: Request, broker: &Arc<Broker>) -> Result<Self, Failure> {
-        check_media_type(request.headers())?;
-        let mut share = MemoryReservation::new(broker.limits.requests());
-        let bytes = collect(request.into_body(), MAX, &mut share).await?;
-        parse(&bytes).map(Self)
-    }
-}
 
 /// Rejects any media type but JSON. Browsers do not send JSON cross-origin without a preflight
 /// request, so this prevents other websites from writing here.
@@ -126,12 +112,10 @@ pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
         return Err(Failure::bad_request("the body is empty; it must be a JSON object"));
     }
     // A file that an editor saved with a byte-order mark, sent as it is.
-    if matches!(bytes, [0xef | 0xfe | 0xff, ..])
-        && let Ok(text) = milena_auth::text::decode(bytes)
-    {
-        return serde_json::from_str(&text).map_err(|error| invalid_json(&error));
-    }
-    serde_json::from_slice(bytes).map_err(|error| invalid_json(&error))
+    let has_mark = matches!(bytes, [0xef | 0xfe | 0xff, ..]);
+    let decoded = has_mark.then(|| milena_auth::text::decode(bytes).ok()).flatten();
+    let json = decoded.as_deref().map_or(bytes, str::as_bytes);
+    serde_json::from_slice(json).map_err(|error| invalid_json(&error))
 }
 
 /// Returns the failure for invalid JSON.

@@ -3,9 +3,9 @@
 
 pub mod body;
 pub mod connection;
-pub mod erased_handler;
 pub mod error;
 pub mod forwarding;
+pub mod handler;
 pub mod known_nodes;
 pub mod node_identity;
 pub mod path;
@@ -17,3 +17,4 @@ pub mod request_limits;
 pub mod resource;
 pub mod response_cache;
 pub mod schema_cache;
+pub mod sorting;

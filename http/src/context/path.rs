@@ -1,22 +1,19 @@
-//! Path parameters, and the extractor that reads them and checks the cluster id.
+//! Path parameters, and the argument that reads them and checks the cluster id.
 
 use std::ops::Deref;
-use std::sync::Arc;
+use std::str::FromStr;
 
-use axum::extract::{FromRequestParts, Path};
-use axum::http::request::Parts;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use utoipa::IntoParams;
+use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
+use utoipa::openapi::{RefOr, Required, Schema};
+use utoipa::{IntoParams, PartialSchema};
 
 use crate::context::error::Failure;
+use crate::context::handler::{Argument, ArgumentError, IncomingRequest};
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::api::Broker;
 
 /// A request for a resource of this node's cluster.
 pub struct ClusterRequest<P> {
-    call: HttpRequestContext,
-    /// The path parameters.
+    context: HttpRequestContext,
     pub path: P,
 }
 
@@ -24,169 +21,111 @@ impl<P> Deref for ClusterRequest<P> {
     type Target = HttpRequestContext;
 
     fn deref(&self) -> &HttpRequestContext {
-        &self.call
+        &self.context
     }
 }
 
-impl<P: InCluster + DeserializeOwned + Send> FromRequestParts<Arc<Broker>> for ClusterRequest<P> {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, broker: &Arc<Broker>) -> Result<Self, Failure> {
-        let call = HttpRequestContext::from_request_parts(parts, broker).await?;
-        let found = Path::<P>::from_request_parts(parts, broker).await;
-        // `/brokers/x` has no valid broker id, so nothing exists there.
-        let Path(path) = found.map_err(|rejection| {
-            let text = rejection.body_text();
-            Failure::not_found(text.strip_prefix("Invalid URL: ").unwrap_or(&text))
-        })?;
-        if path.cluster_id() != broker.cluster_id.as_str() {
-            let id = path.cluster_id();
-            let message = format!("there is no cluster {id} here; GET /v3/clusters lists it");
-            return Err(Failure::not_found(message));
-        }
-        Ok(Self { call, path })
+impl<P: PathParameters> Argument for ClusterRequest<P> {
+    fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {
+        Ok(Self { path: P::parse(request)?, context: context_in_cluster(request)? })
     }
 }
 
-/// A path below a cluster.
-pub trait InCluster {
-    /// The cluster id in the path.
-    fn cluster_id(&self) -> &str;
+fn context_in_cluster(request: &IncomingRequest) -> Result<HttpRequestContext, Failure> {
+    let id: String = path_parameter(request, "cluster_id")?;
+    if id != request.broker.cluster_id.as_str() {
+        let message = format!("there is no cluster {id} here; GET /v3/clusters lists it");
+        return Err(Failure::not_found(message));
+    }
+    HttpRequestContext::of(&request.head, &request.broker)
 }
 
-macro_rules! paths {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* })*) => {
-        $(
-            $(#[$doc])*
-            #[derive(Debug, Deserialize, IntoParams)]
-            #[into_params(parameter_in = Path)]
-            pub struct $name {
-                /// The cluster id, as `GET /v3/clusters` returns it.
-                cluster_id: String,
-                $($(#[$field_doc])* pub $field: $kind,)*
-            }
+/// Parses a path parameter. Nothing exists at a path such as `/brokers/x`, so that is a 404.
+pub fn path_parameter<T: FromStr>(request: &IncomingRequest, name: &str) -> Result<T, Failure> {
+    let found = request.path_parameters()?.iter().find(|(key, _)| *key == name);
+    let (value, kind) = (found.map_or("", |(_, value)| value), std::any::type_name::<T>());
+    let message = || format!("Cannot parse `{name}` with value `{value}` to a `{kind}`");
+    value.parse().map_err(|_| Failure::not_found(message()))
+}
 
-            impl InCluster for $name {
-                fn cluster_id(&self) -> &str {
-                    &self.cluster_id
-                }
-            }
-        )*
+/// The parameters of a path that follow the cluster id.
+pub trait PathParameters: Sized {
+    fn parse(request: &IncomingRequest) -> Result<Self, Failure>;
+}
+
+/// The name, the description and the schema of a parameter.
+type DocumentedParameter = (&'static str, &'static str, fn() -> RefOr<Schema>);
+
+fn document(parameters: &[DocumentedParameter]) -> Vec<Parameter> {
+    let cluster: DocumentedParameter = ("cluster_id", CLUSTER, String::schema);
+    let parameter = |(name, description, schema): &DocumentedParameter| {
+        let parameter = ParameterBuilder::new().name(*name).parameter_in(ParameterIn::Path);
+        let parameter = parameter.required(Required::True).description(Some(*description));
+        parameter.schema(Some(schema())).build()
     };
+    [&cluster].into_iter().chain(parameters).map(parameter).collect()
 }
+
+/// Declares the parameters of paths, each with its description in the OpenAPI document.
+macro_rules! paths {
+    ($($name:ident { $($field:ident: $kind:ty = $description:expr),* $(,)? })*) => {$(
+        pub struct $name {
+            $(pub $field: $kind,)*
+        }
+
+        impl PathParameters for $name {
+            fn parse(_request: &IncomingRequest) -> Result<Self, Failure> {
+                Ok(Self { $($field: path_parameter(_request, stringify!($field))?,)* })
+            }
+        }
+
+        impl IntoParams for $name {
+            fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+                document(&[$((stringify!($field), $description, <$kind>::schema),)*])
+            }
+        }
+    )*};
+}
+
+const CLUSTER: &str = "The cluster id, as `GET /v3/clusters` returns it.";
+const BROKER: &str = "The broker's id.";
+const CONFIG: &str = "The configuration's name.";
+const TOPIC: &str = "The topic's name.";
+const PARTITION: &str = "The partition's number, from 0.";
+const GROUP: &str = "The group's name.";
+const ANY_GROUP: &str = "The id of a group of any kind.";
+const CONSUMER: &str = "The consumer's id.";
 
 paths! {
-    /// `/clusters/{cluster_id}`
     ClusterPath {}
-    /// `…/broker-configs/{name}`
-    ClusterConfigPath {
-        /// The configuration's name.
-        name: String,
-    }
-    /// `…/brokers/{broker_id}`
-    BrokerPath {
-        /// The broker's id.
-        broker_id: i32,
-    }
-    /// `…/brokers/{broker_id}/configs/{name}`
-    BrokerConfigPath {
-        /// The broker's id.
-        broker_id: i32,
-        /// The configuration's name.
-        name: String,
-    }
-    /// `…/clients/{client}`
-    ClientPath {
-        /// A client id or a client instance id.
-        client: String,
-    }
-    /// `…/topics/{topic_name}`
-    TopicPath {
-        /// The topic's name.
-        topic_name: String,
-    }
-    /// `…/consumer-groups/{consumer_group_id}`
-    GroupPath {
-        /// The group's name.
-        consumer_group_id: String,
-    }
-    /// `…/groups/{group_id}`
-    AnyGroupPath {
-        /// The id of a group of any kind.
-        group_id: String,
-    }
-    /// `…/groups/{group_id}/configs/{name}`
-    GroupConfigPath {
-        /// The id of a group of any kind.
-        group_id: String,
-        /// The configuration's name.
-        name: String,
-    }
-    /// `…/users/{user_name}`
-    UserPath {
-        /// The user's name, without `User:`.
-        user_name: String,
-    }
-    /// `…/share-groups/{share_group_id}`
-    ShareGroupPath {
-        /// The group's name.
-        share_group_id: String,
-    }
-    /// `…/consumer-groups/{consumer_group_id}/consumers/{consumer_id}`
-    ConsumerPath {
-        /// The group's name.
-        consumer_group_id: String,
-        /// The consumer's id.
-        consumer_id: String,
-    }
-    /// `…/consumers/{consumer_id}/assignments/{topic_name}/partitions/{partition_id}`
-    AssignmentPath {
-        /// The group's name.
-        consumer_group_id: String,
-        /// The consumer's id.
-        consumer_id: String,
-        /// The topic's name.
-        topic_name: String,
-        /// The partition's number, from 0.
-        partition_id: i32,
-    }
-    /// `…/consumer-groups/{consumer_group_id}/offsets/{topic_name}`
-    GroupTopicPath {
-        /// The group's name.
-        consumer_group_id: String,
-        /// The topic's name.
-        topic_name: String,
-    }
-    /// `…/consumer-groups/{consumer_group_id}/lags/{topic_name}/partitions/{partition_id}`
-    GroupPartitionPath {
-        /// The group's name.
-        consumer_group_id: String,
-        /// The topic's name.
-        topic_name: String,
-        /// The partition's number, from 0.
-        partition_id: i32,
-    }
-    /// `…/topics/{topic_name}/configs/{name}`
-    TopicConfigPath {
-        /// The topic's name.
-        topic_name: String,
-        /// The configuration's name.
-        name: String,
-    }
-    /// `…/topics/{topic_name}/partitions/{partition_id}`
-    PartitionPath {
-        /// The topic's name.
-        topic_name: String,
-        /// The partition's number, from 0.
-        partition_id: i32,
-    }
-    /// `…/partitions/{partition_id}/replicas/{broker_id}`
+    ClusterConfigPath { name: String = CONFIG }
+    BrokerPath { broker_id: i32 = BROKER }
+    BrokerConfigPath { broker_id: i32 = BROKER, name: String = CONFIG }
+    ClientPath { client: String = "A client id or a client instance id." }
+    UserPath { user_name: String = "The user's name, without `User:`." }
+    TopicPath { topic_name: String = TOPIC }
+    TopicConfigPath { topic_name: String = TOPIC, name: String = CONFIG }
+    PartitionPath { topic_name: String = TOPIC, partition_id: i32 = PARTITION }
     ReplicaPath {
-        /// The topic's name.
-        topic_name: String,
-        /// The partition's number, from 0.
-        partition_id: i32,
-        /// The broker that holds the replica.
-        broker_id: i32,
+        topic_name: String = TOPIC,
+        partition_id: i32 = PARTITION,
+        broker_id: i32 = "The broker that holds the replica.",
+    }
+    AnyGroupPath { group_id: String = ANY_GROUP }
+    GroupConfigPath { group_id: String = ANY_GROUP, name: String = CONFIG }
+    ShareGroupPath { share_group_id: String = GROUP }
+    GroupPath { consumer_group_id: String = GROUP }
+    GroupTopicPath { consumer_group_id: String = GROUP, topic_name: String = TOPIC }
+    GroupPartitionPath {
+        consumer_group_id: String = GROUP,
+        topic_name: String = TOPIC,
+        partition_id: i32 = PARTITION,
+    }
+    ConsumerPath { consumer_group_id: String = GROUP, consumer_id: String = CONSUMER }
+    AssignmentPath {
+        consumer_group_id: String = GROUP,
+        consumer_id: String = CONSUMER,
+        topic_name: String = TOPIC,
+        partition_id: i32 = PARTITION,
     }
 }

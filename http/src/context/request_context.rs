@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::extract::{FromRequestParts, OriginalUri};
+use axum::extract::OriginalUri;
 use axum::http::header::HOST;
 use axum::http::request::Parts;
 use milena_broker::os::tasks;
@@ -47,10 +47,8 @@ pub struct HttpRequestContext {
     evicted: Arc<Notify>,
 }
 
-impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, broker: &Arc<Broker>) -> Result<Self, Failure> {
+impl HttpRequestContext {
+    pub fn of(parts: &Parts, broker: &Arc<Broker>) -> Result<Self, Failure> {
         // The HTTP server and the authentication layer add these to every request.
         let (client, caller) = (parts.extensions.get(), parts.extensions.get());
         let client: &Arc<ClientConnection> = client.ok_or_else(Failure::without_connection)?;
@@ -81,9 +79,7 @@ impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
             base: format!("{}://{host}{prefix}", client.scheme()).into(),
         })
     }
-}
 
-impl HttpRequestContext {
     /// Returns the identity on whose behalf the request is made.
     pub fn requester(&self) -> &Requester {
         &self.peer.requester

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
-use axum::extract::{FromRequestParts as _, Request, State};
+use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use milena_broker::admission::{HeldResponse, MEMORY_WAIT_TIMEOUT};
+use milena_broker::admission::MEMORY_WAIT_TIMEOUT;
 use milena_broker::api::{Broker, HandlingTime};
 use milena_cluster::quota::QuotaKind;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -48,8 +48,8 @@ pub async fn apply(State(broker): State<Arc<Broker>>, request: Request, next: Ne
     }
     let is_listing =
         is_api && matches!(*request.method(), Method::GET | Method::HEAD) && !is_for_records(path);
-    let (mut parts, body) = request.into_parts();
-    let caller = match HttpRequestContext::from_request_parts(&mut parts, &broker).await {
+    let (parts, body) = request.into_parts();
+    let caller = match HttpRequestContext::of(&parts, &broker) {
         Ok(caller) => caller,
         Err(failure) => return failure.into_response(),
     };
@@ -98,17 +98,22 @@ async fn counted_body(caller: HttpRequestContext, body: Body) -> Body {
 /// Counts bytes towards the response budget until they are dropped.
 pub fn counted(caller: &HttpRequestContext, bytes: Bytes) -> Bytes {
     match caller.hold_response(bytes.len()) {
-        Some(held) => Bytes::from_owner(CountedBytes { bytes, _held: held }),
+        Some(held) => guarded(bytes, held),
         None => bytes,
     }
 }
 
-struct CountedBytes {
-    bytes: Bytes,
-    _held: HeldResponse,
+/// Keeps a reservation of memory until the bytes are dropped.
+pub fn guarded(bytes: Bytes, reservation: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(GuardedBytes { bytes, _reservation: reservation })
 }
 
-impl AsRef<[u8]> for CountedBytes {
+struct GuardedBytes<R> {
+    bytes: Bytes,
+    _reservation: R,
+}
+
+impl<R> AsRef<[u8]> for GuardedBytes<R> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

@@ -2,11 +2,15 @@
 //! respond, so no page waits long for it. The page shows the cached response and how long the node
 //! has been unresponsive, while the request continues in the background.
 
+use std::any::Any;
 use std::collections::BTreeMap;
-use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use milena_broker::os::tasks;
+use milena_protocol::ids::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -22,12 +26,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a request keeps being retried after a page last needed it.
 const INTEREST: Duration = Duration::from_secs(30);
 
-/// The latest response for each key, such as a node. Clones share the cache.
-pub struct LastAnswers<K, T>(Arc<Mutex<BTreeMap<K, Question<T>>>>);
+/// The latest response of each node.
+pub struct ResponseCache<T> {
+    entries: Entries,
+    response_type: PhantomData<T>,
+}
 
 /// A response, possibly stale.
-#[derive(Debug)]
-pub struct CachedResponse<T> {
+pub struct CachedResponse<T: ?Sized> {
     /// The latest response; `None` if there has never been one.
     pub response: Option<Arc<T>>,
     /// How long requests have gone without a response; `None` if this one got a response or may
@@ -35,110 +41,122 @@ pub struct CachedResponse<T> {
     pub silent_for: Option<Duration>,
 }
 
-struct Question<T> {
-    last: Option<Arc<T>>,
+impl<T> CachedResponse<T> {
+    /// Returns the response, unless the node has stopped responding.
+    pub fn current(self) -> Option<Arc<T>> {
+        self.response.filter(|_| self.silent_for.is_none())
+    }
+}
+
+impl<T> Default for ResponseCache<T> {
+    fn default() -> Self {
+        Self { entries: Entries::default(), response_type: PhantomData }
+    }
+}
+
+impl<T: Send + Sync + 'static> ResponseCache<T> {
+    /// Refreshes a node's entry, waiting at most `max_wait` for the response. Each attempt calls
+    /// `fetch` with a clone of `state`. It returns `None` if no response arrived.
+    pub async fn refresh<S, F>(
+        &self,
+        node: NodeId,
+        max_wait: Duration,
+        state: &S,
+        fetch: fn(S, NodeId) -> F,
+    ) -> CachedResponse<T>
+    where
+        S: Clone + Send + 'static,
+        F: Future<Output = Option<T>> + Send + 'static,
+    {
+        let state = state.clone();
+        let fetch: Fetch = Box::new(move || {
+            let response = fetch(state.clone(), node);
+            Box::pin(async { Some(Arc::new(response.await?) as Arc<AnyResponse>) })
+        });
+        let CachedResponse { response, silent_for } =
+            self.entries.refresh(node, max_wait, fetch).await;
+        CachedResponse { response: response.and_then(|it| it.downcast().ok()), silent_for }
+    }
+}
+
+/// Responses have no type in the cache, so that it is compiled once.
+type AnyResponse = dyn Any + Send + Sync;
+type Fetch = Box<dyn Fn() -> BoxFuture<'static, Option<Arc<AnyResponse>>> + Send>;
+
+#[derive(Clone, Default)]
+struct Entries(Arc<Mutex<BTreeMap<NodeId, Entry>>>);
+
+struct Entry {
+    last: Option<Arc<AnyResponse>>,
     /// When the first request without a response was sent.
     silent_since: Option<Instant>,
     /// Whether an attempt has failed since then.
     has_failed: bool,
-    is_asking: bool,
+    is_fetching: bool,
     wanted_at: Instant,
     /// Notified after each attempt.
     attempts: watch::Sender<()>,
 }
 
-impl<T> Question<T> {
+impl Entry {
     fn silent_for(&self) -> Option<Duration> {
         let time = self.silent_since?.elapsed();
         (self.has_failed || time >= SLOW).then_some(time)
     }
 }
 
-impl<K, T> Clone for LastAnswers<K, T> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
-impl<K, T> Default for LastAnswers<K, T> {
-    fn default() -> Self {
-        Self(Arc::default())
-    }
-}
-
-impl<K, T> fmt::Debug for LastAnswers<K, T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LastAnswers").finish_non_exhaustive()
-    }
-}
-
-impl<K, T> LastAnswers<K, T>
-where
-    K: Ord + Clone + Send + 'static,
-    T: Send + Sync + 'static,
-{
-    /// Refreshes an entry, waiting at most `max_wait` for the response. `fetch` returns `None` if
-    /// no response arrived.
-    pub async fn refresh<F>(
+impl Entries {
+    async fn refresh(
         &self,
-        key: K,
+        node: NodeId,
         max_wait: Duration,
-        fetch: impl Fn() -> F + Send + 'static,
-    ) -> CachedResponse<T>
-    where
-        F: Future<Output = Option<T>> + Send + 'static,
-    {
+        fetch: Fetch,
+    ) -> CachedResponse<AnyResponse> {
         let (mut attempts, has_waited) = {
-            let mut known = self.0.lock();
-            let now = Instant::now();
-            let question = known.entry(key.clone()).or_insert_with(|| Question {
+            let (mut entries, now) = (self.0.lock(), Instant::now());
+            let entry = entries.entry(node).or_insert_with(|| Entry {
                 last: None,
                 silent_since: None,
                 has_failed: false,
-                is_asking: false,
+                is_fetching: false,
                 wanted_at: now,
                 attempts: watch::Sender::new(()),
             });
-            question.wanted_at = now;
-            let since = *question.silent_since.get_or_insert(now);
-            let attempts = question.attempts.subscribe();
-            let was_asking = std::mem::replace(&mut question.is_asking, true);
-            if !was_asking {
-                tokio::spawn(self.clone().pursue(key.clone(), fetch));
+            entry.wanted_at = now;
+            let since = *entry.silent_since.get_or_insert(now);
+            let was_fetching = std::mem::replace(&mut entry.is_fetching, true);
+            if !was_fetching {
+                tasks::spawn(self.clone().keep_fetching(node, fetch));
             }
-            (attempts, was_asking && now - since >= max_wait)
+            (entry.attempts.subscribe(), was_fetching && now - since >= max_wait)
         };
         // Once one page has timed out, later pages do not wait.
         if !has_waited {
             let _ = timeout(max_wait, attempts.changed()).await;
         }
-        let known = self.0.lock();
-        let question = known.get(&key);
+        let entries = self.0.lock();
+        let entry = entries.get(&node);
         CachedResponse {
-            response: question.and_then(|one| one.last.clone()),
-            silent_for: question.and_then(Question::silent_for),
+            response: entry.and_then(|entry| entry.last.clone()),
+            silent_for: entry.and_then(Entry::silent_for),
         }
     }
 
     /// Retries until a response arrives or no page needs it any more.
-    async fn pursue<F>(self, key: K, fetch: impl Fn() -> F + Send)
-    where
-        F: Future<Output = Option<T>> + Send,
-    {
+    async fn keep_fetching(self, node: NodeId, fetch: Fetch) {
         loop {
-            let answer = fetch().await;
+            let attempt = fetch();
+            let response = attempt.await;
             {
-                let mut known = self.0.lock();
-                let Some(question) = known.get_mut(&key) else { return };
-                let is_over = answer.is_some() || question.wanted_at.elapsed() > INTEREST;
-                question.has_failed = answer.is_none();
-                if let Some(answer) = answer {
-                    question.last = Some(Arc::new(answer));
-                    question.silent_since = None;
+                let mut entries = self.0.lock();
+                let Some(entry) = entries.get_mut(&node) else { return };
+                entry.has_failed = response.is_none();
+                entry.is_fetching = entry.has_failed && entry.wanted_at.elapsed() <= INTEREST;
+                if response.is_some() {
+                    (entry.last, entry.silent_since) = (response, None);
                 }
-                question.is_asking = !is_over;
-                question.attempts.send_replace(());
-                if is_over {
+                entry.attempts.send_replace(());
+                if !entry.is_fetching {
                     return;
                 }
             }
@@ -157,16 +175,14 @@ mod tests {
     /// it responds.
     #[tokio::test(start_paused = true)]
     async fn a_page_does_not_wait_for_a_node_that_hangs() {
-        let answers = LastAnswers::default();
+        let cache = ResponseCache::default();
         let (hang, asked) = (watch::Sender::new(false), Arc::new(AtomicU32::new(0)));
+        let state = (hang.subscribe(), asked.clone());
         let fetch = || {
-            let (hang, asked) = (hang.subscribe(), asked.clone());
-            answers.refresh(7, TIMEOUT, move || {
-                let (mut hang, number) = (hang.clone(), asked.fetch_add(1, Ordering::Relaxed));
-                async move {
-                    hang.wait_for(|hangs| !hangs).await.ok()?;
-                    Some(number)
-                }
+            cache.refresh(NodeId(7), TIMEOUT, &state, |(mut hang, asked), _| async move {
+                let number = asked.fetch_add(1, Ordering::Relaxed);
+                hang.wait_for(|hangs| !hangs).await.ok()?;
+                Some(number)
             })
         };
         let first = fetch().await;

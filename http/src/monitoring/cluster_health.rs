@@ -9,6 +9,7 @@ use milena_admin::health::{
     PartitionState, RESPONSE_TIMEOUT, Responsiveness, survey_brokers,
 };
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::api::Broker;
 use milena_broker::monitoring::{health_report, request_health_report};
 use milena_client::admin::QuorumStatus;
 use milena_cluster::configs::topic_keys;
@@ -49,16 +50,13 @@ impl HttpRequestContext {
             let report = Some(Arc::new(report.await));
             return BrokerResponse { report, state: Responsiveness::Responding };
         }
-        let (broker, began_at) = (self.broker.clone(), Instant::now());
-        let cached = self.nodes.reports.refresh(node, timeout, move || {
-            let broker = broker.clone();
-            async move {
-                let sent_at = Instant::now();
-                let report = Arc::new(request_health_report(&broker, node).await?);
-                Some(ReceivedReport { report, sent_at, received_at: Instant::now() })
-            }
-        });
-        let cached = cached.await;
+        let began_at = Instant::now();
+        let request = |broker: Arc<Broker>, node| async move {
+            let sent_at = Instant::now();
+            let report = Arc::new(request_health_report(&broker, node).await?);
+            Some(ReceivedReport { report, sent_at, received_at: Instant::now() })
+        };
+        let cached = self.nodes.reports.refresh(node, timeout, &self.broker, request).await;
         // A broker that usually responds in time, and now does not, may have just frozen.
         let is_recent = cached.response.as_ref().is_some_and(|last| {
             let is_distant = last.received_at - last.sent_at > timeout / 2;
@@ -73,19 +71,10 @@ impl HttpRequestContext {
         BrokerResponse { report: cached.response.map(|it| it.report.clone()), state }
     }
 
-    /// Returns the status of the metadata quorum; `None` if no leader responds in time.
-    pub async fn known_quorum(&self, timeout: Duration) -> Option<Arc<QuorumStatus>> {
-        let cached = self.query_quorum(timeout).await;
-        cached.response.filter(|_| cached.silent_for.is_none())
-    }
-
-    async fn query_quorum(&self, timeout: Duration) -> CachedResponse<QuorumStatus> {
-        let context = self.clone();
-        let cached = self.nodes.quorum.refresh((), timeout, move || {
-            let context = context.clone();
-            async move { context.quorum_status().await.ok() }
-        });
-        cached.await
+    /// Queries the leader of the metadata quorum, waiting at most `timeout`.
+    pub async fn query_quorum(&self, timeout: Duration) -> CachedResponse<QuorumStatus> {
+        let request = |context: Self, _| async move { context.quorum_status().await.ok() };
+        self.nodes.quorum.refresh(NodeId::NONE, timeout, self, request).await
     }
 
     /// Diagnoses the cluster, waiting at most `timeout` for other nodes to respond. Topics and
@@ -102,7 +91,7 @@ impl HttpRequestContext {
             tokio::join!(self.query_brokers(timeout), self.query_quorum(timeout));
         let mut survey = survey?;
         survey.is_controller_pending = quorum.response.is_none() && quorum.silent_for.is_none();
-        let quorum = quorum.response.filter(|_| quorum.silent_for.is_none());
+        let quorum = quorum.current();
         let mut check = ClusterHealthCheck::new(&survey);
         self.check_topics(&mut check);
         let may_see = |name: ObservedName<'_>| {

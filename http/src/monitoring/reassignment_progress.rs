@@ -112,14 +112,12 @@ impl HttpRequestContext {
         moving: impl Iterator<Item = &Reassignment>,
     ) -> HashMap<NodeId, Arc<ReplicaSizes>> {
         let partitions: Arc<[_]> = moving.map(|one| (one.topic.clone(), one.partition)).collect();
+        let state = (self.unfiltered_admin(), partitions);
         let asked = brokers.into_iter().filter(|id| *id != NodeId::NONE).map(async |node| {
-            let (admin, partitions) = (self.unfiltered_admin(), partitions.clone());
-            let last = self.nodes.sizes.refresh(node, TIMEOUT, move || {
-                let (admin, partitions) = (admin.clone(), partitions.clone());
-                async move { admin.replica_sizes(node, &partitions).await.ok() }
+            let sizes = self.nodes.sizes.refresh(node, TIMEOUT, &state, |state, node| async move {
+                state.0.replica_sizes(node, &state.1).await.ok()
             });
-            let last = last.await;
-            Some((node, last.response.filter(|_| last.silent_for.is_none())?))
+            Some((node, sizes.await.current()?))
         });
         join_all(asked).await.into_iter().flatten().collect()
     }

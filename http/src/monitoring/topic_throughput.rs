@@ -1,14 +1,17 @@
 //! The throughput and size of topics, summed over all nodes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use milena_broker::access::AclResource;
+use milena_broker::api::Broker;
 use milena_broker::monitoring::{TopicRate, TopicRatesQuery, TopicSizesQuery, query_status};
 use milena_protocol::ids::NodeId;
 
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::TIMEOUT;
+use crate::context::response_cache::{CachedResponse, ResponseCache, TIMEOUT};
+use crate::context::sorting::sort_by;
 
 /// The rates of topics, and the nodes missing from them.
 #[derive(Debug, Default)]
@@ -30,7 +33,7 @@ impl ClusterRates {
         let bytes = |rate: &TopicRate| rate.bytes_in + rate.bytes_out;
         let mut topics: Vec<_> =
             self.topics.iter().map(|(name, it)| (name.as_str(), *it)).collect();
-        topics.sort_by(|(_, left), (_, right)| bytes(right).total_cmp(&bytes(left)));
+        sort_by(&mut topics, |(_, left), (_, right)| bytes(right).total_cmp(&bytes(left)));
         topics
     }
 }
@@ -42,6 +45,24 @@ impl HttpRequestContext {
         image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
     }
 
+    /// Refreshes the responses of all live brokers, as long as a page can wait.
+    pub async fn query_live_brokers<T, F>(
+        &self,
+        cache: &ResponseCache<T>,
+        request: fn(Arc<Broker>, NodeId) -> F,
+    ) -> Vec<(NodeId, CachedResponse<T>)>
+    where
+        T: Send + Sync + 'static,
+        F: Future<Output = Option<T>> + Send + 'static,
+    {
+        let (nodes, mut requests) = (self.live_brokers(), Vec::new());
+        for node in &nodes {
+            requests.push(cache.refresh(*node, TIMEOUT, &self.broker, request));
+        }
+        let responses = join_all(requests).await;
+        nodes.into_iter().zip(responses).collect()
+    }
+
     /// Returns the size of each topic that has records, counting each partition once. Returns
     /// `None` unless every live broker has reported, because a partial sum would be misleading.
     /// As in DescribeLogDirs, sizes need Describe on the cluster.
@@ -49,15 +70,11 @@ impl HttpRequestContext {
         if !self.may_see(AclResource::Cluster) {
             return None;
         }
-        let requests = self.live_brokers().into_iter().map(|node| {
-            let broker = self.broker.clone();
-            self.nodes.topic_sizes.refresh(node, TIMEOUT, move || {
-                let broker = broker.clone();
-                async move { query_status(&broker, node, &TopicSizesQuery).await.ok() }
-            })
-        });
+        let request = |broker: Arc<Broker>, node| async move {
+            query_status(&broker, node, &TopicSizesQuery).await.ok()
+        };
         let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
-        for response in join_all(requests).await {
+        for (_, response) in self.query_live_brokers(&self.nodes.topic_sizes, request).await {
             for (topic, size) in response.response.as_deref()?.as_ref()? {
                 *sizes.entry(topic.clone()).or_default() += size;
             }
@@ -67,23 +84,18 @@ impl HttpRequestContext {
 
     /// Returns the produce and fetch rates of each topic.
     pub async fn topic_rates(&self) -> ClusterRates {
-        let nodes = self.live_brokers();
-        let answers = join_all(nodes.iter().map(|node| {
-            let (at, node) = (self.clone(), *node);
-            self.nodes.rates.refresh(node, TIMEOUT, move || {
-                let at = at.clone();
-                async move { query_status(&at.broker, node, &TopicRatesQuery).await.ok()? }
-            })
-        }));
+        let request = |broker: Arc<Broker>, node| async move {
+            query_status(&broker, node, &TopicRatesQuery).await.ok()?
+        };
         let mut rates = ClusterRates::default();
-        for (node, last) in nodes.iter().zip(answers.await) {
-            match last.response.filter(|_| last.silent_for.is_none()) {
+        for (node, response) in self.query_live_brokers(&self.nodes.rates, request).await {
+            match response.current() {
                 Some(own) => {
                     for (topic, rate) in &*own {
                         *rates.topics.entry(topic.clone()).or_default() += *rate;
                     }
                 }
-                None => rates.silent.push(*node),
+                None => rates.silent.push(node),
             }
         }
         rates

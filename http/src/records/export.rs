@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::io;
 
 use axum::body::Body;
+use bytes::Bytes;
 use serde_json::json;
-use tokio::sync::SemaphorePermit;
 
 use super::filter::{RecordFilter, UndecodedRecord};
 use super::read::ReadRequest;
@@ -14,6 +14,7 @@ use super::search::SearchRange;
 use super::transactions::Uncommitted;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
+use crate::context::request_limits::guarded;
 
 /// Without the byte-order mark, Excel does not read the file as UTF-8.
 const CSV_HEAD: &str = "\u{feff}partition,offset,timestamp,key,key_format,value,value_format,\
@@ -39,18 +40,6 @@ pub struct Export {
     pub limit: u64,
 }
 
-/// A part of the file, with the memory reserved for a large record in it.
-struct Chunk {
-    bytes: Vec<u8>,
-    _room: Option<SemaphorePermit<'static>>,
-}
-
-impl AsRef<[u8]> for Chunk {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
 impl Export {
     /// Streams the file. A read error aborts the response, so that an incomplete download fails.
     pub fn into_body(self, context: HttpRequestContext) -> Body {
@@ -60,7 +49,7 @@ impl Export {
             state,
             |(mut export, context, head)| async move {
                 let chunk = match export.next_chunk(&context, head).await {
-                    Ok(chunk) => Ok(bytes::Bytes::from_owner(chunk?)),
+                    Ok(chunk) => Ok(chunk?),
                     Err(failure) => {
                         export.limit = 0;
                         let message = failure.into_body().message;
@@ -77,13 +66,13 @@ impl Export {
         &mut self,
         context: &HttpRequestContext,
         head: &str,
-    ) -> Result<Option<Chunk>, Failure> {
+    ) -> Result<Option<Bytes>, Failure> {
         let mut bytes = head.as_bytes().to_vec();
         while self.ranges.front().is_some_and(|range| range.size() == 0) {
             self.ranges.pop_front();
         }
         let Some(range) = self.ranges.front_mut().filter(|_| self.limit > 0) else {
-            return Ok((!bytes.is_empty()).then_some(Chunk { bytes, _room: None }));
+            return Ok((!bytes.is_empty()).then(|| bytes.into()));
         };
         let page = context.read_range(self.request.in_partition(range.partition), *range).await?;
         range.from = page.next_offset;
@@ -106,7 +95,7 @@ impl Export {
         if let Some(record) = undecoded.filter(|_| decoder.has_failed()) {
             return Err(Failure::not_ready(record.problem));
         }
-        Ok(Some(Chunk { bytes, _room: page.room }))
+        Ok(Some(guarded(bytes.into(), page.room)))
     }
 }
 

@@ -1,18 +1,17 @@
 //! A page of records.
 
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
-use tokio::sync::SemaphorePermit;
 use utoipa::{IntoParams, ToSchema};
 
 use super::read::{MAX_LIMIT, ReadRequest};
 use super::record_view::ShownRecord;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterRequest, PartitionPath};
+use crate::context::request_limits::guarded;
 
 /// The default number of records in a page.
 const DEFAULT_LIMIT: usize = 100;
@@ -60,9 +59,8 @@ pub struct PageMetadata {
     responses((status = 200, description = "The records.", body = RecordList), Failure))]
 pub async fn read(
     at: ClusterRequest<PartitionPath>,
-    query: Result<Query<PageQuery>, QueryRejection>,
+    Query(range): Query<PageQuery>,
 ) -> Result<Response, Failure> {
-    let Query(range) = query.map_err(Failure::bad_query)?;
     let PartitionPath { topic_name: topic, partition_id: index, .. } = &at.path;
     let mut wanted = at.read_request(topic, *index).await?;
     wanted.offset = match range.offset {
@@ -74,7 +72,6 @@ pub async fn read(
     let ReadRequest { offset, limit, .. } = wanted;
     let path = format!("/topics/{topic}/partitions/{index}/records");
     let page = |offset| at.url(&format!("{path}?offset={offset}&limit={limit}"));
-    let room = shown.room;
     let list = RecordList {
         kind: "KafkaRecordList",
         metadata: PageMetadata { itself: page(offset), next: page(shown.next_offset) },
@@ -85,18 +82,6 @@ pub async fn read(
     };
     // Strings, numbers and valid JSON always serialise.
     let json = serde_json::to_vec(&list).expect("plain data can be written");
-    let body = Body::from(Bytes::from_owner(PageBuffer { json, _room: room }));
+    let body = Body::from(guarded(json.into(), shown.room));
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
-}
-
-/// A page being sent, with the memory reserved for it.
-struct PageBuffer {
-    json: Vec<u8>,
-    _room: Option<SemaphorePermit<'static>>,
-}
-
-impl AsRef<[u8]> for PageBuffer {
-    fn as_ref(&self) -> &[u8] {
-        &self.json
-    }
 }

@@ -9,9 +9,8 @@
 //! only as fast as the client reads its reports.
 
 use axum::body::{Body, BodyDataStream, Bytes};
-use axum::extract::Request;
-use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use milena_protocol::ids::Offset;
@@ -77,19 +76,22 @@ impl From<Result<Delivery, Failure>> for Line {
         description = "The offset that the first record must get, such as `\"42\"`.")),
     request_body = NewRecord,
     responses((status = 200, description = "A report on each record.", body = Line), Failure))]
-pub async fn produce(at: ClusterRequest<TopicPath>, request: Request) -> Result<Response, Failure> {
-    body::check_media_type(request.headers())?;
+pub async fn produce(
+    at: ClusterRequest<TopicPath>,
+    headers: HeaderMap,
+    mut chunks: Body,
+) -> Result<Response, Failure> {
+    body::check_media_type(&headers)?;
     let producer = TopicProducer::new(&at, &at.path.topic_name).await?;
-    if let Some(expected) = conditional::expected_offset(request.headers())? {
-        return Ok(produce_at(&at, producer, expected, request.into_body()).await.into_response());
+    if let Some(expected) = conditional::expected_offset(&headers)? {
+        return Ok(produce_at(&at, producer, expected, chunks).await.into_response());
     }
-    let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
+    let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
     let length = length.and_then(|length| length.parse::<usize>().ok());
     // A client that sends `Expect: 100-continue` gets the go-ahead when its body is first read, and
     // never after the response has started.
-    let asks_first = request.headers().contains_key(EXPECT);
+    let asks_first = headers.contains_key(EXPECT);
     let mut objects = JsonObjectSplitter::default();
-    let mut chunks = request.into_body();
     if length.is_some_and(|length| length <= MAX_RECORD_BODY_BYTES) {
         let mut share = MemoryReservation::new(at.broker.limits.requests());
         let whole = body::collect(chunks, MAX_RECORD_BODY_BYTES, &mut share).await?;

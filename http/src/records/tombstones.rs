@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::log_ranges::LogRanges;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
+use crate::context::sorting::sort_by;
 
 /// The time limit of a search.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
@@ -74,7 +75,9 @@ impl TombstoneKeys {
         let likely: BTreeSet<i32> = likely.map(|index| index.0).collect_btree();
         let all: Vec<i32> = (0..).take(count as usize).collect();
         let LogRanges { mut logs, unavailable } = LogRanges::look_up(context, topic, &all).await;
-        logs.sort_by_key(|log| !likely.contains(&log.partition));
+        sort_by(&mut logs, |a, b| {
+            likely.contains(&b.partition).cmp(&likely.contains(&a.partition))
+        });
         let request = context.read_request(topic, 0).await?;
         for mut log in logs {
             while log.size() > 0 {

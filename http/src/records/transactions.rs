@@ -11,6 +11,8 @@ use milena_protocol::record::run::Batches;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::context::sorting::sort_by;
+
 /// The state of a transaction that is not known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
@@ -46,7 +48,7 @@ impl TransactionOutcomes {
     /// Takes the outcomes from the response to a `read_committed` fetch.
     pub fn of(committed: &FetchPartitionResponse) -> Self {
         let mut ahead = committed.aborted_transactions.clone().unwrap_or_default();
-        ahead.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+        sort_by(&mut ahead, |a, b| b.first_offset.cmp(&a.first_offset));
         let known_end = batches(committed).last().map(|batch| batch.next_offset());
         Self { ahead, aborting: BTreeSet::new(), known_end }
     }

@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::Stream;
@@ -104,10 +103,9 @@ struct RecordSubscription {
     ))]
 pub async fn watch(
     at: ClusterRequest<PartitionPath>,
-    query: Result<Query<StreamQuery>, QueryRejection>,
+    Query(query): Query<StreamQuery>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Failure> {
-    let Query(query) = query.map_err(Failure::bad_query)?;
     let StreamQuery { offset: start, characters, decode, .. } = query;
     let StreamQuery { exact_key, key, value, header, json, conditions, .. } = query;
     let conditions = conditions.parse::<Conditions>();

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use axum::Json;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use milena_admin::acls::{
     AccessRules, Grant, Reason, check_operations, parse_host, parse_principal,
 };
@@ -26,7 +25,7 @@ use crate::context::resource::{List, check_repeated_ids};
 const MAX_RESOURCES: usize = 1_000;
 
 /// The permissions that an application needs.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AclGrant {
     /// The principal, as `alice` or `User:alice`.
@@ -53,7 +52,7 @@ pub struct AclGrant {
 }
 
 /// The role of an application.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum AclPreset {
     /// WRITE, DESCRIBE and CREATE on the topics; WRITE and DESCRIBE on the transactional ids.
@@ -110,7 +109,7 @@ pub async fn grant(
 }
 
 /// An operation whose authorization to explain.
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct AccessQuery {
@@ -127,7 +126,7 @@ pub struct AccessQuery {
 }
 
 /// An authorization decision, and what would change a denial.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct AclDecision {
     kind: &'static str,
     cluster_id: String,
@@ -170,9 +169,8 @@ impl HttpRequestContext {
     responses((status = 200, description = "The decision.", body = AclDecision), Failure))]
 pub async fn explain(
     at: ClusterRequest<ClusterPath>,
-    query: Result<Query<AccessQuery>, QueryRejection>,
+    Query(query): Query<AccessQuery>,
 ) -> Result<Json<AclDecision>, Failure> {
-    let Query(query) = query.map_err(Failure::bad_query)?;
     let principal = parse_principal(&query.principal).map_err(Failure::bad_request)?;
     let host = query.host.as_deref().filter(|host| !host.is_empty());
     let host = host.map(|host| parse_name::<IpAddr>("host", host, |it| it.parse().ok()));

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 
 use axum::Json;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
@@ -22,9 +21,10 @@ use crate::context::path::{ClusterPath, ClusterRequest};
 use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, encode_path_segment};
+use crate::context::sorting::sort_by;
 
 /// The fields of an ACL.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, ToSchema)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AclFields {
     /// `TOPIC`, `GROUP`, `CLUSTER`, `TRANSACTIONAL_ID`, `DELEGATION_TOKEN` or `USER`.
@@ -51,14 +51,14 @@ pub struct AclFields {
 }
 
 /// A batch of ACLs to create.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAcls {
     data: Vec<AclFields>,
 }
 
 /// An access control entry (ACL).
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct KafkaAcl {
     /// `KafkaAcl`.
     kind: &'static str,
@@ -70,7 +70,7 @@ pub struct KafkaAcl {
 }
 
 /// The link to an ACL.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct AclMetadata {
     /// The URL that selects exactly this ACL.
     #[serde(rename = "self")]
@@ -78,13 +78,13 @@ pub struct AclMetadata {
 }
 
 /// The ACLs that were deleted.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct DeletedAcls {
     data: Vec<KafkaAcl>,
 }
 
 /// A filter for ACLs.
-#[derive(Debug, Default, Deserialize, IntoParams)]
+#[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct AclQuery {
@@ -247,9 +247,8 @@ impl HttpRequestContext {
     responses((status = 200, description = "The matching ACLs.", body = List<KafkaAcl>), Failure))]
 pub async fn list(
     at: ClusterRequest<ClusterPath>,
-    query: Result<Query<AclQuery>, QueryRejection>,
+    Query(query): Query<AclQuery>,
 ) -> Result<Json<List<KafkaAcl>>, Failure> {
-    let Query(query) = query.map_err(Failure::bad_query)?;
     let filter = query.parse(false)?;
     let acls = at.admin().describe_acls(&filter).await;
     let acls = acls.map_err(|error| at.failure(error, DESCRIBE_CLUSTER))?;
@@ -290,11 +289,10 @@ pub async fn create_many(
     responses((status = 200, description = "The deleted ACLs.", body = DeletedAcls), Failure))]
 pub async fn delete(
     at: ClusterRequest<ClusterPath>,
-    query: Result<Query<AclQuery>, QueryRejection>,
+    Query(query): Query<AclQuery>,
 ) -> Result<Json<DeletedAcls>, Failure> {
-    let Query(query) = query.map_err(Failure::bad_query)?;
     let deleted = at.delete_acls(query.parse(true)?).await?;
     let mut deleted: Vec<AclFields> = deleted.into_iter().map(AclFields::from).collect();
-    deleted.sort();
+    sort_by(&mut deleted, AclFields::cmp);
     Ok(Json(DeletedAcls { data: deleted.into_iter().map(|it| it.into_resource(&at)).collect() }))
 }

@@ -47,7 +47,7 @@ pub async fn show(request: ClusterRequest<ClusterPath>) -> Result<Json<BalanceRe
 }
 
 /// The wanted state of the balancer.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewBalanceState {
     /// True balances the cluster once; false ends a run and cancels its moves.
@@ -67,7 +67,7 @@ pub async fn alter(
 }
 
 /// The options of a drain.
-#[derive(Debug, Default, Deserialize, ToSchema)]
+#[derive(Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewDrain {
     /// Whether a partition may lose the replica if no other broker can take it.
@@ -98,7 +98,7 @@ pub async fn cancel_drain(request: ClusterRequest<BrokerPath>) -> Result<StatusC
 }
 
 /// Whether the balancer may move a topic.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewPin {
     /// Whether its replicas and leaders stay where they are, unless their broker is drained.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use milena_client::admin::DescribedBroker;
 use milena_cluster::metadata::image::{BrokerImage, EndpointImage, MetadataImage};
@@ -21,7 +20,7 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
 
 /// The metadata of a broker.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Broker {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -52,7 +51,7 @@ pub struct Broker {
 }
 
 /// A listener of a broker.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct BrokerEndpoint {
     /// The listener name.
     name: String,
@@ -133,7 +132,7 @@ pub fn broker_not_found(id: i32) -> Failure {
 }
 
 /// Which brokers to list.
-#[derive(Debug, Default, Deserialize, IntoParams)]
+#[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct BrokerFilter {
     /// Whether to include fenced brokers.
@@ -147,9 +146,8 @@ pub struct BrokerFilter {
     responses((status = 200, description = "The brokers.", body = List<Broker>), Failure))]
 pub async fn list(
     at: ClusterRequest<ClusterPath>,
-    query: Result<Query<BrokerFilter>, QueryRejection>,
+    Query(asked): Query<BrokerFilter>,
 ) -> Result<Json<List<Broker>>, Failure> {
-    let Query(asked) = query.map_err(Failure::bad_query)?;
     let brokers = at.registered_brokers().await?.into_iter();
     let brokers = brokers.filter(|broker| asked.include_fenced_brokers || !broker.is_fenced);
     let look = BrokerView::at(&at);

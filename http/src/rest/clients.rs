@@ -1,8 +1,11 @@
 //! The clients of the cluster, with what they report about themselves.
 
+use std::sync::Arc;
+
 use axum::Json;
 use futures_util::future::join_all;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::api::Broker;
 use milena_broker::monitoring::{
     ClientDetails, ClientQuery, ClientSummary, ClientsQuery, connected_clients, hide_in_client,
     hide_in_client_details, merge_details, query_status,
@@ -28,19 +31,14 @@ pub struct ClusterClients {
 impl HttpRequestContext {
     /// Returns the clients that are connected to any node.
     pub async fn cluster_clients(&self) -> ClusterClients {
-        let nodes = self.live_brokers();
-        let answers = join_all(nodes.iter().map(|node| {
-            let (at, node) = (self.clone(), *node);
-            self.nodes.clients.refresh(node, TIMEOUT, move || {
-                let at = at.clone();
-                async move { query_status(&at.broker, node, &ClientsQuery).await.ok()? }
-            })
-        }));
+        let request = |broker: Arc<Broker>, node| async move {
+            query_status(&broker, node, &ClientsQuery).await.ok()?
+        };
         let (mut known, mut silent) = (Vec::new(), Vec::new());
-        for (node, last) in nodes.iter().zip(answers.await) {
-            match last.response.filter(|_| last.silent_for.is_none()) {
+        for (node, response) in self.query_live_brokers(&self.nodes.clients, request).await {
+            match response.current() {
                 Some(clients) => known.push((*clients).clone()),
-                None => silent.push(*node),
+                None => silent.push(node),
             }
         }
         let (mut clients, view) = (connected_clients(known), self.visibility());

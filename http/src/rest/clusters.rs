@@ -10,7 +10,7 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
 
 /// A cluster.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Cluster {
     kind: &'static str,
     metadata: ResourceMetadata,

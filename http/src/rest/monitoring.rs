@@ -15,7 +15,7 @@ use crate::context::resource::List;
 use crate::monitoring::storage::ClusterStorage;
 
 /// The progress of a partition reassignment.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct ReassignmentProgress {
     /// The topic's name.
     topic_name: String,

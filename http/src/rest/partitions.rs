@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use axum::response::Response;
 use milena_client::admin::OffsetSpec;
 use milena_client::consumer::Isolation;
@@ -27,7 +26,7 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
 
 /// The metadata of a partition.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Partition {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -147,7 +146,7 @@ impl PartitionView {
 }
 
 /// Which partitions to list.
-#[derive(Debug, Default, Deserialize, IntoParams)]
+#[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionFilter {
@@ -157,7 +156,7 @@ pub struct PartitionFilter {
 }
 
 /// A state of a partition.
-#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum PartitionState {
     /// It has no leader.
@@ -202,7 +201,7 @@ impl PartitionFilter {
 }
 
 /// A replica of a partition.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Replica {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -261,7 +260,7 @@ impl Replica {
 }
 
 /// The first and the end offset of a partition.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct PartitionWithOffsets {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -316,9 +315,8 @@ impl HttpRequestContext {
     responses((status = 200, description = "The partitions.", body = List<Partition>), Failure))]
 pub async fn list(
     at: ClusterRequest<TopicPath>,
-    query: Result<Query<PartitionFilter>, QueryRejection>,
+    Query(wanted): Query<PartitionFilter>,
 ) -> Result<Json<List<Partition>>, Failure> {
-    let Query(wanted) = query.map_err(Failure::bad_query)?;
     let name = at.path.topic_name.as_str();
     let topic = at.topic(name).await?;
     let data = wanted.of_topic(&at, &PartitionView::at(&at), &topic);
@@ -331,9 +329,8 @@ pub async fn list(
     responses((status = 200, description = "The partitions.", body = List<Partition>), Failure))]
 pub async fn list_all(
     at: ClusterRequest<ClusterPath>,
-    query: Result<Query<PartitionFilter>, QueryRejection>,
+    Query(wanted): Query<PartitionFilter>,
 ) -> Result<Response, Failure> {
-    let Query(wanted) = query.map_err(Failure::bad_query)?;
     let list = at.list("KafkaPartitionList", "/topics/-/partitions", Vec::new());
     let rows = move |call: &HttpRequestContext, topic: &MetadataTopic| {
         wanted.of_topic(call, &PartitionView::at(call), topic)
@@ -353,7 +350,7 @@ pub async fn one(at: ClusterRequest<PartitionPath>) -> Result<Json<Partition>, F
 }
 
 /// Which offsets to return.
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct OffsetType {
     /// Only `earliest_and_latest`.
@@ -370,9 +367,8 @@ pub struct OffsetType {
     ))]
 pub async fn offset(
     at: ClusterRequest<PartitionPath>,
-    query: Result<Query<OffsetType>, QueryRejection>,
+    Query(asked): Query<OffsetType>,
 ) -> Result<Json<PartitionWithOffsets>, Failure> {
-    let Query(asked) = query.map_err(Failure::bad_query)?;
     let kind = asked.offset_type.as_deref().unwrap_or("earliest_and_latest");
     if kind != "earliest_and_latest" {
         let message = format!("offset_type {kind} is not supported; use earliest_and_latest");

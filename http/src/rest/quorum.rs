@@ -25,7 +25,7 @@ use crate::context::resource::ResourceMetadata;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The metadata quorum, as its leader reports it.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Quorum {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -42,7 +42,7 @@ pub struct Quorum {
 }
 
 /// A replica of the metadata log.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct QuorumMember {
     node_id: i32,
     /// The id of its log directory.
@@ -156,7 +156,7 @@ pub async fn one(at: ClusterRequest<ClusterPath>) -> Result<Json<Quorum>, Failur
 }
 
 /// A node that should become a voter.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewVoter {
     /// The node id of an observer.
@@ -201,7 +201,7 @@ pub async fn add(
 }
 
 /// A voter that should become an observer.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OldVoter {
     /// The node id of a voter.

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{QuotaEntity, QuotaSubject};
+use milena_protocol::collect::CollectBTree;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,7 +16,7 @@ use crate::context::path::{ClusterPath, ClusterRequest};
 use crate::context::resource::List;
 
 /// The quotas of some clients, on each broker.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Quota {
     kind: &'static str,
     cluster_id: String,
@@ -29,7 +30,7 @@ pub struct Quota {
 }
 
 /// Changes of the quotas of some clients, which are applied atomically.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QuotaAlteration {
     /// The names for `user`, `client-id`, both, or `ip`. Null is the default, for all that have no
@@ -56,7 +57,11 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<Quota>>, 
     let data = quotas.into_iter().map(|(entity, limits)| Quota {
         kind: "KafkaQuota",
         cluster_id: at.broker.cluster_id.to_string(),
-        clients: entity.0.into_iter().map(|(it, name)| (it.name().to_owned(), name)).collect(),
+        clients: entity
+            .0
+            .into_iter()
+            .map(|(it, name)| (it.name().to_owned(), name))
+            .collect_btree(),
         limits,
     });
     Ok(Json(at.list("KafkaQuotaList", "/quotas", data.collect())))

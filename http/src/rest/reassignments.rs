@@ -20,7 +20,7 @@ use crate::context::resource::{List, Relationship, ResourceMetadata};
 const CANCEL_BATCH: usize = 500;
 
 /// A partition whose replicas are being reassigned.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Reassignment {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -91,7 +91,7 @@ pub async fn of_topic(at: ClusterRequest<TopicPath>) -> Result<Json<List<Reassig
 }
 
 /// The replicas that a partition should have.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewReassignment {
     /// The brokers, the preferred leader first.

@@ -15,7 +15,7 @@ use crate::context::path::{ClusterPath, ClusterRequest};
 use crate::context::permissions::DESCRIBE_CLUSTER;
 
 /// What the bucket has of the cluster.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct TierStatus {
     /// A restore brings back everything that was committed to tiered topics before this time, in
     /// milliseconds since the epoch. It is null if that is unknown, or the bucket is damaged.
@@ -25,7 +25,7 @@ pub struct TierStatus {
 }
 
 /// What the bucket has of a topic.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct TieredTopicStatus {
     /// The topic's name.
     topic_name: String,

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
@@ -31,7 +30,7 @@ use milena_broker::access::{AclOperation, AclResource};
 const LEARNING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The metadata of a topic.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Topic {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -62,7 +61,7 @@ const OPERATIONS: [(u32, &str); 8] = [
 ];
 
 /// What to include in the description of topics.
-#[derive(Debug, Default, Deserialize, IntoParams)]
+#[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct TopicQuery {
     /// Whether to include the operations that the caller is authorized to perform.
@@ -170,7 +169,7 @@ impl HttpRequestContext {
 }
 
 /// A topic to create.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTopic {
     /// The topic name.
@@ -193,7 +192,7 @@ pub struct NewTopic {
 }
 
 /// A configuration of a new topic.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewConfig {
     /// The name of the configuration.
@@ -242,9 +241,8 @@ impl NewTopic {
     responses((status = 200, description = "The topics.", body = List<Topic>), Failure))]
 pub async fn list(
     at: ClusterRequest<ClusterPath>,
-    query: Result<Query<TopicQuery>, QueryRejection>,
+    Query(shown): Query<TopicQuery>,
 ) -> Result<Json<List<Topic>>, Failure> {
-    let Query(shown) = query.map_err(Failure::bad_query)?;
     let data = at.topics().await.iter().map(|topic| Topic::of(&at, topic, &shown)).collect();
     Ok(Json(at.list("KafkaTopicList", "/topics", data)))
 }
@@ -287,9 +285,8 @@ pub async fn create(
     responses((status = 200, description = "The topic.", body = Topic), Failure))]
 pub async fn one(
     at: ClusterRequest<TopicPath>,
-    query: Result<Query<TopicQuery>, QueryRejection>,
+    Query(shown): Query<TopicQuery>,
 ) -> Result<Json<Topic>, Failure> {
-    let Query(shown) = query.map_err(Failure::bad_query)?;
     let topic = at.topic(&at.path.topic_name).await?;
     Ok(Json(Topic::of(&at, &topic, &shown)))
 }
@@ -304,7 +301,7 @@ pub async fn delete(at: ClusterRequest<TopicPath>) -> Result<StatusCode, Failure
 }
 
 /// An increase of a topic's partition count.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Growth {
     /// The new number of partitions; must be larger than the current one.

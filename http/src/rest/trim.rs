@@ -19,7 +19,7 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::List;
 
 /// The records to delete.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Trim {
     /// The partition; all partitions of the topic by default.
@@ -32,7 +32,7 @@ pub struct Trim {
 }
 
 /// The result of a trim in one partition.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct TrimmedPartition {
     kind: &'static str,
     cluster_id: String,

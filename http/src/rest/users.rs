@@ -23,7 +23,7 @@ use crate::context::resource::{List, ResourceMetadata, encode_path_segment};
 const ITERATIONS: RangeInclusive<u32> = MIN_ITERATIONS..=16_384;
 
 /// A user with a password.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct User {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -33,7 +33,7 @@ pub struct User {
 }
 
 /// A user's credential for one mechanism.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Credential {
     #[schema(example = "SCRAM-SHA-512")]
     mechanism: String,

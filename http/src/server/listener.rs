@@ -31,8 +31,8 @@ use milena_broker::admission::{
     EVICTED, RejectedClients, is_disconnect,
 };
 use milena_broker::api::Broker;
-use milena_broker::os::LogSuppressor;
 use milena_broker::os::descriptors::{self, DescriptorAllocation};
+use milena_broker::os::{LogSuppressor, tasks};
 use milena_broker::server::Node;
 use milena_broker::settings::{HttpListener, ListenerSecurity};
 
@@ -71,7 +71,7 @@ pub fn serve(node: &mut Node) {
             broker: broker.clone(),
             refused: RejectedClients::default(),
         };
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             if let Err(error) = accept(broker, (logins, shared), context, bound.socket).await {
                 tracing::error!(%error, "the HTTP listener has stopped");
             }
@@ -102,7 +102,7 @@ async fn accept(
                     .get_or_insert_with(|| routes::router(broker.clone(), logins.clone(), &shared))
                     .clone();
                 let context = context.clone();
-                tokio::spawn(async move { context.serve(router, stream, place).await });
+                tasks::spawn(async move { context.serve(router, stream, place).await });
             }
             Err(error) => {
                 if failures.is_news() {

@@ -2,6 +2,7 @@
 
 mod authentication;
 mod claimed_identity;
+mod documented_route;
 mod host;
 pub mod listener;
 mod misplaced_options;

@@ -3,15 +3,13 @@
 
 use std::sync::Arc;
 
-use axum::extract::DefaultBodyLimit;
 use axum::{Extension, Json, Router, middleware};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::{Modify, OpenApi};
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::console;
-use crate::context::erased_handler::erased;
 use crate::context::error::{self, ErrorBody};
+use crate::context::handler::erased;
 use crate::context::known_nodes::KnownNodes;
 use crate::context::schema_cache::SchemaCache;
 use crate::context::{request_context, request_limits};
@@ -25,19 +23,9 @@ use crate::rest::{
     tier, topics, trim, users,
 };
 use crate::server::authentication::{self, Logins};
+use crate::server::documented_route::{DocumentedRoute, router_of, routes};
 use crate::server::{host, misplaced_options};
 use milena_broker::api::Broker;
-
-/// `utoipa_axum::routes!` with erased handlers, which must all be of one module.
-macro_rules! routes {
-    ($module:ident::$first:ident $(, $same:ident::$other:ident)* $(,)?) => {{
-        // Imports the documentation that `#[utoipa::path]` generates beside each handler.
-        use $module::*;
-        let $first = erased!($module::$first);
-        $(let $other = erased!($same::$other);)*
-        utoipa_axum::routes!($first $(, $other)*)
-    }};
-}
 
 /// The parts of the OpenAPI document that do not come from the routes.
 #[derive(OpenApi)]
@@ -89,18 +77,17 @@ pub struct SharedState {
 
 /// Builds the router of a node.
 pub fn router(node: Arc<Broker>, logins: Arc<Logins>, shared: &SharedState) -> Router {
-    let cloud = Router::from(resources());
-    Router::from(all())
+    let resources = router_of(RESOURCES);
+    router_of(OF_NODE)
+        .merge(resources.clone())
         .merge(console::router().layer(Extension(shared.reassignments.clone())))
-        .nest(request_context::CLOUD_PREFIX, cloud)
+        .nest(request_context::CLOUD_PREFIX, resources)
         .fallback(error::no_such_route)
         .method_not_allowed_fallback(error::no_such_method)
         .layer(middleware::from_fn(misplaced_options::check))
         .layer(middleware::from_fn_with_state(node.clone(), request_limits::apply))
         .layer(Extension(shared.nodes.clone()))
         .layer(Extension(Arc::new(SchemaCache::default())))
-        // Each handler has its own limit for the size of its body.
-        .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn_with_state(logins, authentication::check))
         .layer(middleware::from_fn_with_state(node.clone(), host::check))
         .with_state(node)
@@ -110,109 +97,49 @@ pub fn router(node: Arc<Broker>, logins: Arc<Logins>, shared: &SharedState) -> R
 #[utoipa::path(get, path = "/openapi.json", operation_id = "openapi", tag = "Node",
     responses((status = 200, description = "This document.", body = Object)))]
 pub async fn document() -> Json<utoipa::openapi::OpenApi> {
-    Json(all().into_openapi())
+    let mut document = OpenApiDocument::openapi();
+    OF_NODE.iter().chain(RESOURCES).for_each(|route| route.add_to_document(&mut document));
+    Json(document)
 }
 
-fn all() -> OpenApiRouter<Arc<Broker>> {
-    OpenApiRouter::with_openapi(OpenApiDocument::openapi())
-        .routes(utoipa_axum::routes!(document))
-        .routes(routes!(probes::healthz))
-        .routes(routes!(probes::readyz))
-        .routes(routes!(probes::in_sync))
-        .routes(routes!(probes::status_ready))
-        .routes(routes!(probes::metrics))
-        .routes(routes!(probes::public_metrics))
-        .merge(resources())
-}
+static OF_NODE: &[DocumentedRoute] = routes! {
+    self: document;
+    probes: healthz, readyz, in_sync, status_ready, metrics, public_metrics;
+};
 
-fn resources() -> OpenApiRouter<Arc<Broker>> {
-    OpenApiRouter::default()
-        .routes(routes!(clusters::list))
-        .routes(routes!(clusters::one))
-        .routes(routes!(cluster_health::health))
-        .routes(routes!(stop_check::can_stop))
-        .routes(routes!(monitoring::cluster_history))
-        .routes(routes!(monitoring::broker_history))
-        .routes(routes!(monitoring::topic_history))
-        .routes(routes!(monitoring::group_history))
-        .routes(routes!(monitoring::storage))
-        .routes(routes!(tier::status))
-        .routes(routes!(monitoring::reassignment_progress))
-        .routes(routes!(balance::show, balance::alter))
-        .routes(routes!(balance::drain, balance::cancel_drain))
-        .routes(routes!(balance::pin))
-        .routes(routes!(quorum::one))
-        .routes(routes!(quorum::add))
-        .routes(routes!(quorum::remove))
-        .routes(routes!(acls::list, acls::create, acls::delete))
-        .routes(routes!(acls::create_many))
-        .routes(routes!(access::grant))
-        .routes(routes!(access::explain))
-        .routes(routes!(users::list, users::create))
-        .routes(routes!(users::one, users::delete))
-        .routes(routes!(users::set_password))
-        .routes(routes!(quotas::list))
-        .routes(routes!(quotas::alter))
-        .routes(routes!(brokers::list))
-        .routes(routes!(brokers::one, brokers::unregister))
-        .routes(routes!(partitions::replicas_of_broker))
-        .routes(routes!(clients::list))
-        .routes(routes!(clients::one))
-        .routes(routes!(topics::list, topics::create))
-        .routes(routes!(topics::one, topics::delete, topics::grow))
-        .routes(routes!(trim::trim_records))
-        .routes(routes!(partitions::list))
-        .routes(routes!(partitions::list_all))
-        .routes(routes!(partitions::one))
-        .routes(routes!(partitions::offset))
-        .routes(routes!(partitions::replicas))
-        .routes(routes!(partitions::replica))
-        .routes(routes!(reassignments::list))
-        .routes(routes!(reassignments::of_topic))
-        .routes(routes!(reassignments::of_partition, reassignments::alter, reassignments::cancel))
-        .routes(routes!(stream::produce))
-        .routes(routes!(batch::produce))
-        .routes(routes!(page::read))
-        .routes(routes!(watch::watch))
-        .merge(configs())
-        .merge(groups())
-}
-
-fn groups() -> OpenApiRouter<Arc<Broker>> {
-    OpenApiRouter::default()
-        .routes(routes!(group::list))
-        .routes(routes!(group::one, group::delete))
-        .routes(routes!(consumers::list))
-        .routes(routes!(consumers::one))
-        .routes(routes!(assignments::list))
-        .routes(routes!(assignments::one))
-        .routes(routes!(lags::summary))
-        .routes(routes!(lags::list))
-        .routes(routes!(lags::one))
-        .routes(routes!(alter::alter))
-        .routes(routes!(offsets::delete_topic))
-        .routes(routes!(offsets::delete_partition))
-        .routes(routes!(share::list))
-        .routes(routes!(share::one, share::delete))
-        .routes(routes!(share::lags))
-        .routes(routes!(alter::alter_share))
-}
-
-fn configs() -> OpenApiRouter<Arc<Broker>> {
-    OpenApiRouter::default()
-        .routes(routes!(topic::list))
-        .routes(routes!(topic::list_all))
-        .routes(routes!(topic::list_defaults))
-        .routes(routes!(topic::alter))
-        .routes(routes!(topic::one, topic::set, topic::reset))
-        .routes(routes!(group_configs::list))
-        .routes(routes!(group_configs::alter))
-        .routes(routes!(group_configs::one, group_configs::set, group_configs::reset))
-        .routes(routes!(broker::list))
-        .routes(routes!(broker::list_all))
-        .routes(routes!(broker::alter))
-        .routes(routes!(broker::one, broker::set, broker::reset))
-        .routes(routes!(all_brokers::list))
-        .routes(routes!(all_brokers::alter))
-        .routes(routes!(all_brokers::one, all_brokers::set, all_brokers::reset))
-}
+/// The routes under `/v3`.
+static RESOURCES: &[DocumentedRoute] = routes! {
+    clusters: list, one;
+    cluster_health: health;
+    stop_check: can_stop;
+    monitoring: cluster_history, broker_history, topic_history, group_history;
+    monitoring: storage, reassignment_progress;
+    tier: status;
+    balance: show, alter, drain, cancel_drain, pin;
+    quorum: one, add, remove;
+    acls: list, create, delete, create_many;
+    access: grant, explain;
+    users: list, create, one, delete, set_password;
+    quotas: list, alter;
+    brokers: list, one, unregister;
+    partitions: replicas_of_broker, list, list_all, one, offset, replicas, replica;
+    clients: list, one;
+    topics: list, create, one, delete, grow;
+    trim: trim_records;
+    reassignments: list, of_topic, of_partition, alter, cancel;
+    stream: produce;
+    batch: produce;
+    page: read;
+    watch: watch;
+    group: list, one, delete;
+    consumers: list, one;
+    assignments: list, one;
+    lags: summary, list, one;
+    alter: alter, alter_share;
+    offsets: delete_topic, delete_partition;
+    share: list, one, delete, lags;
+    topic: list, list_all, list_defaults, alter, one, set, reset;
+    group_configs: list, alter, one, set, reset;
+    broker: list, list_all, alter, one, set, reset;
+    all_brokers: list, alter, one, set, reset;
+};

@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use milena_broker::os::tasks;
 use milena_broker::server::BoundHttpListener;
 use milena_broker::settings::{Config, ListenerSecurity};
 use tokio::net::{TcpListener, TcpStream};
@@ -72,7 +73,7 @@ async fn accept(
             continue;
         };
         let served = timeout(CONNECTION_TIMEOUT, serve(stream, security.clone()));
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             // A client that is too slow is disconnected.
             let _ = served.await;
             drop(permit);

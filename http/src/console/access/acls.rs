@@ -14,6 +14,7 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
+use crate::context::sorting::sort_by;
 
 /// Shows the ACLs or, if the query has a `user`, that user's permissions on a resource.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
@@ -45,7 +46,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 }
 
 fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -> Markup {
-    acls.sort();
+    sort_by(&mut acls, Acl::cmp);
     let hint = "Allow a producer or a consumer to create the ACLs that it needs.";
     let input = FormInput::default();
     Table::new("ACLs", query, acls)

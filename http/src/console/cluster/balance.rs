@@ -176,7 +176,9 @@ fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceRep
                 change(broker, |share| number(share.leaders)),
                 change(broker, |share| size(share.bytes)),
                 change(broker, rate),
-                html! { @if matches!(state, "draining" | "drained") { (cancel_drain(context, id)) } },
+                html! {
+                    @if matches!(state, "draining" | "drained") { (cancel_drain(context, id)) }
+                },
             ]
         })
 }

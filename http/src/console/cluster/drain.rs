@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::Path;
 use maud::{Markup, html};
 use milena_admin::balance::{BalanceCommand, Drain};
 use milena_admin::format::node_ids::join_ids;
@@ -59,13 +57,9 @@ fn form<'a>(
 }
 
 /// Previews the reassignments of a drain.
-pub async fn preview(
-    context: HttpRequestContext,
-    Path(id): Path<i32>,
-    query: TableQuery,
-) -> PageResult {
+pub async fn preview(context: HttpRequestContext, node: NodeId, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes/{id}/drain"), DESCRIBE_CLUSTER)?;
-    let (node, may_shrink) = (NodeId(id), !query.text("fewer").is_empty());
+    let may_shrink = !query.text("fewer").is_empty();
     let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
     let migration = migration(node, may_shrink);
     let plan = cluster.plan(&migration.goal, |_| false);
@@ -133,12 +127,11 @@ fn plan_table(
 /// Starts draining a node.
 pub async fn submit(
     context: HttpRequestContext,
-    Path(id): Path<i32>,
-    Extension(submissions): Extension<Arc<Submissions>>,
+    node: NodeId,
+    submissions: Arc<Submissions>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
-    let node = NodeId(id);
     Ok(match start(&context, submissions, node, &input).await {
         Ok(progress_page) => redirect(&progress_page),
         Err(error) => form(&context, node, input.has("fewer"), &input.rejected(error))

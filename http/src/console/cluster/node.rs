@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::Path;
 use maud::html;
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
@@ -29,18 +27,17 @@ use crate::rest::brokers::broker_not_found;
 /// Shows a node.
 pub async fn show(
     context: HttpRequestContext,
-    Path(id): Path<i32>,
-    Extension(submissions): Extension<Arc<Submissions>>,
+    node: NodeId,
+    submissions: Arc<Submissions>,
     query: TableQuery,
 ) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes/{id}"), DESCRIBE_CLUSTER)?;
-    let node = NodeId(id);
     let (reports, series) =
         tokio::join!(context.query_brokers(TIMEOUT), context.broker_series(node, SERIES_TIMEOUT));
     let reports = reports?;
     let brokers = BrokerRow::all(&context, &reports).await?;
     let row = brokers.into_iter().find(|row| row.broker.node_id == node);
-    let row = row.ok_or_else(|| broker_not_found(id))?;
+    let row = row.ok_or_else(|| broker_not_found(node.0))?;
     let mut page = Page::new(Section::Nodes, &format!("Node {node}"))
         .parent("Nodes", Section::Nodes.path())
         .description(&row.address())

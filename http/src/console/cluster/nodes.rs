@@ -79,12 +79,12 @@ impl BrokerRow {
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes"), DESCRIBE_CLUSTER)?;
     let (reports, quorum) =
-        tokio::join!(context.query_brokers(TIMEOUT), context.known_quorum(TIMEOUT));
+        tokio::join!(context.query_brokers(TIMEOUT), context.query_quorum(TIMEOUT));
     let brokers = BrokerRow::all(&context, &reports?).await?;
     let online = brokers.iter().filter(|row| row.is_online).count();
     let summary = format!("{online} of {} online", count(brokers.len(), "broker"));
     let led_by_others = brokers.iter().map(|row| row.load.led_by_others).sum();
-    let quorum = match &quorum {
+    let quorum = match &quorum.current() {
         Some(quorum) => quorum_table(&query.prefixed("quorum."), quorum),
         None => {
             let body =

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
 use milena_admin::balance::BalanceCommand;
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::format::setting::parse_size;
@@ -75,7 +74,7 @@ pub fn start_form<'a>(context: &HttpRequestContext, topic: &str, input: &'a Form
 /// Starts a reassignment.
 pub async fn start(
     context: HttpRequestContext,
-    Extension(submissions): Extension<Arc<Submissions>>,
+    submissions: Arc<Submissions>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
@@ -196,7 +195,7 @@ pub fn throttle_form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> 
 /// Changes or removes the throttle.
 pub async fn throttle(
     context: HttpRequestContext,
-    Extension(submissions): Extension<Arc<Submissions>>,
+    submissions: Arc<Submissions>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::IncrementalAlterConfigs, ALTER_CONFIGS)?;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
 use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
 use milena_admin::format::node_ids::join_ids;
@@ -20,13 +19,14 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
+use crate::context::sorting::sort_by;
 use crate::monitoring::reassignment_progress::{CopiedBytes, MovingPartition};
 use crate::monitoring::reassignment_throttle::broker_rates;
 
 /// Shows the reassignments with their progress.
 pub async fn show(
     context: HttpRequestContext,
-    Extension(submissions): Extension<Arc<Submissions>>,
+    submissions: Arc<Submissions>,
     query: TableQuery,
 ) -> PageResult {
     context.check(RequestedApi::Http(REASSIGNMENTS), DESCRIBE_CLUSTER)?;
@@ -38,7 +38,7 @@ pub async fn show(
     if is_balancing && !moving.is_empty() {
         rates.push(copy_rate(&context.broker.resolver(&image)));
     }
-    rates.sort_unstable();
+    sort_by(&mut rates, i64::cmp);
     rates.dedup();
     let input = FormInput::default();
     let mut page = cluster_page(REASSIGNMENTS).live();

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use axum::Extension;
 use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
 use milena_admin::reassignment::{
@@ -29,6 +28,7 @@ use crate::console::ui::{
     ButtonStyle, Form, FormInput, PageResult, Tone, alert, redirect, sentence,
 };
 use crate::context::error::Failure;
+use crate::context::handler::{Argument, ArgumentError, IncomingRequest};
 use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::{HttpRequestContext, run_to_completion};
 use crate::monitoring::reassignment_throttle::ConsoleThrottle;
@@ -45,6 +45,12 @@ pub struct Submissions {
     recent: Mutex<Vec<Arc<Submission>>>,
     next_number: AtomicU64,
     pub throttle: ConsoleThrottle,
+}
+
+impl Argument for Arc<Submissions> {
+    fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {
+        Ok(request.head.extensions.get().cloned().ok_or_else(Failure::without_connection)?)
+    }
 }
 
 /// A reassignment to submit.
@@ -172,11 +178,13 @@ impl Submission {
         };
         let body = html! {
             p { (sentence(&status)) }
-            @for id in fenced { p.error.warning { "Waiting for broker " (id) ", which is fenced." } }
+            @for id in fenced {
+                p.error.warning { "Waiting for broker " (id) ", which is fenced." }
+            }
             @if !moving.is_empty() {
-                @let form = form("stop", "Stop reassignment").danger().done("Reassignment stopped.");
+                @let form = form("stop", "Stop reassignment").done("Reassignment stopped.");
                 @let text = "Partitions that are still being copied keep their old replicas.";
-                div { (form.text(text).dialog("Stop", ButtonStyle::Danger)) }
+                div { (form.danger().text(text).dialog("Stop", ButtonStyle::Danger)) }
             } @else if !self.moves.is_empty() && !self.is_revert {
                 @let form = form("undo", "Revert reassignment").done("Revert started.");
                 @let text = format!("This moves {all} back to the previous replicas.");
@@ -190,7 +198,7 @@ impl Submission {
 /// Cancels the moves of a submission that are still in progress.
 pub async fn stop(
     context: HttpRequestContext,
-    Extension(submissions): Extension<Arc<Submissions>>,
+    submissions: Arc<Submissions>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
@@ -208,7 +216,7 @@ pub async fn stop(
 /// Moves the partitions of a submission back to their previous replicas.
 pub async fn revert(
     context: HttpRequestContext,
-    Extension(submissions): Extension<Arc<Submissions>>,
+    submissions: Arc<Submissions>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;

@@ -4,7 +4,7 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
 
 use super::header::{GroupTab, group_page, group_path};
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::ui::{Form, FormInput, PageResult, Section, command, redirect};
 use crate::context::request_context::HttpRequestContext;
 
@@ -22,11 +22,7 @@ pub fn form<'a>(context: &HttpRequestContext, id: &str, input: &'a FormInput) ->
 }
 
 /// Deletes the group, unless it has members.
-pub async fn submit(
-    context: HttpRequestContext,
-    NameInPath(id): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn submit(context: HttpRequestContext, id: PathName, input: FormInput) -> PageResult {
     let permission = (AclOperation::Delete, AclResource::Group(&id));
     context.check(ApiKey::DeleteGroups, permission)?;
     let Err(failure) = context.delete_group(&id).await else {

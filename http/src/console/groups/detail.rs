@@ -9,7 +9,7 @@ use milena_client::admin::GroupMember;
 use super::header::{GroupTab, group_page, state_badge};
 use super::progress::{GroupProgress, format_age, format_offset};
 use super::{delete, reset};
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
     ButtonStyle, Chart, FormInput, PageResult, Section, Stat, Table, TableQuery, Tone, Unit, alert,
@@ -24,11 +24,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 const HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Shows a group.
-pub async fn show(
-    context: HttpRequestContext,
-    NameInPath(id): NameInPath,
-    query: TableQuery,
-) -> PageResult {
+pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) -> PageResult {
     let progress = GroupProgress::load(&context, &id, TIME_LIMIT).await?;
     let history = context.lag_series(&id, HISTORY_TIMEOUT).await.points(Metric::Lag);
     let group = &progress.group;

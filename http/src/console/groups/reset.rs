@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::header::{GroupTab, group_page, group_path};
 use super::progress::format_offset;
-use crate::console::fields::{NameInPath, read_offset, read_time};
+use crate::console::fields::{PathName, read_offset, read_time};
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{Field, Form, FormError, FormInput, PageResult, command, redirect};
 use crate::context::body;
@@ -50,11 +50,7 @@ pub fn form<'a>(
 }
 
 /// Previews a reset, or applies it once the user has confirmed.
-pub async fn submit(
-    context: HttpRequestContext,
-    NameInPath(id): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn submit(context: HttpRequestContext, id: PathName, input: FormInput) -> PageResult {
     context.check(ApiKey::OffsetCommit, (AclOperation::Read, AclResource::Group(&id)))?;
     let values = ["topic", "partition", "to", "at"].map(|field| input.text(field)).join("|");
     // Values that were edited after the preview get a preview of their own.

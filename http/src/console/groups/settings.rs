@@ -8,7 +8,7 @@ use milena_cluster::configs;
 use milena_protocol::api::ApiKey;
 
 use super::header::{GroupTab, group_page, settings_path};
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::setting_forms::SettingForms;
 use crate::console::topics::setting_field::{display_value, editable_value};
 use crate::console::ui::command;
@@ -17,6 +17,7 @@ use crate::console::ui::{
     long_text, redirect,
 };
 use crate::context::request_context::HttpRequestContext;
+use crate::context::sorting::sort_by;
 use crate::rest::configs::alter::{Alteration, NewValue};
 use crate::rest::configs::owner::ConfigTarget;
 
@@ -25,14 +26,10 @@ fn is_override(setting: &ConfigEntry) -> bool {
 }
 
 /// Shows the settings, overrides first. The group need not exist yet.
-pub async fn show(
-    context: HttpRequestContext,
-    NameInPath(id): NameInPath,
-    query: TableQuery,
-) -> PageResult {
+pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) -> PageResult {
     let described = context.describe(&ConfigTarget::Group(id.clone()), None).await?;
     let mut settings: Vec<ConfigEntry> = described.into_iter().map(|it| it.entry).collect();
-    settings.sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
+    sort_by(&mut settings, |a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
     let table = Table::new("Settings", &query, settings)
         .search("Filter settings", |setting| vec![setting.name.as_str()])
         .wide("Setting")
@@ -76,11 +73,7 @@ fn value_field(setting: &str, value: &str) -> Field {
 }
 
 /// Sets or removes an override.
-pub async fn submit(
-    context: HttpRequestContext,
-    NameInPath(id): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn submit(context: HttpRequestContext, id: PathName, input: FormInput) -> PageResult {
     let Err(error) = change(&context, &id, &input).await else {
         return Ok(redirect(&settings_path(&id)));
     };

@@ -10,7 +10,7 @@ use super::selection::{
     FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, query_of, readable_topic, records_path,
 };
 use super::{export, list, produce, search_form, tail};
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::topics::header::{TopicTab, topic_page, topic_path};
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{
@@ -34,11 +34,7 @@ struct Neighbours {
 }
 
 /// Shows a page of records. The parameters are posted if they do not fit into a URL.
-pub async fn show(
-    context: HttpRequestContext,
-    NameInPath(topic): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn show(context: HttpRequestContext, topic: PathName, input: FormInput) -> PageResult {
     let found_topic = readable_topic(&context, &topic, &input)?;
     let page = topic_page(&topic, TopicTab::Records).asset("records.css").asset("records.js");
     let selection = match Selection::read(&input, found_topic.partition_count()) {

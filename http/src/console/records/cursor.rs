@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_protocol::collect::CollectBTree;
+
 use crate::context::error::Failure;
 
 /// Offsets by partition.
@@ -16,8 +18,9 @@ pub fn parse(text: &str) -> Result<Cursor, Failure> {
         let (partition, offset) = part.split_once('-')?;
         Some((partition.parse::<i32>().ok()?, offset.parse::<i64>().ok()?))
     };
-    let cursor: Option<Cursor> = text.split_terminator('.').map(entry).collect();
-    cursor.ok_or_else(|| Failure::bad_request("the position in this link is invalid; search again"))
+    let entries: Option<Vec<_>> = text.split_terminator('.').map(entry).collect();
+    let invalid = || Failure::bad_request("the position in this link is invalid; search again");
+    Ok(entries.ok_or_else(invalid)?.into_iter().collect_btree())
 }
 
 /// Writes a cursor.

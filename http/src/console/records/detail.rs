@@ -10,7 +10,7 @@ use super::export::attachment;
 use super::json_tree;
 use super::list::{format_time, inline_data, record_path, schema_note, transaction_badge};
 use super::selection::{readable_topic, records_path};
-use crate::console::fields::{NameInPath, read_offset, read_partition};
+use crate::console::fields::{PathName, read_offset, read_partition};
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::ui::format::{count, number, size};
 use crate::console::ui::{
@@ -63,18 +63,14 @@ pub async fn read_record(
 }
 
 /// Shows a record, or with `download=key` or `download=value` returns those bytes as a file.
-pub async fn show(
-    context: HttpRequestContext,
-    NameInPath(topic): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn show(context: HttpRequestContext, topic: PathName, input: FormInput) -> PageResult {
     let StoredRecord { record, topic_id, _room } = read_record(&context, &topic, &input).await?;
     let (partition, offset) = (record.partition_id, record.offset);
     if let part @ ("key" | "value") = input.text("download") {
         let data = if part == "key" { &record.key } else { &record.value };
         let missing = || Failure::not_found(format!("this record has no {part}"));
         let bytes = data.as_ref().ok_or_else(missing)?.bytes().into_owned();
-        let name = format!("{topic}-{partition}-{offset}-{part}.bin");
+        let name = format!("{}-{partition}-{offset}-{part}.bin", *topic);
         return Ok(attachment(&name, "application/octet-stream", bytes.into_response()));
     }
     let mut content = html! {};

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use super::search_form;
 use super::selection::{Selection, Start, readable_topic, records_path};
-use crate::console::fields::{NameInPath, read_count};
+use crate::console::fields::{PathName, read_count};
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::ui::{FormInput, PageResult};
 use crate::context::error::Failure;
@@ -49,7 +49,7 @@ pub fn dialog(topic: &str, input: &FormInput) -> Markup {
 /// Streams the file. It ends at the offsets that the partitions had when the request arrived.
 pub async fn download(
     context: HttpRequestContext,
-    NameInPath(topic): NameInPath,
+    topic: PathName,
     input: FormInput,
 ) -> PageResult {
     let partition_count = readable_topic(&context, &topic, &input)?.partition_count();
@@ -94,7 +94,7 @@ pub async fn download(
         limit: limit.map_or(u64::MAX, |limit| u64::from(limit.unsigned_abs())),
     };
     let body = export.into_body(context).into_response();
-    Ok(attachment(&format!("{topic}.{extension}"), media_type, body))
+    Ok(attachment(&format!("{}.{extension}", *topic), media_type, body))
 }
 
 /// Makes the browser save a response as a file instead of interpreting it.

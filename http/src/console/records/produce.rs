@@ -8,7 +8,7 @@ use super::draft::{self, Draft};
 use super::key_placement::KeyPlacement;
 use super::schema_fields;
 use super::selection::{query_of, records_path};
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::topics::lookup::find_topic;
 use crate::console::ui::format::size;
@@ -61,11 +61,7 @@ fn page(topic: &str) -> Page {
 
 /// Shows the form on a page, filled with the record that `partition` and `offset` name, if any.
 /// With `bytes`, a key or value with a schema is not decoded.
-pub async fn edit(
-    context: HttpRequestContext,
-    NameInPath(topic): NameInPath,
-    query: FormInput,
-) -> PageResult {
+pub async fn edit(context: HttpRequestContext, topic: PathName, query: FormInput) -> PageResult {
     find_topic(&context, &topic)?;
     let mut input = FormInput::default();
     if query.has("offset") {
@@ -86,11 +82,7 @@ pub async fn edit(
 }
 
 /// Produces a record, then shows the newest records.
-pub async fn submit(
-    context: HttpRequestContext,
-    NameInPath(topic): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn submit(context: HttpRequestContext, topic: PathName, input: FormInput) -> PageResult {
     Ok(match produce(&context, &topic, &input).await {
         Ok(()) => redirect(&records_path(&topic)),
         Err(error) => {

@@ -2,11 +2,12 @@
 //! partitions and holds no connection to their leaders.
 
 use maud::{Markup, html};
+use milena_protocol::collect::CollectBTree;
 
 use super::cursor::{self, Cursor};
 use super::list;
 use super::selection::{Selection, readable_topic, records_path};
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::ui::format::count;
 use crate::console::ui::{FormInput, PageResult};
@@ -22,7 +23,8 @@ const MAX_RECORDS: usize = 100;
 pub fn button(topic: &str, filters: &str, logs: Option<&[SearchRange]>) -> Markup {
     let path = records_path(topic);
     let ends: Option<Cursor> = logs.map(|logs| {
-        logs.iter().filter(|log| log.until > 0).map(|log| (log.partition, log.until)).collect()
+        let filled = logs.iter().filter(|log| log.until > 0);
+        filled.map(|log| (log.partition, log.until)).collect_btree()
     });
     html! {
         @if let Some(ends) = &ends {
@@ -37,11 +39,7 @@ pub fn button(topic: &str, filters: &str, logs: Option<&[SearchRange]>) -> Marku
 
 /// Responds with the newest records after the cursor, and the next cursor. This is a POST request
 /// only because the cursor of a large topic does not fit into a URL.
-pub async fn poll(
-    context: HttpRequestContext,
-    NameInPath(topic): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn poll(context: HttpRequestContext, topic: PathName, input: FormInput) -> PageResult {
     let partition_count = readable_topic(&context, &topic, &input)?.partition_count();
     let selection = Selection::read(&input, partition_count)
         .map_err(|_| Failure::bad_request("the filters no longer fit this topic; search again"))?;

@@ -8,7 +8,7 @@ use super::header::{TopicTab, topic_page, topic_path};
 use super::lookup::{find_topic, reject_internal};
 use super::replication::TopicReplication;
 use super::trim;
-use crate::console::fields::{NameInPath, read_count};
+use crate::console::fields::{PathName, read_count};
 use crate::console::ui::format::count;
 use crate::console::ui::{
     ButtonStyle, Field, Form, FormError, FormInput, Page, PageResult, Section, Tone, badge,
@@ -61,7 +61,7 @@ fn grow_form<'a>(
 /// Increases the number of partitions.
 pub async fn add_partitions(
     context: HttpRequestContext,
-    NameInPath(name): NameInPath,
+    name: PathName,
     input: FormInput,
 ) -> PageResult {
     let topic = find_topic(&context, &name)?;
@@ -95,11 +95,7 @@ fn delete_form<'a>(context: &HttpRequestContext, name: &str, input: &'a FormInpu
 }
 
 /// Deletes a topic, if the user has typed its name.
-pub async fn delete(
-    context: HttpRequestContext,
-    NameInPath(name): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn delete(context: HttpRequestContext, name: PathName, input: FormInput) -> PageResult {
     Ok(match delete_confirmed(&context, &name, &input).await {
         Ok(()) => redirect(Section::Topics.path()),
         Err(error) => delete_form(&context, &name, &input.rejected(error))

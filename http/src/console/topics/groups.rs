@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::actions::page_with_actions;
 use super::header::TopicTab;
 use super::lookup::find_topic;
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::groups::offsets::GroupOffsets;
 use crate::console::groups::progress::TimeLag;
 use crate::console::ui::format::{NONE, count, number};
@@ -37,11 +37,7 @@ struct GroupRow {
 }
 
 /// Shows the groups.
-pub async fn show(
-    context: HttpRequestContext,
-    NameInPath(name): NameInPath,
-    query: TableQuery,
-) -> PageResult {
+pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let deadline = Instant::now() + TIME_LIMIT;
     let mut listing = context.list_all_groups(TIMEOUT).await?;

@@ -15,6 +15,7 @@ use crate::console::ui::{
     link_button, user_link,
 };
 use crate::context::request_context::HttpRequestContext;
+use crate::context::sorting::sort_by;
 
 struct TopicRow<'a> {
     topic: &'a TopicImage,
@@ -39,7 +40,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
             rate: rates.of(topic.name()),
         })
         .collect();
-    rows.sort_by_key(|row| row.topic.is_internal());
+    sort_by(&mut rows, |a, b| a.topic.is_internal().cmp(&b.topic.is_internal()));
     let partitions: i64 = rows.iter().map(|row| i64::from(row.topic.partition_count())).sum();
     let summary = format!("{}, {}", count(rows.len(), "topic"), count(partitions, "partition"));
     let content = html! {

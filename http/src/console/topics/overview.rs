@@ -11,7 +11,7 @@ use super::lookup::find_topic;
 use super::replication::replication_factor;
 use super::setting_field::display_value;
 use super::tier::tier_status;
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::series::{
     SERIES_TIMEOUT, chart, latest, missing_note, throughput_chart, throughput_stat,
 };
@@ -37,7 +37,7 @@ const TIER_SETTINGS: [(&str, &str); 2] =
     [("local.retention.ms", "Time on disk"), ("local.retention.bytes", "Size on disk")];
 
 /// Shows a topic.
-pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> PageResult {
+pub async fn show(context: HttpRequestContext, name: PathName) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let target = ConfigTarget::Topic(name.clone());
     let (settings, history, tier) = tokio::join!(

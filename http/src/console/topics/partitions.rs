@@ -14,7 +14,7 @@ use super::lookup::find_topic;
 use super::replication::Replication;
 use crate::console::cluster::header::node_link;
 use crate::console::cluster::reassignment_forms::start_form;
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::ui::format::{NONE, count, number, size};
 use crate::console::ui::{ButtonStyle, FormInput, PageResult, Table, TableQuery, command, section};
 use crate::context::request_context::HttpRequestContext;
@@ -29,11 +29,7 @@ struct PartitionRow<'a> {
 }
 
 /// Shows a page of partitions.
-pub async fn show(
-    context: HttpRequestContext,
-    NameInPath(name): NameInPath,
-    query: TableQuery,
-) -> PageResult {
+pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let table = Table::new("Partitions", &query, rows(&context, &topic))
         .filter("show", &[("", "All"), ("degraded", "With problems")], |row, chosen| {

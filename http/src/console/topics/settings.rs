@@ -11,7 +11,7 @@ use super::actions::page_with_actions;
 use super::header::{TopicTab, topic_page, topic_path};
 use super::lookup::find_topic;
 use super::setting_field::{display_value, editable_value, read_setting, setting_field};
-use crate::console::fields::NameInPath;
+use crate::console::fields::PathName;
 use crate::console::setting_forms::SettingForms;
 use crate::console::ui::command;
 use crate::console::ui::{
@@ -19,6 +19,7 @@ use crate::console::ui::{
     long_text, redirect,
 };
 use crate::context::request_context::HttpRequestContext;
+use crate::context::sorting::sort_by;
 use crate::rest::configs::alter::{Alteration, NewValue};
 use crate::rest::configs::owner::ConfigTarget;
 
@@ -27,14 +28,10 @@ fn is_override(setting: &ConfigEntry) -> bool {
 }
 
 /// Shows the settings, overrides first.
-pub async fn show(
-    context: HttpRequestContext,
-    NameInPath(name): NameInPath,
-    query: TableQuery,
-) -> PageResult {
+pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let mut settings = context.settings(&ConfigTarget::Topic(name.clone())).await?;
-    settings.sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
+    sort_by(&mut settings, |a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
     let table = Table::new("Settings", &query, settings)
         .search("Filter settings", |setting| vec![&setting.name])
         .filter("show", &[("", "All"), ("overrides", "Overrides")], |setting, chosen| {
@@ -101,11 +98,7 @@ fn value_field(setting: &str, value: &str) -> Field {
 }
 
 /// Sets or removes an override.
-pub async fn submit(
-    context: HttpRequestContext,
-    NameInPath(topic): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn submit(context: HttpRequestContext, topic: PathName, input: FormInput) -> PageResult {
     let Err(error) = change(&context, &topic, &input).await else {
         return Ok(redirect(&settings_path(&topic)));
     };

@@ -8,7 +8,7 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 
 use super::header::{TopicTab, topic_page, topic_path};
 use super::lookup::{find_topic, reject_internal};
-use crate::console::fields::{NameInPath, read_offset, read_partition, read_time};
+use crate::console::fields::{PathName, read_offset, read_partition, read_time};
 use crate::console::ui::format::count;
 use crate::console::ui::{
     Field, Form, FormError, FormInput, PageResult, Tone, alert, command, redirect,
@@ -76,11 +76,7 @@ pub fn form<'a>(context: &HttpRequestContext, topic: &str, input: &'a FormInput)
 }
 
 /// Previews a trim, or runs it if exactly this trim has been previewed.
-pub async fn submit(
-    context: HttpRequestContext,
-    NameInPath(topic): NameInPath,
-    input: FormInput,
-) -> PageResult {
+pub async fn submit(context: HttpRequestContext, topic: PathName, input: FormInput) -> PageResult {
     context.check(ApiKey::DeleteRecords, (AclOperation::Delete, AclResource::Topic(&topic)))?;
     let page = topic_page(&topic, TopicTab::Partitions);
     let preview = match trim(&context, &topic, &input).await {

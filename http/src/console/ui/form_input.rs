@@ -1,18 +1,16 @@
 //! The submitted values of a form, and why they were rejected. Only the console's own pages may
 //! submit forms.
 
-use std::sync::Arc;
-
-use axum::body::Body;
-use axum::extract::{FromRequest, Request};
+use axum::extract::{DefaultBodyLimit, FromRequest, Request};
 use axum::http::header::{HOST, ORIGIN};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode};
-use milena_broker::admission::MemoryReservation;
-use milena_broker::api::Broker;
+use bytes::Bytes;
+use futures_util::FutureExt;
 
 use super::page::PageFailure;
-use crate::context::body;
 use crate::context::error::Failure;
+use crate::context::handler::{Argument, ArgumentError, IncomingRequest};
 
 /// The maximum size of a form, in bytes.
 pub const MAX_FORM_BYTES: usize = 2 << 20;
@@ -128,29 +126,28 @@ impl From<Vec<(String, String)>> for FormInput {
     }
 }
 
-impl FromRequest<Arc<Broker>> for FormInput {
-    type Rejection = PageFailure;
-
-    async fn from_request(request: Request, broker: &Arc<Broker>) -> Result<Self, PageFailure> {
-        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
-        if !is_read && !is_from_own_page(request.headers()) {
+impl Argument for FormInput {
+    fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {
+        let is_read = matches!(request.head.method, Method::GET | Method::HEAD);
+        if !is_read && !is_from_own_page(&request.head.headers) {
             let message = "only the console's own pages may submit its forms; programs use the \
                            REST API, which GET /openapi.json describes";
-            return Err(Failure::forbidden(message).into());
+            return Err(PageFailure::from(Failure::forbidden(message)).into());
         }
-        let (parts, content) = request.into_parts();
-        let mut reservation = MemoryReservation::new(broker.limits.requests());
-        let bytes = body::collect(content, MAX_FORM_BYTES, &mut reservation).await?.freeze();
-        if bytes.split(|byte| *byte == b'&').nth(MAX_FIELDS).is_some() {
-            let message = format!("a form may have at most {MAX_FIELDS} fields");
-            return Err(Failure::bad_request(message).into());
-        }
-        let request = Request::from_parts(parts, Body::from(bytes));
-        let axum::Form(values) = axum::Form::<Vec<(String, String)>>::from_request(request, broker)
-            .await
-            .map_err(|rejection| Failure::bad_request(rejection.body_text()))?;
-        Ok(values.into())
+        let values = request.body(MAX_FORM_BYTES)?.and_then(|body| parse(&request.head, body));
+        Ok(values.map_err(PageFailure::from)?.into())
     }
+}
+
+fn parse(head: &Parts, body: Bytes) -> Result<Vec<(String, String)>, Failure> {
+    if body.split(|byte| *byte == b'&').nth(MAX_FIELDS).is_some() {
+        return Err(Failure::bad_request(format!("a form may have at most {MAX_FIELDS} fields")));
+    }
+    let mut request = Request::from_parts(head.clone(), body.into());
+    DefaultBodyLimit::disable().apply(&mut request);
+    let parsed = axum::Form::from_request(request, &()).now_or_never();
+    let parsed = parsed.expect("a body in memory is read without waiting");
+    parsed.map(|form| form.0).map_err(|rejection| Failure::bad_request(rejection.body_text()))
 }
 
 /// Returns whether a request comes from one of the console's own pages. This prevents cross-site

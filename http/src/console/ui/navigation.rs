@@ -82,7 +82,7 @@ pub fn sidebar(current: Option<Section>, context: Option<&HttpRequestContext>) -
     }
 }
 
-/// Returns the path of a topic's or group's page, which `NameInPath` parses.
+/// Returns the path of a topic's or group's page, which `PathName` parses.
 ///
 /// Browsers treat `.` and `..` in a path as directories even when they are encoded, and an empty
 /// name is not a path segment. Such names are prefixed with a tilde, as are names that already look

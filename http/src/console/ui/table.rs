@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use super::format::{count, number};
 use super::layout::empty_state;
 use super::table_query::{TableQuery, segments};
+use crate::context::sorting::sort_indexes;
 
 const PAGE_SIZE: usize = 50;
 
@@ -235,8 +236,8 @@ impl TableView {
     }
 
     fn sort(&mut self, keys: &[SortKey<'_>], is_descending: bool) {
-        self.order.sort_by(|left, right| {
-            let order = keys[*left].compare(&keys[*right]);
+        sort_indexes(&mut self.order, &|left, right| {
+            let order = keys[left].compare(&keys[right]);
             if is_descending { order.reverse() } else { order }
         });
     }

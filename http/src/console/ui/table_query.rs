@@ -1,11 +1,11 @@
 //! The query string of a page with tables.
 
-use axum::extract::{FromRequestParts, Query};
-use axum::http::request::Parts;
+use axum::extract::Query;
 use maud::{Markup, html};
 
 use super::page::PageFailure;
 use crate::context::error::Failure;
+use crate::context::handler::{Argument, ArgumentError, IncomingRequest};
 use crate::context::resource::encode_path_segment;
 
 /// The query parameters of a page. A [`Table`](super::Table) reads `search`, `sort`, `order` and
@@ -52,12 +52,10 @@ impl From<Vec<(String, String)>> for TableQuery {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for TableQuery {
-    type Rejection = PageFailure;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageFailure> {
-        let query = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
-        Ok(query.map_err(Failure::bad_query)?.0.into())
+impl Argument for TableQuery {
+    fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {
+        let query = Query::<Vec<(String, String)>>::try_from_uri(&request.head.uri);
+        Ok(query.map_err(Failure::bad_query).map_err(PageFailure::from)?.0.into())
     }
 }
 

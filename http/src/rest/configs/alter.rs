@@ -18,7 +18,7 @@ use milena_broker::access::AclOperation;
 pub type Altered = (StatusCode, HeaderMap);
 
 /// Configuration changes, which are applied atomically.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Alterations {
     data: Vec<Alteration>,
@@ -28,7 +28,7 @@ pub struct Alterations {
 }
 
 /// A change of one configuration.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Alteration {
     /// The name of the configuration.
@@ -42,7 +42,7 @@ pub struct Alteration {
 }
 
 /// The operation on a configuration.
-#[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Verb {
     /// Set the value.
@@ -57,7 +57,7 @@ pub enum Verb {
 }
 
 /// A new value.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewValue {
     #[schema(example = "86400000")]

@@ -12,7 +12,7 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, ResourceMetadata};
 
 /// A configuration: the effective value and its source.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Config {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -43,7 +43,7 @@ pub struct Config {
 }
 
 /// A source that has a value for the configuration.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Synonym {
     name: String,
     value: Option<String>,

@@ -15,12 +15,12 @@ use utoipa::ToSchema;
 use crate::context::body::JsonBody;
 use crate::context::error::{Failure, is_unconfirmed};
 use crate::context::path::{ClusterRequest, GroupPath, ShareGroupPath};
-use crate::context::request_context::HttpRequestContext;
+use crate::context::request_context::{HttpRequestContext, run_to_completion};
 use crate::context::resource::{List, ResourceMetadata, check_repeated_ids, encode_path_segment};
 use crate::rest::position::OffsetTarget;
 
 /// A reset of a group's offsets.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OffsetAlteration {
     /// The topic whose offsets to reset.
@@ -39,7 +39,7 @@ pub struct OffsetAlteration {
 }
 
 /// The position at which a group continues in one partition.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionTarget {
     partition_id: i32,
@@ -47,7 +47,7 @@ pub struct PartitionTarget {
 }
 
 /// The result of a reset in one partition.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct AlteredOffset {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -123,11 +123,8 @@ impl HttpRequestContext {
             let api =
                 if plan.is_share { ApiKey::AlterShareGroupOffsets } else { ApiKey::OffsetCommit };
             self.check(api, (AclOperation::Read, AclResource::Topic(topic)))?;
-            // In its own task, so that the audit log has it even if the client disconnects.
             let applying = self.clone().apply_reset(plan.clone(), id.to_owned(), topic.to_owned());
-            tokio::spawn(applying)
-                .await
-                .map_err(|_| Failure::not_ready("the node is stopping"))??;
+            run_to_completion(applying).await?;
         }
         Ok(plan.resets)
     }
@@ -188,7 +185,7 @@ pub async fn alter(
 }
 
 /// The result of resetting a share group's start offset in one partition.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct AlteredShareOffset {
     kind: &'static str,
     metadata: ResourceMetadata,

@@ -15,7 +15,7 @@ use crate::context::resource::{
 };
 
 /// A partition assigned to a consumer.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct ConsumerAssignment {
     kind: &'static str,
     metadata: ResourceMetadata,

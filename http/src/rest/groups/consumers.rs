@@ -14,7 +14,7 @@ use crate::context::resource::{
 };
 
 /// A member of a consumer group.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct Consumer {
     kind: &'static str,
     metadata: ResourceMetadata,

@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use futures_util::stream::{self, StreamExt};
@@ -23,7 +22,7 @@ use crate::context::resource::{List, Relationship, ResourceMetadata, encode_path
 const MISSING_COORDINATORS: HeaderName = HeaderName::from_static("missing-coordinators");
 
 /// A consumer group.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct ConsumerGroup {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -52,7 +51,7 @@ pub struct ConsumerGroup {
 }
 
 /// The lag of a group over all its partitions.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct TotalLag {
     /// The sum of all lags.
     total_lag: i64,
@@ -74,7 +73,7 @@ impl TotalLag {
 }
 
 /// What to include in a list of consumer groups.
-#[derive(Clone, Copy, Debug, Deserialize, IntoParams)]
+#[derive(Clone, Copy, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct GroupListQuery {
     /// Whether to include the lag of each group, which takes longer.
@@ -137,9 +136,8 @@ fn screaming_snake_case(name: &str) -> String {
     ))]
 pub async fn list(
     at: ClusterRequest<ClusterPath>,
-    query: Result<Query<GroupListQuery>, QueryRejection>,
+    Query(query): Query<GroupListQuery>,
 ) -> Result<Response, Failure> {
-    let Query(query) = query.map_err(Failure::bad_query)?;
     let GroupListing { mut groups, missing } = at.list_all_groups(RESPONSE_TIMEOUT).await?;
     groups.retain(|group| group.kind != SHARE);
     let list = at.list::<ConsumerGroup>("KafkaConsumerGroupList", "/consumer-groups", Vec::new());

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use milena_admin::groups::SHARE;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_broker::access::{AclOperation, AclResource};
@@ -28,6 +27,7 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
+use crate::context::sorting::sort_by;
 
 /// Limits how many groups have their lag measured at the same time, since each partition needs a
 /// batch of its log in memory.
@@ -40,7 +40,7 @@ const AGE_TIMEOUT: Duration = Duration::from_millis(500);
 const PAGE_AGE_BUDGET: Duration = Duration::from_millis(30);
 
 /// The lag of a group in a partition.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct ConsumerLag {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -67,7 +67,7 @@ pub struct ConsumerLag {
 }
 
 /// The lag of a group over all its partitions.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct ConsumerGroupLagSummary {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -93,7 +93,7 @@ pub struct ConsumerGroupLagSummary {
 }
 
 /// Which records to count.
-#[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Copy, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct LagQuery {
@@ -105,7 +105,7 @@ pub struct LagQuery {
 }
 
 /// An isolation level.
-#[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
     #[default]
@@ -225,7 +225,7 @@ impl HttpRequestContext {
         let mut readable: Vec<&mut PartitionLag> =
             remote.iter_mut().filter(|lag| self.may_read(&lag.partition.0)).collect();
         readable.retain(|lag| lag.age.is_none());
-        readable.sort_by_key(|lag| lag.offsets());
+        sort_by(&mut readable, |a, b| a.offsets().cmp(&b.offsets()));
         let (now, began_at) = (self.broker.clock.now(), Instant::now());
         while !readable.is_empty() && began_at.elapsed() < age_budget {
             let largest = readable.split_off(readable.len().saturating_sub(lag::MAX_FETCHES));
@@ -233,7 +233,7 @@ impl HttpRequestContext {
             let _ = timeout(left, lag::add_ages(&admin, largest, isolation, now)).await;
         }
         lags.append(&mut remote);
-        lags.sort_by(|a, b| {
+        sort_by(&mut lags, |a, b| {
             b.offsets().cmp(&a.offsets()).then_with(|| a.partition.cmp(&b.partition))
         });
         Ok(lags)
@@ -288,10 +288,9 @@ fn measure_locally(
 async fn requested_lags(
     at: &HttpRequestContext,
     id: &str,
-    query: Result<Query<LagQuery>, QueryRejection>,
+    query: LagQuery,
     only: Option<&TopicPartition>,
 ) -> Result<(DescribedGroup, Vec<PartitionLag>), Failure> {
-    let Query(query) = query.map_err(Failure::bad_query)?;
     let group = at.group(id).await?.group;
     let lags = at.lags(&group, query.isolation_level.into(), only).await?;
     if lags.is_empty() { Err(no_offset(id)) } else { Ok((group, lags)) }
@@ -323,7 +322,7 @@ fn shutting_down() -> Failure {
     responses((status = 200, description = "The lags.", body = List<ConsumerLag>), Failure))]
 pub async fn list(
     at: ClusterRequest<GroupPath>,
-    query: Result<Query<LagQuery>, QueryRejection>,
+    Query(query): Query<LagQuery>,
 ) -> Result<Json<List<ConsumerLag>>, Failure> {
     let id = at.path.consumer_group_id.as_str();
     let (group, lags) = requested_lags(&at, id, query, None).await?;
@@ -346,7 +345,7 @@ pub async fn list(
     responses((status = 200, description = "The lag.", body = ConsumerLag), Failure))]
 pub async fn one(
     at: ClusterRequest<GroupPartitionPath>,
-    query: Result<Query<LagQuery>, QueryRejection>,
+    Query(query): Query<LagQuery>,
 ) -> Result<Json<ConsumerLag>, Failure> {
     let GroupPartitionPath { consumer_group_id: id, topic_name, partition_id, .. } = &at.path;
     let partition = (topic_name.clone(), PartitionIndex(*partition_id));
@@ -365,7 +364,7 @@ pub async fn one(
     ))]
 pub async fn summary(
     at: ClusterRequest<GroupPath>,
-    query: Result<Query<LagQuery>, QueryRejection>,
+    Query(query): Query<LagQuery>,
 ) -> Result<Json<ConsumerGroupLagSummary>, Failure> {
     let id = at.path.consumer_group_id.as_str();
     let (group, lags) = requested_lags(&at, id, query, None).await?;

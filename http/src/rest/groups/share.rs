@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::Query;
-use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use milena_admin::brokers::RESPONSE_TIMEOUT;
 use milena_admin::groups::SHARE;
@@ -21,9 +20,10 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
+use crate::context::sorting::sort_by;
 
 /// A share group.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct ShareGroup {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -44,7 +44,7 @@ pub struct ShareGroup {
 }
 
 /// The start offset and lag of a share group in a partition.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub struct ShareLag {
     kind: &'static str,
     metadata: ResourceMetadata,
@@ -59,7 +59,7 @@ pub struct ShareLag {
 }
 
 /// What to include in a list of share groups.
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ShareGroupListQuery {
     /// Whether to include the lag of each group, which takes longer.
@@ -95,9 +95,8 @@ impl ShareGroup {
     responses((status = 200, description = "The groups.", body = List<ShareGroup>), Failure))]
 pub async fn list(
     at: ClusterRequest<ClusterPath>,
-    query: Result<Query<ShareGroupListQuery>, QueryRejection>,
+    Query(query): Query<ShareGroupListQuery>,
 ) -> Result<Json<List<ShareGroup>>, Failure> {
-    let Query(query) = query.map_err(Failure::bad_query)?;
     let mut listed = at.list_all_groups(RESPONSE_TIMEOUT).await?.groups;
     listed.retain(|group| group.kind == SHARE);
     let mut groups = Vec::with_capacity(listed.len());
@@ -146,7 +145,7 @@ pub async fn lags(at: ClusterRequest<ShareGroupPath>) -> Result<Json<List<ShareL
     let group = encode_path_segment(id);
     let path = format!("/share-groups/{group}/lags");
     let mut progress = at.lags(&described, Isolation::ReadUncommitted, None).await?;
-    progress.sort_by(|one, other| one.partition.cmp(&other.partition));
+    sort_by(&mut progress, |one, other| one.partition.cmp(&other.partition));
     check_repeated_ids(progress.iter().map(|_| id.len()))?;
     let data = progress.into_iter().map(|one| {
         let (topic, index) = &one.partition;
