@@ -273,9 +273,6 @@ pub fn is_available(cluster: &ClusterDescription) -> bool {
 }
 
 /// Returns the report of the first broker that has one.
-///
-/// # Errors
-/// If the caller may not describe the cluster, or no broker has a balancer or responds.
 pub async fn report(admin: &Admin) -> Result<BalanceReport, OperationError> {
     let message = "these brokers have no balancer; it needs a later release of Milena";
     let mut failure = OperationError::Invalid(message.to_owned());
@@ -294,10 +291,6 @@ pub async fn report(admin: &Admin) -> Result<BalanceReport, OperationError> {
     Err(failure)
 }
 
-/// Has the active controller execute a command.
-///
-/// # Errors
-/// If the caller may not alter the cluster, or the command is rejected.
 pub async fn execute(admin: &Admin, command: &BalanceCommand) -> Result<(), ClientError> {
     command::execute(admin, &Command::Balance(command.clone())).await.map(drop)
 }

@@ -14,13 +14,10 @@ pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to retry an unresponsive broker. Within this time the other brokers detect the failure
 /// and take over its part.
 pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The delay between retries.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The results of a query of several brokers.
 #[derive(Debug)]
 pub struct BrokerResponses<T> {
-    /// The response of each broker that responded.
     pub responses: Vec<(NodeId, T)>,
     /// The brokers that did not respond, each with the reason.
     pub failures: Vec<(NodeId, String)>,
@@ -57,9 +54,6 @@ pub async fn query_each_broker<T>(
 }
 
 /// Waits for the responses of brokers in parallel, each up to its timeout.
-///
-/// # Errors
-/// When a broker rejects its request.
 pub async fn gather<T, F: Future<Output = Result<T, ClientError>>>(
     queries: Vec<(NodeId, Duration, F)>,
 ) -> Result<BrokerResponses<T>, ClientError> {

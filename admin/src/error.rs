@@ -2,7 +2,6 @@
 
 use milena_client::ClientError;
 
-/// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum OperationError {
     /// A broker did not respond, or rejected a request.

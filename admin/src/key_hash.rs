@@ -6,7 +6,6 @@ use milena_client::producer::partition_of_key;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::PartitionIndex;
 
-/// The hash of a partitioner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyHash {
     /// The default of the Java client, kafka-python, KafkaJS, franz-go and Milena.
@@ -18,7 +17,6 @@ pub enum KeyHash {
 }
 
 impl KeyHash {
-    /// All hashes.
     pub const ALL: [Self; 3] = [Self::Murmur2, Self::Crc32, Self::Fnv1a];
 
     /// Returns the best-known client that uses this hash by default.

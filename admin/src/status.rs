@@ -73,7 +73,6 @@ impl StatusKind {
         Self::TierFlush,
     ];
 
-    /// Returns the kind with this number.
     pub fn from_number(number: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as i8 == number)
     }
@@ -113,9 +112,7 @@ impl StatusKind {
 
 /// A request for one kind of report.
 pub trait StatusQuery {
-    /// The kind of report.
     const KIND: StatusKind;
-    /// The report's type.
     type Report: Serialize + DeserializeOwned;
 
     /// The topic, group or client that the report is about.
@@ -126,9 +123,6 @@ pub trait StatusQuery {
 
 /// Requests a report from a broker. Returns `None` if the broker does not have it, as with Apache
 /// Kafka. Names that the caller may not describe are hidden.
-///
-/// # Errors
-/// If the broker does not respond, or the caller may not describe the cluster.
 pub async fn query<Q: StatusQuery>(
     admin: &Admin,
     broker: NodeId,
@@ -138,9 +132,6 @@ pub async fn query<Q: StatusQuery>(
 }
 
 /// Like [`query`], over an open connection to the broker.
-///
-/// # Errors
-/// As [`query`].
 pub async fn query_over<Q: StatusQuery>(
     connection: &Connection,
     broker: NodeId,

@@ -110,7 +110,6 @@ pub struct StoreRequests {
     pub failed: u64,
 }
 
-/// What is failing in tiered storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TierProblems {
@@ -140,7 +139,6 @@ impl TierProblems {
 }
 
 impl TieredTopic {
-    /// Adds other partitions of the topic.
     pub fn add(&mut self, other: &Self) {
         self.partitions += other.partitions;
         self.remote_bytes += other.remote_bytes;
@@ -167,7 +165,6 @@ impl TierReport {
         Some(sum)
     }
 
-    /// Adds the report of another broker.
     pub fn add(&mut self, other: Self) {
         self.restorable_as_of_ms = self.restorable_as_of_ms.min(other.restorable_as_of_ms);
         self.tiered_partitions = self.tiered_partitions.max(other.tiered_partitions);

@@ -5,7 +5,6 @@ use milena_client::admin::{Admin, DescribedTransaction, TransactionFilter};
 use milena_coordinators::transaction::TransactionState;
 use milena_protocol::ids::{NodeId, ProducerEpoch};
 
-/// The transactions of a coordinator.
 #[derive(Debug, Default)]
 pub struct CoordinatedTransactions {
     /// The first few transactions, open ones first.
@@ -16,7 +15,6 @@ pub struct CoordinatedTransactions {
     pub is_incomplete: bool,
 }
 
-/// The result of an abort.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Aborted {
     /// Whether a transaction was in progress.
@@ -31,9 +29,6 @@ pub fn is_open(state: &str) -> bool {
 }
 
 /// Lists the transactions of one broker, and describes up to `max_described` of them.
-///
-/// # Errors
-/// When the broker does not respond.
 pub async fn of_coordinator(
     admin: &Admin,
     node_id: NodeId,
@@ -52,9 +47,6 @@ pub async fn of_coordinator(
 
 /// Aborts the open transaction of a transactional id by fencing its producer, and waits until the
 /// abort is complete.
-///
-/// # Errors
-/// When the id does not exist, or its coordinator does not respond or rejects the request.
 pub async fn abort(admin: &Admin, id: &str) -> Result<Aborted, ClientError> {
     // Fencing would create an id that does not exist.
     let before = admin.describe_transaction(id).await?;

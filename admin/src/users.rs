@@ -10,9 +10,6 @@ use crate::error::OperationError;
 pub type Mechanisms = Vec<(ScramMechanism, u32)>;
 
 /// Parses the name of a mechanism: `SCRAM-SHA-512` or `sha-512`, in any case.
-///
-/// # Errors
-/// A message with the valid names.
 pub fn parse_mechanism(text: &str) -> Result<ScramMechanism, String> {
     let name = text.to_ascii_uppercase();
     let known = |it: &ScramMechanism| it.name() == name || it.name() == format!("SCRAM-{name}");
@@ -23,18 +20,11 @@ pub fn parse_mechanism(text: &str) -> Result<ScramMechanism, String> {
 }
 
 /// Returns all users with their credentials, ordered by name.
-///
-/// # Errors
-/// When no broker responds, or the request is rejected.
 pub async fn list(admin: &Admin) -> Result<Vec<(String, Vec<UserCredential>)>, ClientError> {
     let users = admin.users(&[]).await?.into_iter();
     Ok(users.filter_map(|(user, found)| Some((user, found.ok()?))).collect())
 }
 
-/// Returns the credentials of a user; empty if the user does not exist.
-///
-/// # Errors
-/// As [`list`].
 pub async fn credentials(admin: &Admin, user: &str) -> Result<Vec<UserCredential>, ClientError> {
     let found = admin.users(&[user]).await?.into_iter().next();
     match found.map(|(_, credentials)| credentials) {

@@ -16,7 +16,6 @@ use crate::format::node_ids::join_ids;
 /// The timeout for the quorum's status after a change, including an election.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A change of the voters.
 #[derive(Clone, Debug)]
 pub enum VoterChange {
     /// An observer becomes a voter, which the others reach at this listener.

@@ -13,7 +13,6 @@ use crate::status::{self, StatusKind, StatusQuery};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ZooKeeperStatus {
-    /// The node id of the leader.
     pub leader: i32,
     /// The latest committed zxid.
     pub zxid: i64,
@@ -31,7 +30,6 @@ pub struct ZooKeeperStatus {
     pub is_truncated: bool,
 }
 
-/// A session of a ZooKeeper client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ZooKeeperSession {
@@ -51,7 +49,6 @@ pub struct ZooKeeperSession {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EphemeralNode {
-    /// The full path.
     pub path: String,
     /// The zxid of its creation, which is a lock's fencing token.
     pub czxid: i64,
@@ -70,10 +67,6 @@ impl StatusQuery for ZooKeeperQuery {
 
 /// Requests the status from the service's leader. Returns `None` if no client has used the service
 /// yet, or it has no leader at the moment.
-///
-/// # Errors
-/// If a broker does not respond, or the caller may not describe the cluster and the service's
-/// topic.
 pub async fn describe(admin: &Admin) -> Result<Option<ZooKeeperStatus>, ClientError> {
     let metadata = admin.client().refresh(Topics::Named(&[ZOOKEEPER_TOPIC]), false).await?;
     if metadata.troubles.get(ZOOKEEPER_TOPIC) == Some(&ErrorCode::TOPIC_AUTHORIZATION_FAILED) {

@@ -28,7 +28,6 @@ const MAX_VALUES: usize = 200_000;
 /// The approximate memory use of one of those values once it is parsed, in bytes.
 const VALUE_BYTES: usize = 50;
 
-/// The index of a type in its schema.
 pub type TypeIndex = usize;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,9 +78,6 @@ pub struct AvroSchema {
 impl AvroSchema {
     /// Parses schemas. Each may use the named types of those before it; the last one is the schema
     /// of the records.
-    ///
-    /// # Errors
-    /// If a text is not a schema, or uses an undefined type.
     pub fn parse(texts: &[&str]) -> Result<Self, DecodeFailure> {
         // The tree of a JSON text can take a hundred times its size.
         let values: usize = texts.iter().map(|text| text.matches(['{', '[', ',']).count()).sum();
@@ -108,10 +104,6 @@ impl AvroSchema {
         self.bytes
     }
 
-    /// Writes a value as JSON.
-    ///
-    /// # Errors
-    /// If the bytes do not match the schema, or the JSON becomes too large.
     pub fn write(&self, bytes: &[u8], out: &mut JsonWriter) -> Result<(), DecodeFailure> {
         // For a schema that is just `bytes`, Confluent's serializers write no length.
         match self.types.get(self.root) {
@@ -255,7 +247,6 @@ fn blocks<'a>(
     }
 }
 
-/// Collects the types of schemas.
 #[derive(Debug, Default)]
 struct SchemaParser {
     types: Vec<Type>,

@@ -19,10 +19,6 @@ struct AvroWriter<'a> {
 }
 
 impl AvroSchema {
-    /// Encodes a value.
-    ///
-    /// # Errors
-    /// If it does not match the schema.
     pub fn encode(&self, value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
         if let Some(bytes) = self.types.get(self.root).and_then(|root| bytes_of(root, value)) {
             // For a schema that is just `bytes`, Confluent's serializers write no length.

@@ -65,7 +65,6 @@ fn digits(bytes: &[u8], is_negative: bool) -> String {
     groups.fold(first, |digits, group| format!("{digits}{group:09}"))
 }
 
-/// A parsed decimal.
 #[derive(Debug)]
 pub struct Decimal {
     is_negative: bool,

@@ -10,15 +10,12 @@ use crate::payload::{Payload, SchemaId};
 #[derive(Clone, Copy, Debug)]
 pub struct Encoded<'a> {
     pub topic: &'a str,
-    /// Whether it is a key.
     pub is_key: bool,
     /// The header that identifies its schema, if there is one.
     pub header: Option<&'a [u8]>,
-    /// The key or the value.
     pub bytes: &'a [u8],
 }
 
-/// The result of decoding a key or a value.
 #[derive(Debug)]
 pub enum Decoded {
     /// It references no schema.

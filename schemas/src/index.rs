@@ -25,7 +25,6 @@ const VERSION_BYTES: usize = 250;
 /// The maximum number of versions whose damaged records are remembered individually.
 const MAX_DAMAGED: usize = 1_000;
 
-/// A version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexedVersion {
     /// The subject, usually the topic name followed by `-key` or `-value`.
@@ -50,7 +49,6 @@ struct SubjectDeletion {
     version: i32,
 }
 
-/// An index of all schema versions.
 #[derive(Debug, Default)]
 pub struct SchemaIndex {
     versions: BTreeMap<VersionKey, IndexedVersion>,
@@ -76,7 +74,6 @@ struct RecordKey {
     version: Option<i32>,
 }
 
-/// The value of a record with a schema.
 #[derive(Debug, Deserialize)]
 struct SchemaRecord {
     id: u32,
@@ -161,7 +158,6 @@ impl SchemaIndex {
         self.versions.insert(version_key, version);
     }
 
-    /// Returns the offset of the record with a version of a subject.
     pub fn offset_of(&self, subject: &str, version: i32) -> Option<i64> {
         let offset = self.versions.get(&(subject.into(), version))?.offset;
         (offset >= self.log_start_offset).then_some(offset)

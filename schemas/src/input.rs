@@ -21,14 +21,12 @@ impl<'a> Input<'a> {
         Ok(taken)
     }
 
-    /// Takes `N` bytes as an array.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeFailure> {
         let (taken, rest) = self.0.split_first_chunk::<N>().ok_or(CUT_OFF)?;
         self.0 = rest;
         Ok(*taken)
     }
 
-    /// Reads an unsigned varint.
     pub fn varint(&mut self) -> Result<u64, DecodeFailure> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {

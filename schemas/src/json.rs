@@ -11,7 +11,6 @@ const MAX_DEPTH: usize = 64;
 /// How many bytes a conversion may copy, index or reread for each byte of its size limit.
 const WORK_FACTOR: usize = 16;
 
-/// A JSON document under construction.
 #[derive(Debug)]
 pub struct JsonWriter {
     text: Vec<u8>,
@@ -41,7 +40,6 @@ impl JsonWriter {
         Ok(())
     }
 
-    /// Returns the finished document.
     pub fn finish(self) -> String {
         String::from_utf8(self.text).unwrap_or_default()
     }
@@ -68,7 +66,6 @@ impl JsonWriter {
         self.check_room(0)
     }
 
-    /// Adds a string.
     pub fn string(&mut self, text: &str) -> Result<(), DecodeFailure> {
         self.check_room(text.len())?;
         self.value(text)

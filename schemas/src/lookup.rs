@@ -27,14 +27,12 @@ impl SchemaQuery {
     }
 }
 
-/// A version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaVersion {
     /// The subject, usually the topic name followed by `-key` or `-value`.
     pub subject: Arc<str>,
     /// The version number, starting at 1.
     pub version: i32,
-    /// The language of its schema.
     pub kind: SchemaType,
 }
 

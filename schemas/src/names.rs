@@ -15,9 +15,6 @@ pub fn check_length(bytes: usize) -> Result<(), DecodeFailure> {
 }
 
 /// Qualifies a name with its package, namespace or enclosing message.
-///
-/// # Errors
-/// If it is too long.
 pub fn full_name(scope: &str, name: &str) -> Result<String, DecodeFailure> {
     check_length(scope.len() + 1 + name.len())?;
     Ok(if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") })

@@ -11,18 +11,14 @@ use std::fmt::{self, Display, Formatter};
 use crate::decode_failure::DecodeFailure;
 use crate::input::Input;
 
-/// The header that names the schema of the key.
 pub const KEY_HEADER: &str = "__key_schema_id";
-/// The header that names the schema of the value.
 pub const VALUE_HEADER: &str = "__value_schema_id";
 
 /// The maximum number of indexes in the path of a message.
 const MAX_INDEXES: i64 = 64;
 
-/// The identifier of a schema in a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchemaId {
-    /// The numeric id.
     Number(u32),
     /// A hash of the schema, the same in every registry.
     Guid(u128),
@@ -47,7 +43,6 @@ impl SchemaId {
     }
 }
 
-/// Formats 16 bytes as a UUID.
 pub(crate) fn format_uuid(uuid: u128) -> String {
     let digits = format!("{uuid:032x}");
     [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-")

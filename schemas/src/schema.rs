@@ -10,7 +10,6 @@ use crate::payload::Payload;
 use crate::protobuf::ProtobufSchema;
 use crate::sources::SchemaSources;
 
-/// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaType {
     Avro,
@@ -32,7 +31,6 @@ impl SchemaType {
         }
     }
 
-    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Avro => "Avro",

@@ -9,7 +9,6 @@ use crate::decode_failure::DecodeFailure;
 const MAX_REFERENCES: usize = 200;
 /// The maximum size of a schema including its references, in bytes.
 const MAX_BYTES: usize = 4 << 20;
-/// The maximum length of a subject name, in bytes.
 pub const MAX_SUBJECT_BYTES: usize = 1_000;
 
 /// A schema, as a record of `_schemas` or a response of a registry has it.
@@ -21,7 +20,6 @@ struct StoredSchema {
     schema: String,
 }
 
-/// A reference from one schema to another.
 #[derive(Debug, Deserialize)]
 pub struct SchemaReference {
     /// The type or file name that the referring schema uses.
@@ -31,7 +29,6 @@ pub struct SchemaReference {
     pub version: i32,
 }
 
-/// The text of one schema.
 #[derive(Debug)]
 pub struct Source {
     pub text: String,

@@ -9,7 +9,6 @@ use crate::index::SchemaIndex;
 use crate::lookup::{FoundSchema, Lookup, MAX_CACHE_BYTES, SchemaQuery};
 use crate::sources::SchemaSources;
 
-/// The topic in which registries store their schemas.
 pub const TOPIC: &str = "_schemas";
 
 /// Records of `_schemas`, in order.
@@ -23,7 +22,6 @@ pub struct LogPart {
 
 /// A reader of the `_schemas` topic.
 pub trait SchemaLog: Send {
-    /// The error of a failed read.
     type Error: Send;
 
     /// Returns the log start offset and the high watermark.
@@ -53,7 +51,6 @@ impl CurrentTopic {
     }
 }
 
-/// The schemas in one `_schemas` topic.
 #[derive(Debug, Default)]
 pub struct TopicRegistry(Mutex<State>);
 

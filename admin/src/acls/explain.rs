@@ -25,7 +25,6 @@ pub struct AccessRules {
     index: AclIndex,
 }
 
-/// An authorization decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
     pub is_allowed: bool,
@@ -38,7 +37,6 @@ pub struct Explanation {
     pub to_add: Option<Acl>,
 }
 
-/// What made a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The principal is one of `super.users`.
@@ -53,9 +51,6 @@ pub enum Reason {
 
 impl AccessRules {
     /// Requests the ACLs that apply to a resource. `authorizer` has the brokers' settings.
-    ///
-    /// # Errors
-    /// When the caller may not describe ACLs, or the cluster has no authorizer.
     pub async fn load(
         admin: &Admin,
         authorizer: StandardAuthorizer,

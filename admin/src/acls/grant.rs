@@ -79,16 +79,12 @@ impl Grant<'_> {
     }
 }
 
-/// Returns the operations that a resource type supports.
 pub fn operations_of(resource_type: AclResourceType) -> impl Iterator<Item = AclOperation> {
     let bits = StandardAuthorizer::all_operations(resource_type);
     AclOperation::ALL.iter().copied().filter(move |operation| bits & 1 << operation.code() != 0)
 }
 
 /// Checks that a resource type supports these operations.
-///
-/// # Errors
-/// A message with the supported ones.
 pub fn check_operations(
     resource_type: AclResourceType,
     operations: &[AclOperation],

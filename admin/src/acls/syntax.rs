@@ -5,9 +5,6 @@ use std::net::IpAddr;
 use milena_protocol::acl::WILDCARD;
 
 /// Parses a principal: `alice` means `User:alice`.
-///
-/// # Errors
-/// A message, if the type or the name is empty.
 pub fn parse_principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
         None if !text.is_empty() => Ok(format!("User:{text}")),
@@ -17,9 +14,6 @@ pub fn parse_principal(text: &str) -> Result<String, String> {
 }
 
 /// Parses the host of an ACL: `*`, an IP address or a network.
-///
-/// # Errors
-/// A message for anything else.
 pub fn parse_host(text: &str) -> Result<String, String> {
     let address = text.split_once('/').map_or(text, |(address, _)| address);
     if text == WILDCARD || address.parse::<IpAddr>().is_ok() {

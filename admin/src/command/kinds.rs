@@ -26,7 +26,6 @@ impl Command {
         }
     }
 
-    /// The request that carries it.
     pub fn to_request(&self) -> ExecuteCommandRequest {
         ExecuteCommandRequest { command: to_json(self).into() }
     }

@@ -33,7 +33,6 @@ pub enum LegacyRequest {
 }
 
 impl LegacyRequest {
-    /// Encodes a command.
     pub fn of(command: &Command) -> Self {
         let (key, value) = match command {
             Command::Balance(command) => (BALANCE, to_json(command)),

@@ -2,18 +2,12 @@
 
 use std::fmt;
 
-/// The kind of thing that a name refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NameKind {
-    /// A topic.
     Topic,
-    /// A group.
     Group,
-    /// A client id.
     Client,
-    /// A host or an address.
     Host,
-    /// A file or a directory.
     Path,
     /// The value of a setting that is free text.
     Value,
@@ -30,7 +24,6 @@ impl NameKind {
     const ALL: [Self; 6] =
         [Self::Topic, Self::Group, Self::Client, Self::Host, Self::Path, Self::Value];
 
-    /// The word for this kind.
     pub fn word(self) -> &'static str {
         match self {
             Self::Topic => "topic",

@@ -2,7 +2,6 @@
 
 use milena_protocol::ids::NodeId;
 
-/// Joins node ids with commas.
 pub fn join_ids<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
     ids.into_iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
 }

@@ -7,13 +7,10 @@ use milena_client::admin::{Admin, DescribedGroup, GroupDetails};
 use milena_client::client::Topics;
 use milena_protocol::error_code::ErrorCode;
 
-/// The kind of groups that use the classic protocol.
 pub const CLASSIC: &str = "classic";
 /// The kind of groups that use the consumer protocol, and the protocol type of classic consumers.
 pub const CONSUMER: &str = "consumer";
-/// The kind of share groups.
 pub const SHARE: &str = "share";
-/// The kind of streams groups.
 pub const STREAMS: &str = "streams";
 
 /// Whether a group of this kind and protocol type reads topics, unlike Kafka Connect's workers.
@@ -21,11 +18,6 @@ pub fn reads_topics(kind: &str, protocol_type: &str) -> bool {
     matches!(kind, CONSUMER | SHARE | STREAMS) || matches!(protocol_type, "" | CONSUMER)
 }
 
-/// Describes a group.
-///
-/// # Errors
-/// When it does not exist, its coordinator does not respond, or the caller may not describe it or
-/// its topics.
 pub async fn describe(admin: &Admin, id: &str) -> Result<GroupDetails, ClientError> {
     let mut details = admin.group_details(id).await?;
     if details.group.kind == STREAMS {
@@ -35,9 +27,6 @@ pub async fn describe(admin: &Admin, id: &str) -> Result<GroupDetails, ClientErr
 }
 
 /// Like [`describe`], with `None` if the group does not exist.
-///
-/// # Errors
-/// As [`describe`].
 pub async fn find(admin: &Admin, id: &str) -> Result<Option<GroupDetails>, ClientError> {
     match describe(admin, id).await {
         Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(None),

@@ -107,16 +107,12 @@ pub fn total(lags: &[PartitionLag]) -> Option<i64> {
     lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
-/// Returns the highest known age.
 pub fn oldest(lags: &[PartitionLag]) -> Option<Duration> {
     lags.iter().filter_map(|lag| lag.age).max()
 }
 
 /// Returns a group's offset in each partition that has one, ordered by partition. A share group
 /// also has partitions that it has not started to consume.
-///
-/// # Errors
-/// When its coordinator does not respond.
 pub async fn committed(
     admin: &Admin,
     group: &DescribedGroup,
@@ -135,9 +131,6 @@ pub async fn committed(
 
 /// Requests the ranges that are still unknown from the leaders. They stay unknown for partitions
 /// that do not exist or whose leader does not respond.
-///
-/// # Errors
-/// When no broker responds.
 pub async fn add_ranges(
     admin: &Admin,
     lags: &mut [PartitionLag],

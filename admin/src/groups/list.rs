@@ -9,7 +9,6 @@ use milena_protocol::ids::NodeId;
 
 use crate::brokers::{BrokerResponses, gather, query_all_brokers};
 
-/// The groups that the caller may describe.
 #[derive(Debug, Default)]
 pub struct GroupListing {
     /// The groups, ordered by id.
@@ -19,18 +18,12 @@ pub struct GroupListing {
 }
 
 /// Lists the groups of all live brokers, waiting briefly for a failover.
-///
-/// # Errors
-/// When no broker responds.
 pub async fn list_all(admin: &Admin) -> Result<GroupListing, ClientError> {
     let query = async |node_id| admin.available_groups_of(node_id).await;
     Ok(merge(query_all_brokers(admin, query).await?))
 }
 
 /// Lists the groups of those coordinators that respond within their timeout.
-///
-/// # Errors
-/// When a response cannot be decoded.
 pub async fn list_at(
     admin: &Admin,
     coordinators: Vec<(NodeId, Duration)>,

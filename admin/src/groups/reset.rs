@@ -14,7 +14,6 @@ use super::lag;
 use crate::brokers::RETRY_INTERVAL;
 use crate::offsets::{Positions, ShorterPartitions, resolve};
 
-/// A requested reset of a group's offsets in one topic.
 #[derive(Clone, Copy, Debug)]
 pub struct ResetRequest<'a> {
     pub group: &'a str,
@@ -38,7 +37,6 @@ pub struct ResetPlan {
     pub resets: Vec<PartitionReset>,
 }
 
-/// The change of a group's offset in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionReset {
     pub partition: PartitionIndex,

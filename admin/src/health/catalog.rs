@@ -1,6 +1,5 @@
 //! Every kind of finding, with its title and its advice.
 
-/// A kind of finding.
 #[derive(Debug)]
 pub(super) struct FindingKind {
     /// The `kind` in JSON. Scripts match on it, so it never changes.

@@ -20,7 +20,6 @@ pub struct DamageReport {
     pub end_offset: i64,
     /// The start and end of the later offsets that are withheld until it is repaired or skipped.
     pub unconfirmed: Option<(i64, i64)>,
-    /// What is wrong with the file.
     pub cause: String,
     /// Why the repair has failed so far; empty before the first attempt.
     pub obstacle: String,
@@ -50,7 +49,6 @@ impl DamageReport {
         !self.has_no_copy || !self.unavailable_replicas.is_empty()
     }
 
-    /// Returns the command that skips the damaged records.
     pub fn skip_command(&self) -> String {
         format!("milena topic skip-damaged {} --partition {}", self.topic, self.partition)
     }

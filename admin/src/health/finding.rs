@@ -51,7 +51,6 @@ impl Finding {
     }
 }
 
-/// The items that one finding affects.
 #[derive(Debug, Default)]
 pub(super) struct AffectedItems {
     names: Vec<String>,

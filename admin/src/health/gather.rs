@@ -24,10 +24,8 @@ use super::stop_check::{StopCheck, StopVerdict};
 use super::survey::{BrokerResponse, RESPONSE_TIMEOUT, Responsiveness, survey_brokers};
 use crate::status;
 
-/// The maximum number of topics in one request for settings.
 const TOPICS_PER_REQUEST: usize = 500;
 
-/// The size and the health of a cluster.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterHealth {
     /// The number of brokers, including fenced ones.
@@ -108,9 +106,6 @@ fn adding_replicas(reassignments: &[Reassignment]) -> BTreeMap<(&str, PartitionI
 }
 
 /// Checks whether a node can stop now. Returns `None` if the cluster has no such node.
-///
-/// # Errors
-/// As [`check_cluster`].
 pub async fn check_stop(admin: &Admin, node: NodeId) -> Result<Option<StopVerdict>, ClientError> {
     let min_in_sync = min_in_sync_replicas(admin, &admin.list_topics().await?).await?;
     let brokers = admin.describe_cluster().await?.brokers;

@@ -40,7 +40,6 @@ pub enum ObservedName<'a> {
 /// Decides whether the caller is authorized to see a name.
 pub(super) type NameFilter<'a> = &'a dyn Fn(ObservedName<'_>) -> bool;
 
-/// Collects the problems that nodes report.
 #[derive(Debug, Default)]
 pub(super) struct NodeCheck {
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
@@ -208,7 +207,6 @@ impl NodeCheck {
     }
 }
 
-/// Returns the finding about a node's full disks, if it has any.
 pub fn full_disks(node: NodeId, directories: &[DirectoryReport]) -> Option<Finding> {
     let full = describe_full_disks(node, directories);
     (!full.is_empty()).then(|| Finding::new(&FULL_DISKS, full))

@@ -32,7 +32,6 @@ pub struct NodeObservations {
     pub damaged_ranges: Vec<DamageReport>,
     /// The current stalls, as sentences with marked [names](crate::format::names).
     pub stalls: Vec<String>,
-    /// The duration of the oldest stall, in seconds.
     pub stalled_seconds: u64,
     /// Followers that have lagged for several seconds on partitions that the node leads.
     pub slow_followers: BTreeMap<i32, SlowFollower>,
@@ -78,14 +77,12 @@ pub struct SlowFollower {
 }
 
 impl SlowFollower {
-    /// Merges in the lag on other partitions.
     pub fn add(&mut self, other: &Self) {
         self.partitions += other.partitions;
         self.records = self.records.max(other.records);
         self.seconds = self.seconds.max(other.seconds);
     }
 
-    /// Describes a follower's lag behind a leader.
     pub fn describe(&self, follower: NodeId, leader: NodeId) -> String {
         let records = counted(usize::try_from(self.records).unwrap_or(0), "record");
         let partitions = counted(self.partitions, "partition");
@@ -102,6 +99,5 @@ impl SlowFollower {
 pub struct HeldLetters {
     /// The number of records that are waiting to be dead-lettered.
     pub records: i64,
-    /// Why the write fails.
     pub why: String,
 }

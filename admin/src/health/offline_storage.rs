@@ -33,7 +33,6 @@ impl FromIterator<StorageFailure> for OfflineStorage {
     }
 }
 
-/// Collects the offline storage of a cluster.
 #[derive(Debug, Default)]
 pub(super) struct OfflineStorageCheck {
     /// Causes by node and path. Apache Kafka and older releases report no cause.

@@ -28,7 +28,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An error that may come from a request to the cluster.
 pub trait RequestFailure {
-    /// The error of the request.
     fn client_error(&self) -> Option<&ClientError>;
 }
 
@@ -79,9 +78,6 @@ where
 
 /// The metadata quorum, whose leader is the active controller. `None` if the brokers do not report
 /// it.
-///
-/// # Errors
-/// When no controller is active.
 pub async fn quorum(admin: &Admin) -> Result<Option<QuorumStatus>, ControllerOutage> {
     // Use a separate connection, because a request that the broker delays blocks all later ones on
     // its connection.
@@ -113,7 +109,6 @@ pub struct ControllerOutage {
 }
 
 impl ControllerOutage {
-    /// Finds the unresponsive nodes.
     async fn diagnose(admin: &Admin) -> Self {
         let apart = Admin::new(admin.client().apart());
         let known = timeout(ELECTION_TIMEOUT, apart.known_voters()).await;
@@ -138,7 +133,6 @@ impl ControllerOutage {
         Self { voters, silent: join_all(dialled).await.into_iter().flatten().collect() }
     }
 
-    /// How to fix it.
     fn advice(&self) -> String {
         let majority = self.voters.map_or("a majority of the voters".to_owned(), |voters| {
             format!("{} of the {voters} voters", voters / 2 + 1)
@@ -194,7 +188,6 @@ impl std::error::Error for ControllerOutage {}
 mod tests {
     use super::*;
 
-    /// The message names the unresponsive nodes and says how many must run.
     #[test]
     fn missing_nodes_are_named_with_the_next_step() {
         let at = |id: i32| (NodeId(id), format!("host{id}:9092"));

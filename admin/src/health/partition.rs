@@ -7,14 +7,12 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 /// The replicas of a partition, and how many are in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionHealth {
-    /// Whether it has a leader.
     pub has_leader: bool,
     /// The number of replicas, including those that a reassignment adds.
     pub replicas: usize,
     /// How many replicas a reassignment is adding. They need not be in sync until it completes
     /// (KIP-455).
     pub adding: usize,
-    /// The number of replicas in sync.
     pub in_sync: usize,
     /// `min.insync.replicas`.
     pub min_in_sync: usize,
@@ -23,7 +21,6 @@ pub struct PartitionHealth {
 }
 
 impl PartitionHealth {
-    /// The health of a partition in the metadata.
     pub fn of(partition: &PartitionImage, min_in_sync: usize) -> Self {
         Self {
             has_leader: partition.leader != NodeId::NONE,
@@ -61,7 +58,6 @@ impl PartitionHealth {
     }
 }
 
-/// A partition, as a health check needs it.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionState<'a> {
     pub index: PartitionIndex,

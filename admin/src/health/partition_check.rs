@@ -17,7 +17,6 @@ use crate::format::counts::counted;
 /// The problems that a partition can have, the most severe first.
 const PROBLEM_KINDS: [&FindingKind; 3] = [&OFFLINE_PARTITIONS, &UNDER_MIN_ISR, &UNDER_REPLICATED];
 
-/// A partition with a problem.
 #[derive(Debug)]
 pub(super) struct PartitionProblem {
     /// Its most severe problem.
@@ -28,7 +27,6 @@ pub(super) struct PartitionProblem {
     pub missing: Vec<NodeId>,
 }
 
-/// Collects the problems of partitions, topic by topic.
 #[derive(Debug, Default)]
 pub(super) struct PartitionCheck {
     pub problems: Vec<PartitionProblem>,

@@ -28,7 +28,6 @@ pub(super) struct ClusterLosses {
 }
 
 impl ClusterLosses {
-    /// Adds a node's report.
     pub(super) fn add(
         &mut self,
         node: NodeId,

@@ -21,11 +21,9 @@ use crate::status::{self, StatusKind, StatusQuery};
 /// A transaction that stays open for longer than this blocks its consumers.
 const LONG_TRANSACTION: Duration = Duration::from_secs(120);
 
-/// A broker's report about itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerReport {
-    /// Its data directories.
     pub directories: Vec<DirectoryReport>,
     /// The problems that only the broker itself can detect.
     pub observations: NodeObservations,
@@ -75,7 +73,6 @@ pub struct RepairCounts {
     pub skipped_offsets: u64,
 }
 
-/// Requests a broker's [`BrokerReport`].
 #[derive(Clone, Copy, Debug)]
 pub struct HealthQuery;
 
@@ -98,10 +95,6 @@ impl BrokerReport {
     /// are unavailable, which must not make the broker look unresponsive.
     pub const TRANSACTIONS_TIMEOUT: Duration = Duration::from_millis(500);
 
-    /// Requests a broker's report.
-    ///
-    /// # Errors
-    /// If the broker does not respond, or the caller may not describe the cluster.
     pub async fn request(connection: &Connection, broker: NodeId) -> Result<Self, ClientError> {
         let mut report = match status::query_over(connection, broker, &HealthQuery).await? {
             Some(report) => report,

@@ -26,7 +26,6 @@ use crate::format::node_ids::join_ids;
 /// The maximum number of partitions that a consequence names.
 const MAX_EXAMPLES: usize = 3;
 
-/// How a node is unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodeFailure {
     /// Nothing accepts connections at its address.

@@ -20,19 +20,15 @@ pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a process may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The outcome of querying one broker.
 #[derive(Clone, Debug)]
 pub struct BrokerResponse {
     /// Its latest report, which is stale unless the broker is responding.
     pub report: Option<Arc<BrokerReport>>,
-    /// Whether it responded.
     pub state: Responsiveness,
 }
 
-/// Whether a broker responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Responsiveness {
-    /// It has responded.
     Responding,
     /// The caller stopped waiting before it could tell.
     Pending,
@@ -40,7 +36,6 @@ pub enum Responsiveness {
     Silent(Option<Duration>),
 }
 
-/// The state of all brokers.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerSurvey {
     /// The number of brokers that are not fenced.
@@ -78,7 +73,6 @@ impl BrokerSurvey {
         self.is_controller_pending || !self.pending.is_empty()
     }
 
-    /// Returns the data directories of all brokers.
     pub fn directories(&self) -> impl Iterator<Item = (NodeId, &DirectoryReport)> {
         self.reports.iter().flat_map(|(node, it)| it.directories.iter().map(|one| (*node, one)))
     }

@@ -11,7 +11,6 @@ use super::catalog::{
 use super::finding::{AffectedItems, Finding};
 use crate::tier::TierProblems;
 
-/// The problems that all nodes report.
 #[derive(Debug, Default)]
 pub(super) struct TierCheck {
     damage: AffectedItems,

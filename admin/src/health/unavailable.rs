@@ -10,7 +10,6 @@ use super::catalog::{FENCED_BROKERS, SILENT_BROKERS};
 use super::finding::Finding;
 use crate::format::duration::format_seconds;
 
-/// A broker that is down or hung.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnavailableBroker {
     pub node_id: NodeId,
@@ -40,7 +39,6 @@ impl fmt::Display for UnavailableBroker {
     }
 }
 
-/// The brokers that are down or hung.
 #[derive(Clone, Debug, Default)]
 pub struct UnavailableBrokers {
     /// Brokers that the controller has fenced.
@@ -50,7 +48,6 @@ pub struct UnavailableBrokers {
 }
 
 impl UnavailableBrokers {
-    /// Whether a broker is fenced or silent.
     pub fn contains(&self, node: NodeId) -> bool {
         self.fenced.iter().chain(&self.silent).any(|broker| broker.node_id == node)
     }

@@ -3,7 +3,6 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// A metric with a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Metric {
     /// Records produced per second.
@@ -24,7 +23,6 @@ pub enum Metric {
     ProduceLatency,
     /// The 99th percentile of the produce latency, on the slowest broker.
     ProduceLatencyP99,
-    /// Open connections.
     Connections,
     /// Under-replicated partitions, counted by their leaders.
     UnderReplicatedPartitions,
@@ -49,7 +47,6 @@ pub enum Unit {
 }
 
 impl Metric {
-    /// The metrics of a node, and of the cluster.
     pub const OF_NODE: [Self; 11] = [
         Self::RecordsIn,
         Self::BytesIn,
@@ -63,7 +60,6 @@ impl Metric {
         Self::UnderReplicatedPartitions,
         Self::LoggedProblems,
     ];
-    /// The metrics of a topic.
     pub const OF_TOPIC: [Self; 5] =
         [Self::RecordsIn, Self::BytesIn, Self::RecordsOut, Self::BytesOut, Self::Size];
 
@@ -72,12 +68,10 @@ impl Metric {
         self.description().0
     }
 
-    /// Returns the display name.
     pub fn title(self) -> &'static str {
         self.description().1
     }
 
-    /// Returns the unit of the values.
     pub fn unit(self) -> Unit {
         self.description().2
     }

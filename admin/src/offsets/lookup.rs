@@ -17,7 +17,6 @@ use tokio::time::{Instant, sleep};
 use crate::brokers::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
 use crate::format::node_ids::join_ids;
 
-/// The offsets that can be read in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetRange {
     /// The log start offset.
@@ -32,9 +31,6 @@ pub type PerPartition<T> = BTreeMap<TopicPartition, Result<T, ClientError>>;
 type Lookups = BTreeMap<TopicPartition, OffsetSpec>;
 
 /// Looks up the first and the end offset of partitions.
-///
-/// # Errors
-/// When no broker responds.
 pub async fn offset_ranges(
     admin: &Admin,
     partitions: &[TopicPartition],

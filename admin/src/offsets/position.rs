@@ -13,12 +13,9 @@ use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use super::lookup::{OffsetRange, PerPartition, find_offsets, offset_ranges};
 use crate::format::timestamp;
 
-/// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// The first available record.
     Earliest,
-    /// The end of the log.
     Latest,
     Offset(Offset),
     /// The first record with this timestamp or a later one; the end of the log if there is none.
@@ -27,7 +24,6 @@ pub enum Position {
     Shift(i64),
 }
 
-/// The positions in the partitions of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Positions {
     /// The same position in all partitions.

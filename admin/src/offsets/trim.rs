@@ -29,9 +29,6 @@ pub async fn plan(
 
 /// Deletes the records before the planned offsets, and waits for the replicas. A partition that
 /// fails does not stop the others.
-///
-/// # Errors
-/// When the topic does not exist, or no broker responds.
 pub async fn apply(
     admin: &Admin,
     topic: &str,

@@ -51,9 +51,6 @@ pub fn build_snapshot(
 }
 
 /// Builds the goal of [`ClusterSnapshot::move_to`].
-///
-/// # Errors
-/// Why that is impossible, and how to fix it.
 pub fn move_goal(
     snapshot: &ClusterSnapshot,
     topic: &str,

@@ -49,9 +49,7 @@ impl From<ControllerOutage> for MigrationError {
     }
 }
 
-/// Receives the progress of a reassignment.
 pub trait MigrationObserver {
-    /// Receives a progress line.
     fn notify(&mut self, line: &str);
 
     /// Receives a warning that the operator must not miss.
@@ -66,7 +64,6 @@ pub trait MigrationObserver {
     ) -> impl Future<Output = ()>;
 }
 
-/// A partition reassignment requested by an operator.
 #[derive(Clone, Debug)]
 pub struct ReplicaMigration {
     pub goal: PlacementGoal,
@@ -169,10 +166,6 @@ impl ReplicaMigration {
         }
     }
 
-    /// Checks that a plan fulfils the goal.
-    ///
-    /// # Errors
-    /// Why it does not, and how to fix it.
     pub fn check(&self, seen: &ClusterSnapshot, plan: &ReassignmentPlan) -> Result<(), String> {
         let why_not = match &self.goal {
             PlacementGoal::DrainBroker(node) => self.why_not_empty(*node, seen, plan),
@@ -236,7 +229,6 @@ impl ReplicaMigration {
     }
 }
 
-/// The progress of a reassignment.
 #[derive(Default)]
 struct MigrationState {
     /// Partitions whose move has started, perhaps in an interrupted run.
@@ -245,7 +237,6 @@ struct MigrationState {
     leaderless_looks: usize,
     /// The fenced brokers that the reassignment waits for.
     fenced: BTreeSet<NodeId>,
-    /// The last reported line.
     reported: String,
 }
 

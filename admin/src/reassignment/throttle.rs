@@ -28,7 +28,6 @@ type ThrottledReplicas = BTreeSet<(PartitionIndex, NodeId)>;
 /// The previous values of two settings, if they were set.
 type PreviousSettings = [Option<String>; 2];
 
-/// The throttled replicas of a topic.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ThrottledSides {
     /// Replicas that send.
@@ -111,9 +110,6 @@ impl ReplicationThrottle {
     }
 
     /// Changes the rate where the limit has been set.
-    ///
-    /// # Errors
-    /// When a broker does not respond or rejects the change.
     pub async fn change_rate(
         &mut self,
         admin: &Admin,
@@ -196,9 +192,6 @@ impl ReplicationThrottle {
 }
 
 /// Limits what a broker sends and receives for throttled replicas, in bytes per second.
-///
-/// # Errors
-/// When the broker does not respond or rejects the change.
 pub async fn set_rates(
     admin: &Admin,
     id: NodeId,
@@ -210,9 +203,6 @@ pub async fn set_rates(
 }
 
 /// Removes the limits that a reassignment left behind on a broker or in a topic's lists.
-///
-/// # Errors
-/// When no broker responds, or one rejects the change.
 pub async fn remove_limits(admin: &Admin, resource: &Resource) -> Result<(), ClientError> {
     let keys = if matches!(resource, Resource::Topic(_)) { REPLICA_LIST_KEYS } else { RATE_KEYS };
     let changes = keys.map(|name| ConfigChange::Delete(name.to_owned()));

@@ -20,7 +20,6 @@ use tokio::time::timeout;
 
 use super::state::Balancer;
 
-/// Requests a broker's load.
 pub struct LoadQuery;
 
 impl StatusQuery for LoadQuery {

@@ -257,7 +257,6 @@ fn the_balancer_is_inspected_and_commanded_over_http() {
     assert_eq!(request(node, "PUT", "/brokers/9/drain", &json!({})).status, 404);
 }
 
-/// Nodes can be removed and made voters over HTTP.
 #[test]
 fn voters_and_brokers_go_over_http() {
     let mut cluster = Cluster::alone(&[HTTP]);

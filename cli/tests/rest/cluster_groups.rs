@@ -16,7 +16,6 @@ const SETTINGS: [&str; 3] =
     [HTTP, "offsets.topic.num.partitions=3", "offsets.topic.replication.factor=1"];
 const GROUPS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// Returns the path of the group list.
 fn groups_path(node: &Node) -> String {
     format!("{}/consumer-groups", cluster_path(node))
 }
@@ -49,7 +48,6 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// A node also lists the groups that other nodes coordinate.
 #[test]
 fn every_node_reports_every_group() {
     let cluster = cluster();
@@ -92,7 +90,6 @@ fn scrapes_of_all_nodes_report_every_lag_once() {
     }
 }
 
-/// A group can be deleted through any node, not only its coordinator.
 #[test]
 fn every_node_forgets_every_group() {
     let cluster = cluster();
@@ -109,7 +106,6 @@ fn every_node_forgets_every_group() {
     }
 }
 
-/// With one node down, the other nodes' groups are still listed.
 #[test]
 fn the_groups_of_others_are_listed_without_one_coordinator() {
     let mut cluster = cluster();

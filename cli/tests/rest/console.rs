@@ -27,7 +27,6 @@ fn submit(rest: &Rest, path: &str, fields: &str) {
     assert_response(&rest.submit(path, fields), 303, "");
 }
 
-/// Every page renders, and escapes names and records.
 #[test]
 fn every_page_shows_names_and_records_as_text() {
     let rest = start("orders", 3);
@@ -130,7 +129,6 @@ fn forms_change_topics_and_only_own_pages_send_them() {
     assert_eq!(rest.get(&rest.at("/topics/orders")).0, 404);
 }
 
-/// A hanging transaction can be aborted from the console.
 #[test]
 fn an_open_transaction_is_aborted() {
     let rest = start("orders", 1);

@@ -64,8 +64,6 @@ fn migration(page: &str) -> &str {
     rest.split('"').next().expect("its number")
 }
 
-/// A node can be drained from the console, its reassignments can be stopped or reverted, and their
-/// throttle is removed.
 #[test]
 fn a_node_is_emptied_and_gets_its_replicas_back() {
     let mut cluster = filled_with(&[HTTP, "milena.initial.version=0"]);

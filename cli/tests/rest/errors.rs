@@ -104,7 +104,6 @@ fn errors_have_one_form() {
     }
 }
 
-/// The response lists the methods that the resource supports.
 #[test]
 fn a_wrong_method_gets_the_allowed_ones() {
     let rest = Rest::start();
@@ -184,7 +183,6 @@ fn bodies_are_bounded() {
     assert_eq!(rest.get("/v3/clusters").0, 200);
 }
 
-/// Bytes that are not HTTP must not crash the broker.
 #[test]
 fn nonsense_is_survived() {
     let rest = Rest::start();

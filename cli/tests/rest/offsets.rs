@@ -19,7 +19,6 @@ fn alter(rest: &Rest, body: &Value) -> (u16, Value) {
     post(rest, "/consumer-groups/g/offsets:alter", body)
 }
 
-/// A group resumes at exactly the requested position.
 #[test]
 fn a_group_resumes_at_the_reset_offset() {
     let rest = start("t", 2);
@@ -59,7 +58,6 @@ fn a_group_resumes_at_the_reset_offset() {
     assert_eq!(committed(&rest), [json!(5), json!(0)], "validation changes nothing");
 }
 
-/// A share group resumes at the requested record, and its offsets are deleted with it.
 #[test]
 fn share_groups_are_moved_and_deleted() {
     let rest = start("t", 1);
@@ -79,7 +77,6 @@ fn share_groups_are_moved_and_deleted() {
     assert_eq!(rest.get(&path("/lags")).0, 404);
 }
 
-/// An invalid position is rejected with an explanation.
 #[test]
 fn places_that_make_no_sense_are_rejected() {
     let rest = start("t", 1);
@@ -114,7 +111,6 @@ fn places_that_make_no_sense_are_rejected() {
     assert_eq!(topics["data"].as_array().map(Vec::len), Some(1), "no internal topic was created");
 }
 
-/// The offsets of a group with members cannot be reset or deleted.
 #[test]
 fn a_group_with_members_stays_as_it_is() {
     let rest = start("t", 1);
@@ -137,7 +133,6 @@ fn a_group_with_members_stays_as_it_is() {
     }
 }
 
-/// Exactly the requested offsets are deleted.
 #[test]
 fn offsets_and_groups_are_forgotten() {
     let rest = start("t", 3);

@@ -96,7 +96,6 @@ fn check_references(document: &Value, value: &Value) {
     }
 }
 
-/// Every documented route is served, also under `/kafka`.
 #[test]
 fn what_is_documented_is_served() {
     let rest = Rest::start();

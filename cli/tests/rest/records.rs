@@ -99,7 +99,6 @@ fn records_come_out_as_they_went_in() {
     assert_eq!(codes(&lines), [200]);
 }
 
-/// Records with the same key go to one partition, and records without a key are spread round-robin.
 #[test]
 fn keys_decide_and_the_rest_goes_round() {
     let rest = start("t", 3);
@@ -177,7 +176,6 @@ fn a_body_of_known_length_is_read_whole() {
     assert_eq!(offsets["latest_offset"], count);
 }
 
-/// The response reports which records of a batch were stored.
 #[test]
 fn a_batch_says_what_became_of_each_entry() {
     let rest = Rest::start_with(&["message.max.bytes=1000"]);
@@ -266,7 +264,6 @@ fn a_watcher_is_notified_when_there_is_nothing_to_watch() {
     assert!(events.contains("event: error\ndata: {\"error_code\":40403"), "{events}");
 }
 
-/// A page of large records has a size limit.
 #[test]
 fn pages_are_bounded() {
     let rest = start("t", 1);

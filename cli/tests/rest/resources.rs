@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use crate::fixture::{each, resource, start};
 
-/// No link leads to a 404.
 #[test]
 fn links_lead_to_what_they_say() {
     let rest = start("t", 2);
@@ -126,7 +125,6 @@ fn offsets_are_reported() {
     assert_eq!((&offsets["earliest_offset"], &offsets["latest_offset"]), (&json!(0), &json!(3)));
 }
 
-/// A change applies only to its resource, and is returned afterwards.
 #[test]
 fn configurations_belong_to_a_topic_a_broker_or_all() {
     let rest = start("t", 1);
@@ -155,7 +153,6 @@ fn configurations_belong_to_a_topic_a_broker_or_all() {
     }
 }
 
-/// The list is complete and valid JSON.
 #[test]
 fn configurations_of_all_are_listed() {
     let rest = Rest::start();

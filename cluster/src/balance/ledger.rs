@@ -31,7 +31,6 @@ const REST: Duration = Duration::from_secs(3600);
 pub enum BalanceRun {
     /// It became uneven while `milena.balance.mode` was `on`.
     Automatic,
-    /// An operator has requested it.
     Requested,
 }
 
@@ -49,7 +48,6 @@ pub struct Drain {
     pub is_complete: bool,
 }
 
-/// A reassignment that the balancer has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartedMove {
     /// The broker ids, sorted.

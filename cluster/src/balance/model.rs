@@ -17,7 +17,6 @@ pub struct ClusterModel {
     pub has_rates: bool,
 }
 
-/// A broker, as the planner sees it.
 #[derive(Clone, Debug)]
 pub struct BrokerModel {
     pub id: NodeId,
@@ -27,7 +26,6 @@ pub struct BrokerModel {
     pub disk: Option<DiskSpace>,
 }
 
-/// How a broker takes part in balancing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerRole {
     /// It gives and receives replicas.
@@ -56,7 +54,6 @@ pub struct DiskSpace {
     pub leaving: u64,
 }
 
-/// A partition, as the planner sees it.
 #[derive(Clone, Debug)]
 pub struct PartitionModel {
     pub id: TopicPartition,
@@ -115,7 +112,6 @@ impl MoveReason {
     }
 }
 
-/// A rule that can forbid a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BalanceRule {
     /// The target has a replica of the partition already, or there is no target.
@@ -174,7 +170,6 @@ pub struct BrokerTotals {
     pub rate: u64,
 }
 
-/// The result of planning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalancePlan {
     /// At most one for each partition; by priority, and then the largest first.

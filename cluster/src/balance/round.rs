@@ -45,7 +45,6 @@ pub enum BalanceHold {
     OtherReassignments(usize),
 }
 
-/// The changes that a round makes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalanceStep {
     /// What the round was based on. If an operator has changed that since, the step is dropped.
@@ -59,7 +58,6 @@ pub struct BalanceStep {
 }
 
 impl BalanceStep {
-    /// Whether it changes nothing.
     pub fn is_empty(&self) -> bool {
         self.run == self.orders.run
             && self.start.is_empty()

@@ -43,7 +43,6 @@ pub struct BalanceInput<'a> {
     pub now: ClockReading,
 }
 
-/// A reassignment in progress.
 #[derive(Debug)]
 pub(super) struct MoveInProgress<'a> {
     pub(super) id: TopicPartition,
@@ -56,7 +55,6 @@ pub(super) struct MoveInProgress<'a> {
     pub(super) is_own: bool,
 }
 
-/// The state of a cluster.
 #[derive(Debug, Default)]
 pub(super) struct Survey<'a> {
     pub(super) partitions: Vec<PartitionModel>,

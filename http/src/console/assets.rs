@@ -38,7 +38,6 @@ pub fn url(name: &str) -> String {
     format!("/console/assets/{name}?{:x}", *VERSION)
 }
 
-/// Serves a file.
 pub async fn serve(name: PathName) -> Result<Response, Failure> {
     let found = FILES.iter().find(|(known, _)| known == &*name);
     let missing = || Failure::not_found(format!("the console has no file {}", *name));

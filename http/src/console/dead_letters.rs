@@ -99,7 +99,6 @@ fn path(name: &str) -> String {
     format!("{}/dead-letters", topic_path(name))
 }
 
-/// Shows the pending dead-letter records.
 pub async fn show(at: HttpRequestContext, name: PathName, input: FormInput) -> PageResult {
     let query = DeadLetterQuery::read(&input);
     check_read(&at, &name)?;

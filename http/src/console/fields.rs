@@ -42,10 +42,6 @@ fn name_of(segment: &str) -> &str {
     }
 }
 
-/// Parses an offset.
-///
-/// # Errors
-/// If the text is not an offset.
 pub fn read_offset(text: &str) -> Result<i64, Failure> {
     let parsed = text.trim().replace(',', "").parse().ok().filter(|offset| *offset >= 0);
     parsed.ok_or_else(|| Failure::bad_request(format!("{text:?} is not an offset")))
@@ -53,9 +49,6 @@ pub fn read_offset(text: &str) -> Result<i64, Failure> {
 
 /// Parses an RFC 3339 time. The zone, the seconds or the whole time of day may be omitted; the
 /// default zone is UTC.
-///
-/// # Errors
-/// If the text is not a time.
 pub fn read_time(text: &str) -> Result<Timestamp, Failure> {
     let full = text.trim().replace(' ', "T");
     let omitted = ["", "Z", ":00Z", "T00:00:00Z"];
@@ -67,9 +60,6 @@ pub fn read_time(text: &str) -> Result<Timestamp, Failure> {
 
 /// Parses a number of partitions or replicas. Returns `None`, meaning the default, if the text is
 /// empty.
-///
-/// # Errors
-/// If the text is not a number from 1 to `most`.
 pub fn read_count(text: &str, most: i32) -> Result<Option<i32>, Failure> {
     let text = text.trim();
     if text.is_empty() {
@@ -82,9 +72,6 @@ pub fn read_count(text: &str, most: i32) -> Result<Option<i32>, Failure> {
 
 /// Parses a partition of a topic that has `count` of them. Returns `None`, meaning all, if the text
 /// is empty.
-///
-/// # Errors
-/// If the topic has no such partition.
 pub fn read_partition(text: &str, count: i32) -> Result<Option<PartitionIndex>, Failure> {
     if text.is_empty() || text.eq_ignore_ascii_case("all") {
         return Ok(None);

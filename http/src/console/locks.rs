@@ -96,7 +96,6 @@ fn sessions_of(status: Option<&ZooKeeperStatus>) -> &[ZooKeeperSession] {
     status.map(|status| status.sessions.as_slice()).unwrap_or_default()
 }
 
-/// Shows the locks with their holders.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     let status = describe(&context).await?;
     let (now, rows) = (context.broker.clock.now(), lock_rows(sessions_of(status.as_ref())));
@@ -129,7 +128,6 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     Ok(render(&context, status.as_ref(), Section::Locks.path(), &table))
 }
 
-/// Shows the sessions with their ephemeral znodes.
 pub async fn show_sessions(context: HttpRequestContext, query: TableQuery) -> PageResult {
     let status = describe(&context).await?;
     let hint = "ZooKeeper clients connect to `milena.zookeeper.listeners`.";

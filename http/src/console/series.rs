@@ -13,7 +13,6 @@ use super::ui::{Chart, Stat, Unit};
 /// How long a page waits for the samples of other brokers.
 pub const SERIES_TIMEOUT: Duration = Duration::from_millis(150);
 
-/// Returns a metric's latest value, if it has one.
 pub fn latest(series: &TimeSeries, metric: Metric) -> Option<f64> {
     series.points(metric).last().map(|(_, value)| *value).filter(|value| value.is_finite())
 }
@@ -42,7 +41,6 @@ pub fn throughput_chart(series: &TimeSeries) -> Markup {
     chart("Throughput", Unit::BytesPerSecond, series, &lines)
 }
 
-/// Renders the produce latency.
 pub fn latency_chart(series: &TimeSeries) -> Markup {
     let lines = [("Mean", Metric::ProduceLatency), ("p99", Metric::ProduceLatencyP99)];
     chart("Produce latency", Unit::Millis, series, &lines)

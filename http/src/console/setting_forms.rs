@@ -20,7 +20,6 @@ pub struct SettingForms<'a> {
 }
 
 impl SettingForms<'_> {
-    /// Returns the setting's documentation.
     pub fn description(&self) -> String {
         let Some(declaration) = self.declaration else { return String::new() };
         let doc = declaration.doc.split_whitespace().collect::<Vec<_>>().join(" ");

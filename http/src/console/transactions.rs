@@ -48,7 +48,6 @@ async fn of_coordinator(
     context.nodes.transactions.refresh(node, TIMEOUT, context, query).await
 }
 
-/// Shows the transactions.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(ApiKey::ListTransactions, DESCRIBE_CLUSTER)?;
     let nodes = context.live_brokers();

@@ -17,7 +17,6 @@ use milena_broker::admission::MemoryReservation;
 pub const MAX_RECORD_BODY_BYTES: usize = 16 << 20;
 /// The maximum size of a body without records, in bytes.
 const MAX_PLAIN_BYTES: usize = 1 << 20;
-/// The timeout for receiving a body.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A JSON body of at most `MAX` bytes.
@@ -77,10 +76,6 @@ pub async fn collect(
     }
 }
 
-/// Reserves more of the memory budget.
-///
-/// # Errors
-/// 503 if the budget is exhausted.
 pub async fn reserve_budget(
     share: &mut MemoryReservation<'_>,
     bytes: usize,
@@ -92,7 +87,6 @@ pub async fn reserve_budget(
     Err(Failure::plain(StatusCode::SERVICE_UNAVAILABLE, message))
 }
 
-/// Returns the failure for a truncated body.
 pub fn incomplete_body(error: &axum::Error) -> Failure {
     Failure::bad_request(format!("the body cannot be read: {error}"))
 }
@@ -103,10 +97,6 @@ pub fn too_large(max_bytes: usize) -> Failure {
     Failure::plain(StatusCode::PAYLOAD_TOO_LARGE, message)
 }
 
-/// Parses JSON.
-///
-/// # Errors
-/// 400 with the reason and the position.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(Failure::bad_request("the body is empty; it must be a JSON object"));
@@ -118,7 +108,6 @@ pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(json).map_err(|error| invalid_json(&error))
 }
 
-/// Returns the failure for invalid JSON.
 pub fn invalid_json(error: &serde_json::Error) -> Failure {
     Failure::bad_request(format!("the JSON cannot be read: {}", without_value(&error.to_string())))
 }

@@ -9,23 +9,15 @@ use milena_broker::access::Principal;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-/// The listener name of HTTP requests.
 pub const LISTENER: &str = "HTTP";
 
-/// The local and remote addresses of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct SocketEndpoints {
-    /// The address that the client connected to.
     pub local: SocketAddr,
-    /// The address of the client.
     pub remote: SocketAddr,
 }
 
 impl SocketEndpoints {
-    /// Reads the addresses of a connection.
-    ///
-    /// # Errors
-    /// If the client has already disconnected.
     pub fn of(stream: &TcpStream) -> io::Result<Self> {
         Ok(Self { local: stream.local_addr()?, remote: stream.peer_addr()? })
     }
@@ -37,14 +29,10 @@ impl fmt::Display for SocketEndpoints {
     }
 }
 
-/// The connection of a client.
 #[derive(Clone, Debug)]
 pub struct ClientConnection {
-    /// The local and remote addresses.
     pub ends: SocketEndpoints,
-    /// Whether it uses TLS.
     pub is_encrypted: bool,
-    /// Whether requests must be authenticated.
     pub requires_login: bool,
     /// The principal of the client certificate, if the client sent one.
     pub certificate_owner: Option<Principal>,
@@ -62,7 +50,6 @@ pub struct Caller {
 }
 
 impl ClientConnection {
-    /// Returns `http` or `https`, for links.
     pub fn scheme(&self) -> &'static str {
         if self.is_encrypted { "https" } else { "http" }
     }

@@ -28,7 +28,6 @@ pub struct ErrorBody {
     pub message: String,
 }
 
-/// A request that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     status: StatusCode,
@@ -37,7 +36,6 @@ pub struct Failure {
 
 /// Error codes that are longer than a status.
 mod code {
-    /// The caller is not authorized.
     pub const NOT_AUTHORIZED: u32 = 40301;
     /// The Kafka handler rejected the request.
     pub const BAD_REQUEST: u32 = 40002;
@@ -49,9 +47,7 @@ mod code {
     pub const FOREIGN_HOST: u32 = 42101;
     /// The caller is throttled.
     pub const THROTTLED: u32 = 42901;
-    /// An internal broker error.
     pub const FAULT: u32 = 50002;
-    /// A transient broker error.
     pub const RETRIABLE: u32 = 50003;
     /// The node does not serve clients now.
     pub const NOT_READY: u32 = 50301;
@@ -74,7 +70,6 @@ impl Failure {
         Self::plain(StatusCode::BAD_REQUEST, message)
     }
 
-    /// 400: invalid query parameters.
     pub fn bad_query(rejection: QueryRejection) -> Self {
         let text = rejection.body_text();
         let reason = text.strip_prefix("Failed to deserialize query string: ");
@@ -107,7 +102,6 @@ impl Failure {
         Self::plain(StatusCode::NOT_FOUND, message)
     }
 
-    /// 404: the topic has no such partition.
     pub fn no_partition(topic: &str, index: i32) -> Self {
         let message = format!("there is no partition {index} of topic {topic}");
         Self::new(StatusCode::NOT_FOUND, code::NO_PARTITION, message)
@@ -163,19 +157,14 @@ impl Failure {
     }
 
     /// Converts an error code of Kafka's protocol to a result.
-    ///
-    /// # Errors
-    /// As [`Failure::from_error_code`].
     pub fn check_code(error_code: ErrorCode, message: Option<&Text>) -> Result<(), Self> {
         if error_code.is_none() { Ok(()) } else { Err(Self::from_error_code(error_code, message)) }
     }
 
-    /// The HTTP status.
     pub fn status(&self) -> StatusCode {
         self.status
     }
 
-    /// Returns the response body.
     pub fn into_body(self) -> ErrorBody {
         self.body
     }

@@ -50,7 +50,6 @@ impl HttpRequestContext {
     }
 }
 
-/// Returns the failure for a broker that does not respond.
 pub fn no_response(broker: NodeId) -> Failure {
     let message = Text::from(format!("broker {broker} does not respond"));
     Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message))

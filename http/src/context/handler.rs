@@ -31,7 +31,6 @@ pub struct IncomingRequest {
     body: Option<Result<Bytes, Failure>>,
 }
 
-/// Why an argument is not available.
 pub enum ArgumentError {
     Rejected(Box<Response>),
     /// All arguments are taken again once the body has been received.

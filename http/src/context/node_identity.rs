@@ -59,17 +59,11 @@ impl NodeAccess<'_> {
     }
 
     /// Sends a record to its leader. The route charges the caller's quota.
-    ///
-    /// # Errors
-    /// If the record cannot be queued.
     pub async fn produce(&self, record: NewRecord) -> Result<Delivery, ClientError> {
         self.0.peers.forwarder.send(record).await
     }
 
     /// Sends a conditional append to its leader. The route charges the caller's quota.
-    ///
-    /// # Errors
-    /// If the batch is not acknowledged at the expected offset.
     pub async fn append_at(
         &self,
         partition: PartitionIndex,
@@ -82,9 +76,6 @@ impl NodeAccess<'_> {
 
 impl HttpRequestContext {
     /// Checks a permission of the caller, and lets the route use this node's identity for it.
-    ///
-    /// # Errors
-    /// If the caller lacks the permission.
     pub fn as_node(
         &self,
         api: ApiKey,
@@ -97,9 +88,6 @@ impl HttpRequestContext {
     /// A client for work that takes many requests. Those that the active controller handles are
     /// authorized, charged and audited as the caller's. All others run as this node: the route has
     /// to check them, and filter their results.
-    ///
-    /// # Errors
-    /// When no broker responds.
     pub async fn client(&self, purpose: PeerPurpose) -> Result<Client, ClientError> {
         let broker = self.broker.clone();
         let connector = BrokerConnector::new(purpose, &broker.config, broker.metadata.clone());

@@ -12,12 +12,9 @@ use milena_protocol::error_code::ErrorCode;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 
-/// A permission: an operation on a resource.
 pub type Permission<'a> = (AclOperation, AclResource<'a>);
 
-/// The permission to read the state of the cluster.
 pub const DESCRIBE_CLUSTER: Permission<'_> = (AclOperation::Describe, AclResource::Cluster);
-/// The permission to change the cluster.
 pub const ALTER_CLUSTER: Permission<'_> = (AclOperation::Alter, AclResource::Cluster);
 
 /// A resource formatted for use in a message.
@@ -39,9 +36,6 @@ impl fmt::Display for InWords<'_> {
 impl HttpRequestContext {
     /// Checks that the caller is authorized for an operation. `api` identifies the request in the
     /// audit log.
-    ///
-    /// # Errors
-    /// If the caller is not authorized.
     pub fn check(
         &self,
         api: impl Into<RequestedApi>,
@@ -73,9 +67,6 @@ impl HttpRequestContext {
 
     /// Converts a handler's error code to a result. `right` is the permission that the handler
     /// requires.
-    ///
-    /// # Errors
-    /// As [`Failure::from_error_code`].
     pub fn check_response(
         &self,
         code: ErrorCode,

@@ -29,14 +29,11 @@ use milena_broker::api::{Broker, ConnectionPeer, ListenerScope, RequestContext, 
 /// A second prefix of all `/v3` paths, as in Confluent Cloud.
 pub const CLOUD_PREFIX: &str = "/kafka";
 
-/// The context of one request.
 #[derive(Clone)]
 pub struct HttpRequestContext {
-    /// The broker that handles the request.
     pub broker: Arc<Broker>,
     /// The cached state of the other nodes.
     pub nodes: Arc<KnownNodes>,
-    /// The schemas of records.
     pub schemas: Arc<SchemaCache>,
     peer: Arc<ConnectionPeer>,
     /// Whether the caller is authenticated, or authentication is not required.
@@ -115,7 +112,6 @@ impl HttpRequestContext {
         }
     }
 
-    /// Returns the URL of the list of clusters.
     pub fn clusters_url(&self) -> String {
         format!("{}/v3/clusters", self.base)
     }
@@ -141,10 +137,6 @@ impl HttpRequestContext {
         Ok(cluster)
     }
 
-    /// Returns all registered brokers, including fenced ones.
-    ///
-    /// # Errors
-    /// As [`HttpRequestContext::cluster`].
     pub async fn registered_brokers(&self) -> Result<Vec<DescribedBroker>, Failure> {
         Ok(self.admin().describe_cluster().await?.brokers)
     }
@@ -181,10 +173,6 @@ impl HttpRequestContext {
         self.metadata(None).await
     }
 
-    /// Describes a topic.
-    ///
-    /// # Errors
-    /// If it does not exist, or the caller may not describe it.
     pub async fn topic(&self, name: &str) -> Result<MetadataTopic, Failure> {
         let asked = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
         let found = self.metadata(Some(vec![asked])).await.into_iter().next();

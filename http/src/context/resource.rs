@@ -53,7 +53,6 @@ pub struct List<T> {
 }
 
 impl<T> List<T> {
-    /// Creates a list.
     pub fn new(kind: &'static str, itself: String, data: Vec<T>) -> Self {
         Self { kind, metadata: ListMetadata { itself, next: None }, data }
     }
@@ -107,7 +106,6 @@ impl HttpRequestContext {
         ResourceMetadata { itself: self.url(path), resource_name: self.name(name) }
     }
 
-    /// Builds a link to a path relative to the cluster.
     pub fn link(&self, path: &str) -> Relationship {
         Relationship { related: self.url(path) }
     }

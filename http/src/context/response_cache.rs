@@ -26,7 +26,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a request keeps being retried after a page last needed it.
 const INTEREST: Duration = Duration::from_secs(30);
 
-/// The latest response of each node.
 pub struct ResponseCache<T> {
     entries: Entries,
     response_type: PhantomData<T>,
@@ -171,8 +170,6 @@ mod tests {
 
     use super::*;
 
-    /// A hanging node does not delay pages, is shown as unresponsive, and is picked up again once
-    /// it responds.
     #[tokio::test(start_paused = true)]
     async fn a_page_does_not_wait_for_a_node_that_hangs() {
         let cache = ResponseCache::default();

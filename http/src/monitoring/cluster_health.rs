@@ -29,9 +29,6 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 impl HttpRequestContext {
     /// Queries every unfenced broker for its report, waiting at most `timeout`. The reports are not
     /// filtered for the caller.
-    ///
-    /// # Errors
-    /// If the brokers cannot be listed.
     pub async fn query_brokers(&self, timeout: Duration) -> Result<BrokerSurvey, Failure> {
         let brokers = self.registered_brokers().await?;
         let query = |node| self.query_broker(node, timeout);
@@ -79,9 +76,6 @@ impl HttpRequestContext {
 
     /// Diagnoses the cluster, waiting at most `timeout` for other nodes to respond. Topics and
     /// groups that the caller may not describe are counted but not named.
-    ///
-    /// # Errors
-    /// If the caller is not authorized to describe the cluster.
     pub async fn diagnose(&self, timeout: Duration) -> Result<Diagnosis, Failure> {
         self.check(
             RequestedApi::Http("/v3/clusters/{cluster_id}/health"),

@@ -18,12 +18,10 @@ use crate::context::response_cache::TIMEOUT;
 /// The maximum number of partitions whose progress is measured.
 const MAX_MEASURED: usize = 2_000;
 
-/// A partition that is being reassigned.
 #[derive(Debug)]
 pub struct MovingPartition {
     /// The source and target replicas.
     pub moved: Reassignment,
-    /// The in-sync replicas.
     pub in_sync: Vec<NodeId>,
     /// The copy progress; `None` if it was not measured or a node does not respond.
     pub copied: Option<CopiedBytes>,
@@ -34,20 +32,17 @@ pub struct MovingPartition {
 pub struct CopiedBytes {
     /// The bytes copied so far.
     pub done: i64,
-    /// The total bytes to copy.
     pub all: i64,
     /// Bytes per second; `None` before the second sample.
     pub speed: Option<f64>,
 }
 
 impl CopiedBytes {
-    /// Returns the remaining time at the current speed.
     pub fn time_left(&self) -> Option<Duration> {
         let speed = self.speed.filter(|speed| *speed >= 1.0)?;
         Some(Duration::from_secs_f64((self.all - self.done) as f64 / speed))
     }
 
-    /// Returns the combined progress of two copies.
     pub fn and(self, other: Self) -> Self {
         let speed = match (self.speed, other.speed) {
             (Some(one), Some(other)) => Some(one + other),

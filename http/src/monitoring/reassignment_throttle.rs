@@ -54,7 +54,6 @@ impl ConsoleThrottle {
         Ok(LockedThrottle { applied: self.0.clone().lock_owned().await, caller, admin })
     }
 
-    /// Removes the throttle once no reassignment is in progress.
     async fn remove_when_idle(self) {
         let mut failures = LogSuppressor::default();
         loop {
@@ -118,7 +117,6 @@ impl LockedThrottle<'_> {
         applied.extend(self.caller, moves, cluster).await
     }
 
-    /// Removes the throttle, whoever has set it.
     pub async fn remove(&mut self) -> Result<(), Failure> {
         let (caller, admin) = (self.caller, &self.admin);
         let failure = |error| caller.redacted_failure(&error);

@@ -18,12 +18,10 @@ use crate::context::sorting::sort_by;
 pub struct ClusterRates {
     /// The sum over all nodes that respond. Topics without traffic are omitted.
     topics: BTreeMap<String, TopicRate>,
-    /// The nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
 
 impl ClusterRates {
-    /// Returns the rates of a topic.
     pub fn of(&self, topic: &str) -> TopicRate {
         self.topics.get(topic).copied().unwrap_or_default()
     }
@@ -39,7 +37,6 @@ impl ClusterRates {
 }
 
 impl HttpRequestContext {
-    /// Returns the brokers that are not fenced.
     pub fn live_brokers(&self) -> Vec<NodeId> {
         let image = self.broker.metadata.image();
         image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
@@ -82,7 +79,6 @@ impl HttpRequestContext {
         Some(sizes)
     }
 
-    /// Returns the produce and fetch rates of each topic.
     pub async fn topic_rates(&self) -> ClusterRates {
         let request = |broker: Arc<Broker>, node| async move {
             query_status(&broker, node, &TopicRatesQuery).await.ok()?

@@ -18,7 +18,6 @@ use crate::context::body::{JsonBody, MAX_RECORD_BODY_BYTES};
 use crate::context::error::{ErrorBody, Failure};
 use crate::context::path::{ClusterRequest, TopicPath};
 
-/// The maximum number of records in a batch.
 const MAX_ENTRIES: usize = 1000;
 /// The maximum length of an entry's id, in characters.
 const MAX_ID_LENGTH: usize = 80;
@@ -76,7 +75,6 @@ pub struct Refused {
 }
 
 impl Entry {
-    /// Separates the id from the record.
     fn split(self) -> Result<(String, NewRecord), Failure> {
         let Self { id, partition_id, headers, key, value, timestamp } = self;
         let is_good = |id: &String| {

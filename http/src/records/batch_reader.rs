@@ -16,7 +16,6 @@ const WINDOW_BYTES: usize = 64 << 10;
 /// The maximum combined size of a record's attributes, timestamp delta and offset delta, in bytes.
 const FRONT_BYTES: usize = 1 + 10 + 5;
 
-/// Reads records from a batch.
 pub struct BatchRecordReader<'a> {
     input: BufReader<Decoder<'a>>,
     codec: Compression,
@@ -27,7 +26,6 @@ pub struct BatchRecordReader<'a> {
 
 /// A record, or its size if it exceeds the limit.
 pub enum SizedRecord<'p> {
-    /// The record is within the limit.
     Record(Record<'p>),
     /// The record has this many bytes, more than the limit. Nothing can be read after it.
     Large(usize),
@@ -35,9 +33,6 @@ pub enum SizedRecord<'p> {
 
 impl<'a> BatchRecordReader<'a> {
     /// Starts at the first record of a batch.
-    ///
-    /// # Errors
-    /// If the codec is unknown or the bytes do not match it.
     pub fn of(batch: &Batch<'a>) -> Result<Self, String> {
         let codec = batch.attributes().codec().ok_or("it has an unknown codec")?;
         let decoder = Decoder::begin(codec, batch.records_bytes(), MAX_PLAIN_BYTES);
@@ -48,9 +43,6 @@ impl<'a> BatchRecordReader<'a> {
 
     /// Returns the next record with an offset delta of at least `from`, or its size if it is larger
     /// than `room` bytes.
-    ///
-    /// # Errors
-    /// If the next bytes are not a record.
     pub fn next(&mut self, from: i64, room: usize) -> Result<Option<SizedRecord<'_>>, String> {
         while self.remaining > 0 {
             self.remaining -= 1;
@@ -77,7 +69,6 @@ impl<'a> BatchRecordReader<'a> {
         Ok(None)
     }
 
-    /// Reads the length prefix of a record.
     fn length(&mut self) -> Result<usize, String> {
         let mut bits = 0_u64;
         for shift in (0..35).step_by(7) {
@@ -93,7 +84,6 @@ impl<'a> BatchRecordReader<'a> {
         Err(RecordError::BadVarint.to_string())
     }
 
-    /// Appends the next `bytes` bytes to the current record.
     fn read(&mut self, bytes: usize) -> Result<(), String> {
         let got = (&mut self.input).take(bytes as u64).read_to_end(&mut self.record);
         if got.map_err(|error| self.fault(&error))? < bytes {
@@ -127,7 +117,6 @@ mod tests {
 
     use super::*;
 
-    /// Records come out in order, and an unwanted large one is not kept in memory.
     #[test]
     fn records_come_out_one_by_one() {
         for compression in [Compression::None, Compression::Gzip, Compression::Zstd] {

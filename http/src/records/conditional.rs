@@ -9,10 +9,8 @@ use milena_protocol::record::expected_offset::{OffsetConflict, parse_offset};
 
 use crate::context::error::Failure;
 
-/// The maximum number of records in a conditional append.
 pub const MAX_RECORDS: usize = 1000;
 
-/// Why a conditional append failed.
 pub enum ConditionalFailure {
     Conflict(OffsetConflict),
     Other(Failure),

@@ -64,7 +64,6 @@ impl RecordDecoder {
         self.source.as_ref().is_some_and(|source| source.has_failed)
     }
 
-    /// Decodes one key or value.
     pub async fn one(&mut self, call: &HttpRequestContext, encoded: Encoded<'_>) -> Decoded {
         let Some(source) = &mut self.source else { return Decoded::Plain };
         loop {

@@ -22,7 +22,6 @@ const CSV_HEAD: &str = "\u{feff}partition,offset,timestamp,key,key_format,value,
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 
-/// The format of an exported file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExportFormat {
     JsonLines,
@@ -36,7 +35,6 @@ pub struct Export {
     pub ranges: VecDeque<SearchRange>,
     pub filter: RecordFilter,
     pub format: ExportFormat,
-    /// The maximum number of records.
     pub limit: u64,
 }
 

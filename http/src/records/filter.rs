@@ -54,7 +54,6 @@ impl RecordFilter {
         *self == Self::default()
     }
 
-    /// Returns whether a record matches.
     pub fn selects(&self, record: &ShownRecord) -> bool {
         self.selects_key(record) && self.selects_value(record) && self.selects_headers(record)
     }

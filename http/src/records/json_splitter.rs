@@ -24,12 +24,10 @@ impl JsonObjectSplitter {
         Self { buffer, ..Self::default() }
     }
 
-    /// Appends received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Returns the number of buffered bytes.
     pub fn held_bytes(&self) -> usize {
         self.buffer.len()
     }

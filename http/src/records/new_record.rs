@@ -98,10 +98,6 @@ impl NewRecord {
 }
 
 impl NewHeader {
-    /// Decodes the value of the header.
-    ///
-    /// # Errors
-    /// 400 if it is not base64.
     pub fn bytes(&self) -> Result<Option<Vec<u8>>, Failure> {
         let decode = |text| decode(text, &format!("the value of header {:.200}", self.name));
         self.value.as_deref().map(decode).transpose()

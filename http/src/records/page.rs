@@ -13,7 +13,6 @@ use crate::context::error::Failure;
 use crate::context::path::{ClusterRequest, PartitionPath};
 use crate::context::request_limits::guarded;
 
-/// The default number of records in a page.
 const DEFAULT_LIMIT: usize = 100;
 
 /// Which records to return.

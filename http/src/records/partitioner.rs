@@ -3,7 +3,6 @@
 
 use milena_client::producer::partition_of_key;
 
-/// Chooses the partitions for one request.
 #[derive(Debug)]
 pub struct Partitioner {
     count: u32,
@@ -19,12 +18,10 @@ impl Partitioner {
         Self { count, next }
     }
 
-    /// Returns the number of partitions.
     pub fn count(&self) -> u32 {
         self.count
     }
 
-    /// Returns the partition for a record with this key.
     pub fn choose(&mut self, key: Option<&[u8]>) -> i32 {
         if let Some(key) = key {
             return partition_of_key(key, self.count as usize).0;

@@ -46,7 +46,6 @@ pub struct RecordPreview {
 }
 
 impl RecordPreview {
-    /// Truncates a record.
     pub fn of(record: &ShownRecord) -> Self {
         let preview = |data: &ShownData| DataPreview::of(data, PREVIEW_CHARACTERS);
         Self {

@@ -85,7 +85,6 @@ impl Size {
     }
 }
 
-/// Produces the records of one request to a topic.
 pub struct TopicProducer {
     call: HttpRequestContext,
     topic: Text,
@@ -102,7 +101,6 @@ pub struct PendingDelivery {
     others: Vec<Self>,
 }
 
-/// Where a record is appended.
 enum AppendRoute {
     /// On this broker, which leads the partition.
     Local(Box<ProduceOutcome>),
@@ -110,7 +108,6 @@ enum AppendRoute {
     Forwarded(NodeId, producer::Delivery),
 }
 
-/// The contents of a record, as bytes.
 #[derive(Clone)]
 pub struct RecordContent {
     pub timestamp: Timestamp,
@@ -129,9 +126,6 @@ impl RecordContent {
 
 impl TopicProducer {
     /// Prepares to produce to an existing topic.
-    ///
-    /// # Errors
-    /// If the topic does not exist, or the caller may not describe it.
     pub async fn new(call: &HttpRequestContext, topic: &str) -> Result<Self, Failure> {
         let found = call.topic(topic).await?;
         let start = call.broker.clock.now().0;
@@ -273,7 +267,6 @@ impl TopicProducer {
         }
     }
 
-    /// Returns the bytes of a record, and the sizes of its key and its value.
     fn decode(&self, record: &NewRecord) -> Result<(RecordContent, [Option<Size>; 2]), Failure> {
         if record.offset.is_some() && record.topic_name.is_none() {
             return Err(Failure::bad_request(
@@ -297,9 +290,6 @@ impl TopicProducer {
     }
 
     /// Appends a record to a partition, by default the one that its key selects.
-    ///
-    /// # Errors
-    /// As [`TopicProducer::append`].
     pub async fn append_bytes(
         &mut self,
         partition: Option<i32>,
@@ -354,7 +344,6 @@ impl TopicProducer {
         if exists { Ok(index) } else { Err(Failure::no_partition(&self.topic, index)) }
     }
 
-    /// Appends to a partition that this broker leads.
     fn append_locally(
         &self,
         index: i32,
@@ -392,9 +381,6 @@ impl TopicProducer {
 
 impl PendingDelivery {
     /// Waits until all in-sync replicas have the record.
-    ///
-    /// # Errors
-    /// If the log rejected the record, or a broker did not respond.
     pub async fn acknowledged(mut self) -> Result<Delivery, Failure> {
         let others = std::mem::take(&mut self.others);
         let mut delivery = self.acknowledged_in_partition().await?;

@@ -38,7 +38,6 @@ use milena_broker::os::blocking;
 
 /// The maximum bytes read for and returned in a page, apart from its first record.
 const PAGE_BYTES: usize = 1 << 20;
-/// The maximum number of records in a page.
 pub const MAX_LIMIT: usize = 1000;
 /// The largest record that is returned, in bytes.
 const MAX_RECORD_BYTES: usize = 16 << 20;
@@ -50,20 +49,16 @@ static LARGE_RECORD_BUDGET: Semaphore = Semaphore::const_new(MAX_RECORD_BYTES / 
 /// Limits how many pages are filled at the same time, since each may need a decompression window of
 /// up to 8 MiB.
 static PAGE_PERMITS: Semaphore = Semaphore::const_new(4);
-/// The unit of the memory budget, in bytes.
 const BUDGET_UNIT_BYTES: usize = 1 << 10;
 /// How long to wait for a partition to get a new leader, or for the leader to know a new topic.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for records from the remote tier.
 const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(15);
-/// The maximum delay before a retry.
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// A page of records.
 #[derive(Debug)]
 pub struct RecordPage {
     pub records: Vec<ShownRecord>,
-    /// The offset of the next page.
     pub next_offset: i64,
     /// The first available offset.
     pub log_start_offset: i64,
@@ -73,7 +68,6 @@ pub struct RecordPage {
     pub room: Option<SemaphorePermit<'static>>,
 }
 
-/// Which records to read.
 #[derive(Clone, Debug)]
 pub struct ReadRequest {
     topic: String,
@@ -81,7 +75,6 @@ pub struct ReadRequest {
     index: i32,
     /// The first offset.
     pub offset: i64,
-    /// The maximum number of records to return.
     pub limit: usize,
     /// How long to wait if there are none, in milliseconds.
     pub max_wait_ms: i32,
@@ -134,9 +127,6 @@ fn throttled(answer: &FetchResponse) -> Option<Duration> {
 
 impl HttpRequestContext {
     /// Creates a request for an existing partition that starts at offset 0 and does not wait.
-    ///
-    /// # Errors
-    /// If the partition does not exist, or the caller may not describe it.
     pub async fn read_request(&self, topic: &str, index: i32) -> Result<ReadRequest, Failure> {
         let found = self.topic(topic).await?;
         if !found.partitions.iter().any(|partition| partition.partition_index.0 == index) {
@@ -284,10 +274,6 @@ impl HttpRequestContext {
         found
     }
 
-    /// Reads a page.
-    ///
-    /// # Errors
-    /// If the partition cannot be read at that offset, or its leader does not respond.
     pub async fn read(&self, wanted: &ReadRequest) -> Result<RecordPage, Failure> {
         let security_version = self.broker.metadata.security_version();
         let (partition, outcomes) = self.fetch_with_outcomes(wanted).await?;
@@ -366,7 +352,6 @@ fn fault(message: &str) -> Failure {
     Failure::from_error_code(ErrorCode::UNKNOWN_SERVER_ERROR, Some(&message.into()))
 }
 
-/// Reserves memory for a large record.
 async fn reserve_memory(bytes: usize) -> Result<SemaphorePermit<'static>, Failure> {
     let units = u32::try_from(bytes.div_ceil(BUDGET_UNIT_BYTES)).unwrap_or(u32::MAX);
     match tokio::time::timeout(MEMORY_WAIT_TIMEOUT, LARGE_RECORD_BUDGET.acquire_many(units)).await {
@@ -378,11 +363,9 @@ async fn reserve_memory(bytes: usize) -> Result<SemaphorePermit<'static>, Failur
     }
 }
 
-/// Collects the records of a page.
 struct PageBuilder {
     topic: String,
     index: i32,
-    /// The maximum number of records in the page.
     limit: usize,
     shown: RecordPage,
     bytes: usize,
@@ -391,7 +374,6 @@ struct PageBuilder {
     outcomes: TransactionOutcomes,
 }
 
-/// The result of filling a page.
 #[derive(Debug)]
 enum PageOutcome {
     Whole(RecordPage),
@@ -407,7 +389,6 @@ enum StopReason {
     Large(usize),
     /// The next record has this many headers, more than [`MAX_HEADERS`].
     ManyHeaders(usize),
-    /// The batch cannot be read.
     Unreadable(String),
 }
 

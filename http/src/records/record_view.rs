@@ -48,7 +48,6 @@ pub struct ShownRecord {
 }
 
 impl ShownRecord {
-    /// Converts a record of a batch.
     pub fn of(
         topic: &str,
         index: i32,
@@ -80,7 +79,6 @@ impl ShownRecord {
         }
     }
 
-    /// Returns the timestamp, or [`Timestamp::NONE`] if there is none.
     pub fn time(&self) -> Timestamp {
         self.timestamp.as_deref().and_then(timestamp::read).unwrap_or(Timestamp::NONE)
     }
@@ -165,7 +163,6 @@ pub enum DisplayKind {
 }
 
 impl DisplayKind {
-    /// Returns the name in pages and exports.
     pub fn name(self) -> &'static str {
         match self {
             Self::Json => "json",
@@ -197,7 +194,6 @@ pub enum ShownSchema {
 }
 
 impl ShownSchema {
-    /// Describes a schema version.
     pub fn of(version: &SchemaVersion) -> Self {
         Self::Known {
             subject: version.subject.to_string(),

@@ -38,13 +38,11 @@ pub struct SearchRange {
 }
 
 impl SearchRange {
-    /// Returns the number of offsets.
     pub fn size(self) -> i64 {
         self.until.saturating_sub(self.from).max(0)
     }
 }
 
-/// The order in which a search reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     Forward,
@@ -54,13 +52,10 @@ pub enum Direction {
 /// The matches of a search, and where it stopped.
 #[derive(Debug, Default)]
 pub struct SearchResult {
-    /// The matches, in the direction of the search.
     pub records: Vec<RecordPreview>,
-    /// How many records were read.
     pub read: usize,
     /// What is left of each range, in the order of the ranges.
     pub remaining: Vec<SearchRange>,
-    /// Whether the search stopped at its time limit.
     pub is_timed_out: bool,
     /// Partitions that could not be read.
     pub failures: Vec<(i32, Failure)>,
@@ -68,7 +63,6 @@ pub struct SearchResult {
     pub undecoded: Option<UndecodedRecord>,
 }
 
-/// The progress of a search in one partition.
 struct PartitionScan {
     unread: SearchRange,
     /// Matches that have not been merged yet.
@@ -118,9 +112,6 @@ struct Search<'a> {
 impl HttpRequestContext {
     /// Returns the first `limit` matches in ranges of a topic, or those found within a second.
     /// `since` is the time from which the ranges were derived, if any.
-    ///
-    /// # Errors
-    /// If there is no such topic.
     pub async fn search(
         &self,
         topic: &str,

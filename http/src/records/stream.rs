@@ -156,7 +156,6 @@ fn no_record() -> Failure {
     Failure::unprocessable("the body is empty; it must contain at least one record")
 }
 
-/// The state of one request.
 struct ProduceStream {
     broker: std::sync::Arc<Broker>,
     producer: TopicProducer,
@@ -165,12 +164,10 @@ struct ProduceStream {
     state: StreamState,
 }
 
-/// The progress of a stream.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum StreamState {
     /// No record has arrived yet.
     Fresh,
-    /// Records are arriving.
     Flowing,
     /// No more records will arrive.
     Ended,

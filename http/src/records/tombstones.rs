@@ -17,7 +17,6 @@ use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::sorting::sort_by;
 
-/// The time limit of a search.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// Beyond that limit, the searches of a long stream may take one in so many of its seconds.
 const TIME_SHARE: u32 = 10;
@@ -95,7 +94,6 @@ impl TombstoneKeys {
         Ok(unavailable.is_empty())
     }
 
-    /// Notes that a partition has a record with this key.
     pub fn note(&mut self, key: &[u8], partition: i32) {
         if let Some(partitions) = self.holders.get_mut(key) {
             partitions.insert(partition);

@@ -24,7 +24,6 @@ pub enum Uncommitted {
 }
 
 impl Uncommitted {
-    /// Returns the name in pages and exports.
     pub fn name(self) -> &'static str {
         match self {
             Self::Aborted => "aborted",
@@ -74,7 +73,6 @@ impl TransactionOutcomes {
     }
 }
 
-/// Returns whether a response has records that were written in a transaction.
 pub fn has_transactions(response: &FetchPartitionResponse) -> bool {
     batches(response)
         .any(|batch| batch.attributes().is_transactional() && !batch.attributes().is_control())

@@ -76,7 +76,6 @@ struct RecordSubscription {
     characters: Option<usize>,
     ready: VecDeque<ShownRecord>,
     decodes: bool,
-    /// The decoder for the records in `ready`.
     decoder: Option<RecordDecoder>,
     /// The memory reserved for a large record.
     _room: Option<SemaphorePermit<'static>>,

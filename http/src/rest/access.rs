@@ -21,7 +21,6 @@ use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, check_repeated_ids};
 
-/// The maximum number of resources in one grant.
 const MAX_RESOURCES: usize = 1_000;
 
 /// The permissions that an application needs.
@@ -147,9 +146,6 @@ pub struct AclDecision {
 
 impl HttpRequestContext {
     /// Returns the rules by which this node decides access to a resource.
-    ///
-    /// # Errors
-    /// If the caller may not describe ACLs, or the cluster has no authorizer.
     pub async fn access_rules(
         &self,
         resource: (AclResourceType, &str),

@@ -232,9 +232,6 @@ impl HttpRequestContext {
     }
 
     /// Deletes the ACLs that match a filter, and returns them.
-    ///
-    /// # Errors
-    /// If the caller is not authorized, or the cluster has no authorizer.
     pub async fn delete_acls(&self, filter: AclFilter) -> Result<Vec<Acl>, Failure> {
         let result = self.admin().delete_acls(&[filter]).await?.pop().unwrap_or(Ok(Vec::new()));
         result.map_err(|refused| self.rejection(refused, ALTER_CLUSTER))

@@ -16,9 +16,6 @@ use crate::context::request_context::HttpRequestContext;
 
 impl HttpRequestContext {
     /// Returns the balancer's report, without the topics that the caller may not describe.
-    ///
-    /// # Errors
-    /// If the caller may not describe the cluster.
     pub async fn balance_report(&self, route: &'static str) -> Result<BalanceReport, Failure> {
         self.check(RequestedApi::Http(route), DESCRIBE_CLUSTER)?;
         let report = balance_report(&self.broker.balancer).await;
@@ -28,9 +25,6 @@ impl HttpRequestContext {
     }
 
     /// Has the active controller execute a command of the caller.
-    ///
-    /// # Errors
-    /// If the caller may not alter the cluster, or the command is rejected.
     pub async fn command_balancer(&self, command: BalanceCommand) -> Result<StatusCode, Failure> {
         let executed = balance::execute(&self.admin(), &command).await;
         executed.map_err(|error| self.failure(error, ALTER_CLUSTER))?;

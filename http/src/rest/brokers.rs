@@ -126,7 +126,6 @@ impl Broker {
     }
 }
 
-/// Returns the failure for a broker that does not exist.
 pub fn broker_not_found(id: i32) -> Failure {
     Failure::not_found(format!("there is no live broker {id}"))
 }

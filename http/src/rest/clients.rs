@@ -24,12 +24,10 @@ use crate::context::response_cache::TIMEOUT;
 pub struct ClusterClients {
     /// The clients, those with the longest waits first.
     pub clients: Vec<ClientSummary>,
-    /// The nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
 
 impl HttpRequestContext {
-    /// Returns the clients that are connected to any node.
     pub async fn cluster_clients(&self) -> ClusterClients {
         let request = |broker: Arc<Broker>, node| async move {
             query_status(&broker, node, &ClientsQuery).await.ok()?

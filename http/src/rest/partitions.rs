@@ -274,7 +274,6 @@ pub struct PartitionWithOffsets {
 }
 
 impl HttpRequestContext {
-    /// Looks up a partition of a topic.
     async fn partition(&self, topic: &str, index: i32) -> Result<MetadataPartition, Failure> {
         let found = self.topic(topic).await?;
         let mut partitions = found.partitions.into_iter();
@@ -292,18 +291,10 @@ impl HttpRequestContext {
         Ok(found.map_err(|error| self.failure(error, right))?.offset.0)
     }
 
-    /// Returns the first available offset of a partition.
-    ///
-    /// # Errors
-    /// If the partition does not exist or cannot be read.
     pub async fn earliest_offset(&self, topic: &str, index: i32) -> Result<i64, Failure> {
         self.find_offset(topic, index, OffsetSpec::Earliest).await
     }
 
-    /// Returns the end offset of a partition.
-    ///
-    /// # Errors
-    /// If the partition does not exist or cannot be read.
     pub async fn latest_offset(&self, topic: &str, index: i32) -> Result<i64, Failure> {
         self.find_offset(topic, index, OffsetSpec::Latest).await
     }

@@ -93,10 +93,6 @@ impl Quorum {
 }
 
 impl HttpRequestContext {
-    /// Returns the status of the metadata quorum.
-    ///
-    /// # Errors
-    /// If it has no leader, or the caller is not authorized.
     pub async fn quorum_status(&self) -> Result<QuorumStatus, Failure> {
         let admin = self.admin();
         let status = timeout(LEADER_TIMEOUT, admin.describe_quorum()).await;

@@ -102,9 +102,6 @@ pub struct NewReassignment {
 impl HttpRequestContext {
     /// Cancels the reassignments of partitions. Those that have already completed are left as they
     /// are.
-    ///
-    /// # Errors
-    /// If the caller is not authorized, or the controller rejects the request.
     pub async fn cancel_reassignments(&self, partitions: &[TopicPartition]) -> Result<(), Failure> {
         let is_complete = |(.., result): &ChangedPartition| {
             result.as_ref().is_err_and(|it| it.code == ErrorCode::NO_REASSIGNMENT_IN_PROGRESS)

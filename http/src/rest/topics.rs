@@ -143,7 +143,6 @@ impl HttpRequestContext {
         Ok(created)
     }
 
-    /// Deletes a topic.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Failure> {
         let right = (AclOperation::Delete, AclResource::Topic(name));
         for (_, result) in self.admin().delete_topics(&[name]).await? {
@@ -153,9 +152,6 @@ impl HttpRequestContext {
     }
 
     /// Adds partitions to a topic and waits until they appear in this node's metadata.
-    ///
-    /// # Errors
-    /// If the partitions cannot be added.
     pub async fn grow_topic(&self, name: &str, growth: &Growth) -> Result<(), Failure> {
         let right = (AclOperation::Alter, AclResource::Topic(name));
         let result =

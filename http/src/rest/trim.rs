@@ -48,9 +48,6 @@ pub struct TrimmedPartition {
 impl HttpRequestContext {
     /// Deletes the records before a position in one partition or all, or only computes the offsets.
     /// Returns the new first offset of each partition.
-    ///
-    /// # Errors
-    /// If the topic or the partition does not exist, or the caller is not authorized.
     pub async fn trim(
         &self,
         topic: &str,

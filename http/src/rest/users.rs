@@ -81,10 +81,6 @@ impl User {
 }
 
 impl HttpRequestContext {
-    /// Creates a user.
-    ///
-    /// # Errors
-    /// If the user exists, a field is invalid, or the caller is not authorized.
     pub async fn create_user(&self, new: NewUser) -> Result<(), Failure> {
         self.check(ApiKey::AlterUserScramCredentials, ALTER_CLUSTER)?;
         let NewUser { user_name, password, mechanism, iterations } = new;
@@ -95,10 +91,6 @@ impl HttpRequestContext {
         self.set_password(&user_name, &mechanisms, NewPassword { password, iterations }).await
     }
 
-    /// Changes a user's password for all its mechanisms.
-    ///
-    /// # Errors
-    /// If the user does not exist, a field is invalid, or the caller is not authorized.
     pub async fn change_password(&self, user: &str, new: NewPassword) -> Result<(), Failure> {
         self.check(ApiKey::AlterUserScramCredentials, ALTER_CLUSTER)?;
         let mechanisms = users::existing_mechanisms(&self.admin(), user, None).await;
@@ -106,10 +98,6 @@ impl HttpRequestContext {
         self.set_password(user, &mechanisms, new).await
     }
 
-    /// Deletes all credentials of a user.
-    ///
-    /// # Errors
-    /// If the user does not exist, or the caller is not authorized.
     pub async fn delete_user(&self, user: &str) -> Result<(), Failure> {
         self.check(ApiKey::AlterUserScramCredentials, ALTER_CLUSTER)?;
         let result = users::remove(&self.admin(), user, None).await;

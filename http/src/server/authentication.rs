@@ -38,13 +38,11 @@ const BY_PASSWORD: &str = r#"Basic realm="Milena", charset="UTF-8""#;
 const BY_PASSWORD_OR_TOKEN: &str =
     r#"Basic realm="Milena", charset="UTF-8", Bearer realm="Milena""#;
 
-/// The reason why authentication failed.
 #[derive(Debug, thiserror::Error)]
 enum LoginRefusal {
     /// The header is repeated or is not text.
     #[error("the Authorization header is duplicated or is not valid text")]
     Header,
-    /// The client used an unsupported authentication scheme.
     #[error(
         "the Authorization header must be Basic with a user and password or, where OAUTHBEARER is \
          enabled, Bearer with a token"
@@ -55,7 +53,6 @@ enum LoginRefusal {
     Credentials(SaslError),
 }
 
-/// The user of a request.
 #[derive(Debug)]
 struct RequestUser {
     principal: Principal,
@@ -69,7 +66,6 @@ impl From<Principal> for RequestUser {
     }
 }
 
-/// The authenticator for HTTP requests.
 pub struct Logins {
     broker: Arc<Broker>,
     passwords: PasswordCheck,
@@ -81,7 +77,6 @@ pub struct Logins {
 }
 
 impl Logins {
-    /// Creates the authenticator of a node.
     pub fn new(broker: &Arc<Broker>) -> Self {
         let pause = broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS;
         Self {
@@ -94,7 +89,6 @@ impl Logins {
         }
     }
 
-    /// Authenticates the credentials in an `Authorization` header.
     async fn user(&self, header: &HeaderValue) -> Result<RequestUser, LoginRefusal> {
         let text = header.to_str().map_err(|_| LoginRefusal::Header)?;
         let (scheme, credentials) = text.split_once(' ').unwrap_or((text, ""));

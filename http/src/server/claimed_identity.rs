@@ -15,7 +15,6 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Reads the claim without verifying it.
     pub fn of(headers: &HeaderMap) -> Self {
         let header = headers.get(AUTHORIZATION).and_then(|header| header.to_str().ok());
         let (scheme, credentials) =

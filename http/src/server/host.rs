@@ -41,7 +41,6 @@ pub async fn check(State(broker): State<Arc<Broker>>, request: Request, next: Ne
     }
 }
 
-/// Strips the port from a host.
 fn name(host: &str) -> &str {
     let is_port = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
     match host.rsplit_once(':') {

@@ -36,7 +36,6 @@ use milena_broker::os::{LogSuppressor, tasks};
 use milena_broker::server::Node;
 use milena_broker::settings::{HttpListener, ListenerSecurity};
 
-/// The timeout for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for receiving a request head, counted from the end of the previous response.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);

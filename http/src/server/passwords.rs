@@ -16,13 +16,11 @@ use tokio::sync::Semaphore;
 /// At most two passwords are hashed at a time, so that wrong passwords cannot use up the CPU.
 static HASHING_PERMITS: Semaphore = Semaphore::const_new(2);
 
-/// A SCRAM credential with its mechanism.
 type UserCredential = (ScramMechanism, ScramCredential);
 
 /// A verifier for the passwords of PLAIN and SCRAM users.
 pub struct PasswordCheck {
     broker: Arc<Broker>,
-    /// The PLAIN users, by listener.
     plain: Vec<Arc<SaslSettings>>,
     remembered: Mutex<RememberedPasswords>,
 }
@@ -94,7 +92,6 @@ impl PasswordCheck {
         })
     }
 
-    /// Returns a user's SCRAM credentials.
     fn credentials(&self, user: &str) -> Vec<UserCredential> {
         let image = self.broker.metadata.image();
         let credential = |mechanism| Some((mechanism, scram_credential(&image, mechanism, user)?));

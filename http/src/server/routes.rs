@@ -43,7 +43,6 @@ use milena_broker::api::Broker;
 )]
 struct OpenApiDocument;
 
-/// The security schemes of the OpenAPI document.
 struct SecuritySchemes;
 
 impl Modify for SecuritySchemes {
@@ -75,7 +74,6 @@ pub struct SharedState {
     reassignments: Arc<console::Submissions>,
 }
 
-/// Builds the router of a node.
 pub fn router(node: Arc<Broker>, logins: Arc<Logins>, shared: &SharedState) -> Router {
     let resources = router_of(RESOURCES);
     router_of(OF_NODE)

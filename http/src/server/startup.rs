@@ -82,7 +82,6 @@ async fn accept(
     Ok(())
 }
 
-/// Responds to one request.
 async fn serve(stream: TcpStream, security: Option<ListenerSecurity>) {
     let stream: Box<dyn HttpStream> = match &security {
         Some(security @ ListenerSecurity { tls: Some(config), .. }) => {

@@ -19,14 +19,12 @@ use milena_broker::settings::ListenerSecurity;
 /// The first byte of a TLS connection: the content type of a handshake record.
 const HANDSHAKE: u8 = 0x16;
 
-/// A connection, with or without TLS.
 pub trait HttpStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> HttpStream for S {}
 
 /// A connection on which requests can be read.
 pub struct OpenStream {
-    /// The decrypted connection.
     pub stream: Box<dyn HttpStream>,
     /// The principal of the client certificate, if the client sent one.
     pub certificate_owner: Option<Principal>,
@@ -42,7 +40,6 @@ pub enum OpenError {
     WithoutTls(Box<dyn HttpStream>),
     /// No rule of `ssl.principal.mapping.rules` matches the subject of the client certificate.
     NoPrincipal(Box<dyn HttpStream>, String),
-    /// The handshake failed.
     Failed(io::Error),
 }
 
@@ -66,7 +63,6 @@ impl fmt::Display for OpenError {
     }
 }
 
-/// Performs the TLS handshake with a client.
 pub async fn open(
     stream: TcpStream,
     config: &Arc<ServerConfig>,

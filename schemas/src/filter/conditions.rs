@@ -28,7 +28,6 @@ impl FromStr for Conditions {
 }
 
 impl Conditions {
-    /// Returns the text that was parsed.
     pub fn as_str(&self) -> &str {
         &self.text
     }

@@ -45,7 +45,6 @@ impl FieldPath {
         }
     }
 
-    /// Returns whether a name has spaces.
     pub(super) fn has_spaces(&self) -> bool {
         self.0.iter().any(|step| step.contains(char::is_whitespace))
     }

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-/// Why a filter is invalid, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyntaxError {
     /// The number of the character, from 1.

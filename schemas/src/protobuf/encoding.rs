@@ -75,9 +75,6 @@ fn plain_message(values: &[WireValue]) -> Vec<u8> {
 
 impl ProtobufSchema {
     /// Encodes a message. `path` selects its type in the schema.
-    ///
-    /// # Errors
-    /// If it does not match the schema.
     pub fn encode(&self, path: &[i64], value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
         if self.has_message_encoding {
             return Err("the schema sets the feature message_encoding".into());

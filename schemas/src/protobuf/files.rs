@@ -9,7 +9,6 @@ use super::outline::{MAX_TOKENS, Outline};
 use crate::decode_failure::DecodeFailure;
 use crate::sources::Source;
 
-/// A parsed file.
 #[derive(Debug)]
 pub struct ParsedFile {
     pub descriptor: FileDescriptorProto,
@@ -20,9 +19,6 @@ pub struct ParsedFile {
 
 /// Parses the sources, and then the built-in files that they import. An unknown import is no error:
 /// most declare only options, as protovalidate's file does.
-///
-/// # Errors
-/// If a file is malformed, or all together are too large.
 pub fn parse(sources: &[Source]) -> Result<Vec<ParsedFile>, DecodeFailure> {
     let mut texts: Vec<&str> = sources.iter().map(|source| source.text.as_str()).collect();
     let mut paths: HashMap<&str, usize> = sources.iter().rev().flat_map(references).collect();

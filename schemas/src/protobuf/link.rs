@@ -16,7 +16,6 @@ use crate::decode_failure::DecodeFailure;
 use crate::names::full_name;
 use crate::sources::Source;
 
-/// Where a declaration is.
 #[derive(Clone, Copy)]
 struct Origin {
     file: usize,
@@ -36,9 +35,6 @@ struct Linker<'a> {
 
 impl ProtobufSchema {
     /// Parses a schema, which is the first source, and the schemas that it imports.
-    ///
-    /// # Errors
-    /// If a text is not a schema, or exceeds a limit.
     pub fn parse(sources: &[Source]) -> Result<Self, DecodeFailure> {
         let files = files::parse(sources)?;
         let mut linker = Linker {
@@ -250,7 +246,6 @@ fn key_type(entry: &MessageType) -> Option<Scalar> {
     }
 }
 
-/// Returns the name of a map's entry message.
 fn entry_name(field: &str) -> String {
     let words = field.split('_').map(|word| {
         let (first, rest) = word.split_at(word.len().min(1));

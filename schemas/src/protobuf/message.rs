@@ -13,7 +13,6 @@ use crate::decode_failure::DecodeFailure;
 use crate::input::{Input, unzigzag};
 use crate::json::JsonWriter;
 
-/// The location of one field in a message.
 #[derive(Clone, Copy, Debug)]
 struct Occurrence {
     /// The field's index in the schema.
@@ -92,9 +91,6 @@ impl Scalar {
 
 impl ProtobufSchema {
     /// Converts a message to JSON of at most `limit` bytes. `path` selects its type in the schema.
-    ///
-    /// # Errors
-    /// If the bytes do not match the schema, or the JSON becomes too large.
     pub fn json(&self, path: &[i64], bytes: &[u8], limit: usize) -> Result<String, DecodeFailure> {
         let convert = |index| {
             let mut out = JsonWriter::new(limit);

@@ -17,7 +17,6 @@ pub const IMPLICIT_PRESENCE: &str = "implicit_presence";
 /// The option that marks the entry of a map.
 pub const MAP_ENTRY: &str = "map_entry";
 
-/// The outline of a file.
 #[derive(Debug, Default)]
 pub struct Outline<'a> {
     /// The declarations, each on the line that it has in the file.
@@ -34,9 +33,6 @@ pub struct Import<'a> {
 
 impl<'a> Outline<'a> {
     /// Outlines a file, and subtracts its tokens from `tokens_left`.
-    ///
-    /// # Errors
-    /// If the file is malformed or too large.
     pub fn of(source: &'a str, tokens_left: &mut usize) -> Result<Self, DecodeFailure> {
         let mut outline = Self::default();
         let mut tokens = Tokens(source.trim_start_matches('\u{feff}'));

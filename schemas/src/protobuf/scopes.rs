@@ -22,7 +22,6 @@ struct Scope {
     types: Vec<(usize, Kind)>,
 }
 
-/// All scopes of a schema.
 #[derive(Debug)]
 pub struct Scopes<'a> {
     scopes: Vec<Scope>,

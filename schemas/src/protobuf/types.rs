@@ -41,7 +41,6 @@ pub struct MessageType {
     pub problem: Option<DecodeFailure>,
 }
 
-/// A field of a message.
 #[derive(Debug)]
 pub struct Field {
     pub name: Box<str>,
@@ -54,7 +53,6 @@ pub struct Field {
     pub oneof: Option<i32>,
 }
 
-/// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Scalar(Scalar),
@@ -66,7 +64,6 @@ pub enum Kind {
     Map(Scalar, usize),
 }
 
-/// A Protobuf scalar type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scalar {
     Double,

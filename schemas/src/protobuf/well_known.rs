@@ -12,7 +12,6 @@ const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799
 const MAX_DURATION_SECONDS: u64 = 315_576_000_000;
 const NANOS_A_SECOND: u32 = 1_000_000_000;
 
-/// The JSON representation of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Shape {
     /// As an object with its fields.
@@ -41,7 +40,6 @@ pub enum TextShape {
 }
 
 impl Shape {
-    /// Returns the shape of the message with this full name.
     pub fn of(name: &str) -> Self {
         let Some(known) = name.strip_prefix("google.protobuf.") else {
             let is_decimal = name == "confluent.type.Decimal";

@@ -3,7 +3,6 @@
 use crate::decode_failure::DecodeFailure;
 use crate::input::Input;
 
-/// The maximum nesting depth of groups.
 const MAX_GROUPS: usize = 64;
 pub const OTHER_TYPE: &str = "a field's type does not match the schema";
 

@@ -18,7 +18,6 @@ pub struct ClusterHealthCheck<'a> {
 }
 
 impl<'a> ClusterHealthCheck<'a> {
-    /// Starts a check of a cluster with these brokers.
     pub fn new(survey: &'a BrokerSurvey) -> Self {
         Self { survey, partitions: PartitionCheck::default() }
     }

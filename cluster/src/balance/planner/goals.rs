@@ -7,7 +7,6 @@ use crate::balance::model::{BalancePlan, ClusterModel};
 /// How often counts and loads take turns in one plan.
 const MAX_PASSES: usize = 4;
 
-/// Which goals a plan pursues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanScope {
     /// Only empties draining and dead brokers.

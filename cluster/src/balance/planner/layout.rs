@@ -39,7 +39,6 @@ impl Tolerance {
     }
 }
 
-/// The state of one broker.
 #[derive(Default)]
 pub(super) struct BrokerTally {
     /// Brokers without a rack each have their own.

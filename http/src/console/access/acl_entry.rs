@@ -13,14 +13,12 @@ use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::rest::acls::parse_name;
 
-/// What to do with an ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     Add,
     Remove,
 }
 
-/// Builds the confirmation.
 pub fn form<'a>(
     context: &HttpRequestContext,
     change: Change,
@@ -74,7 +72,6 @@ fn command_line(start: &str, acl: &Acl) -> String {
     format!("{} {}", command::line(start, &acl.principal, &[("--host", host)]), acl.operation)
 }
 
-/// Creates the ACL.
 pub async fn add(context: HttpRequestContext, input: FormInput) -> PageResult {
     let acl = read(&input)?;
     let Err(failure) = context.create_acls(std::slice::from_ref(&acl)).await else {
@@ -84,7 +81,6 @@ pub async fn add(context: HttpRequestContext, input: FormInput) -> PageResult {
     Ok(form(&context, Change::Add, &acl, &input).respond(&context, page(ACLS)))
 }
 
-/// Deletes the ACL.
 pub async fn remove(context: HttpRequestContext, input: FormInput) -> PageResult {
     let acl = read(&input)?;
     let failure = match context.delete_acls(AclFilter::only(&acl)).await {

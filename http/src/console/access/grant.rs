@@ -28,7 +28,6 @@ pub enum Preset {
 }
 
 impl Preset {
-    /// Returns the title of the form.
     pub fn title(self) -> &'static str {
         match self {
             Self::Producer => "Allow a producer",

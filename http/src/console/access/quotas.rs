@@ -41,7 +41,6 @@ struct Row {
     value: f64,
 }
 
-/// Lists the quotas.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     let quotas = context.admin().quotas().await;
     let mut rows = Vec::new();
@@ -129,7 +128,6 @@ fn remove_form<'a>(
         .requires(context, ALTER)
 }
 
-/// Sets one limit.
 pub async fn set(context: HttpRequestContext, input: FormInput) -> PageResult {
     let result = match (read_entity(&input, str::trim), read_value(&input)) {
         (Ok(entity), Ok(value)) => alter(&context, &entity, input.text("limit"), Some(value)).await,
@@ -142,7 +140,6 @@ pub async fn set(context: HttpRequestContext, input: FormInput) -> PageResult {
     })
 }
 
-/// Removes one limit.
 pub async fn remove(context: HttpRequestContext, input: FormInput) -> PageResult {
     let (entity, limit) = (read_entity(&input, |name| name)?, input.text("limit").to_owned());
     let Err(error) = alter(&context, &entity, &limit, None).await else {

@@ -12,7 +12,6 @@ use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
 use crate::rest::users::{NewPassword, NewUser};
 
-/// Lists the users.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     let users = users::list(&context.admin()).await;
     let users = users.map_err(|error| context.failure(error, DESCRIBE_CLUSTER))?;
@@ -87,7 +86,6 @@ fn remove_form<'a>(context: &HttpRequestContext, name: &str, input: &'a FormInpu
         .requires(context, ALTER_CLUSTER)
 }
 
-/// Creates a user.
 pub async fn create(context: HttpRequestContext, input: FormInput) -> PageResult {
     let result = match read_password(&input) {
         Ok(password) => {
@@ -103,7 +101,6 @@ pub async fn create(context: HttpRequestContext, input: FormInput) -> PageResult
     })
 }
 
-/// Changes a user's password.
 pub async fn change_password(context: HttpRequestContext, input: FormInput) -> PageResult {
     let name = input.raw("name").unwrap_or_default().to_owned();
     let result = match read_password(&input) {
@@ -118,7 +115,6 @@ pub async fn change_password(context: HttpRequestContext, input: FormInput) -> P
     Ok(password_form(&context, &name, &input).respond(&context, page(USERS)))
 }
 
-/// Deletes a user's credentials.
 pub async fn remove(context: HttpRequestContext, input: FormInput) -> PageResult {
     let name = input.raw("name").unwrap_or_default().to_owned();
     let Err(failure) = context.delete_user(&name).await else { return Ok(redirect(USERS)) };

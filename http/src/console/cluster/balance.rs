@@ -21,7 +21,6 @@ use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
 
-/// Shows the plan.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     let (report, survey) =
         tokio::join!(context.balance_report(BALANCE), context.query_brokers(TIMEOUT));
@@ -89,7 +88,6 @@ pub fn drain_status(context: &HttpRequestContext, node: NodeId, replicas: usize)
     alert(Tone::Info, title, &body)
 }
 
-/// Sends a command to the balancer.
 pub async fn submit(context: HttpRequestContext, input: FormInput) -> PageResult {
     context.check(ApiKey::IncrementalAlterConfigs, ALTER_CLUSTER)?;
     let subject = input.text("subject");

@@ -30,7 +30,6 @@ fn known_size(bytes: Option<u64>) -> String {
     bytes.map_or_else(|| NONE.to_owned(), size)
 }
 
-/// Shows the disks.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http(DISKS), DESCRIBE_CLUSTER)?;
     let reports = context.query_brokers(TIMEOUT).await?;

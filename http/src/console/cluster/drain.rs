@@ -56,7 +56,6 @@ fn form<'a>(
     if may_shrink { form.hidden("fewer", "yes") } else { form }
 }
 
-/// Previews the reassignments of a drain.
 pub async fn preview(context: HttpRequestContext, node: NodeId, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes/{id}/drain"), DESCRIBE_CLUSTER)?;
     let may_shrink = !query.text("fewer").is_empty();
@@ -124,7 +123,6 @@ fn plan_table(
         })
 }
 
-/// Starts draining a node.
 pub async fn submit(
     context: HttpRequestContext,
     node: NodeId,

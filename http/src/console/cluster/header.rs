@@ -33,12 +33,10 @@ pub fn cluster_page(current: &str) -> Page {
     })
 }
 
-/// Returns the path of a node's page.
 pub fn node_path(node: NodeId) -> String {
     format!("{}/{node}", Section::Nodes.path())
 }
 
-/// Renders a node's id as a link to its page.
 pub fn node_link(node: NodeId) -> Markup {
     html! { a.nowrap href=(node_path(node)) { "Node " (node) } }
 }

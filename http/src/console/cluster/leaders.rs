@@ -25,7 +25,6 @@ pub struct NodeLoad {
     pub led_by_others: usize,
 }
 
-/// Counts the partitions of each node.
 pub fn loads(image: &MetadataImage) -> BTreeMap<NodeId, NodeLoad> {
     let mut loads: BTreeMap<NodeId, NodeLoad> = BTreeMap::new();
     for (_, partition) in image.topics().flat_map(|topic| topic.partitions()) {

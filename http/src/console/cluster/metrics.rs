@@ -30,7 +30,6 @@ const BY_BROKER: [(&str, Unit, Metric); 8] = [
     ("Under-replicated partitions", Unit::Count, Metric::UnderReplicatedPartitions),
 ];
 
-/// Shows the charts.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http(METRICS), DESCRIBE_CLUSTER)?;
     let (view, charts) = match query.text("view") {

@@ -24,7 +24,6 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
 use crate::rest::brokers::broker_not_found;
 
-/// Shows a node.
 pub async fn show(
     context: HttpRequestContext,
     node: NodeId,

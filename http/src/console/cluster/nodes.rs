@@ -33,10 +33,6 @@ pub struct BrokerRow {
 }
 
 impl BrokerRow {
-    /// Returns all registered brokers.
-    ///
-    /// # Errors
-    /// If the caller may not describe the cluster.
     pub async fn all(
         context: &HttpRequestContext,
         reports: &BrokerSurvey,
@@ -75,7 +71,6 @@ impl BrokerRow {
     }
 }
 
-/// Shows the nodes.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes"), DESCRIBE_CLUSTER)?;
     let (reports, quorum) =
@@ -101,7 +96,6 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     Ok(page.command("milena cluster info").live().render(&context, &content))
 }
 
-/// Renders the table of brokers.
 pub fn broker_table(query: &TableQuery, brokers: Vec<BrokerRow>) -> Markup {
     Table::new("Brokers", query, brokers)
         .default_sort("node")

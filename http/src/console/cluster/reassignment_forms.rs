@@ -23,7 +23,6 @@ use crate::monitoring::reassignment_throttle::broker_rates;
 /// The maximum number of brokers in the form that starts a reassignment.
 const MAX_BROKERS: usize = 1000;
 
-/// Returns the field for a throttle rate.
 pub fn throttle_field() -> Field {
     Field::text("rate", "Throttle in bytes per second, per broker")
         .placeholder("Unthrottled")
@@ -71,7 +70,6 @@ pub fn start_form<'a>(context: &HttpRequestContext, topic: &str, input: &'a Form
         .requires(context, ALTER_CLUSTER)
 }
 
-/// Starts a reassignment.
 pub async fn start(
     context: HttpRequestContext,
     submissions: Arc<Submissions>,
@@ -150,7 +148,6 @@ pub fn cancel_form<'a>(
     form.text(text).danger().done("Reassignment cancelled.").requires(context, ALTER_CLUSTER)
 }
 
-/// Cancels one reassignment, or all.
 pub async fn cancel(context: HttpRequestContext, input: FormInput) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
     let chosen = if input.has("all") {
@@ -192,7 +189,6 @@ pub fn throttle_form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> 
     if current.is_some() { form.button("remove", "Remove throttle") } else { form }
 }
 
-/// Changes or removes the throttle.
 pub async fn throttle(
     context: HttpRequestContext,
     submissions: Arc<Submissions>,

@@ -23,7 +23,6 @@ use crate::context::sorting::sort_by;
 use crate::monitoring::reassignment_progress::{CopiedBytes, MovingPartition};
 use crate::monitoring::reassignment_throttle::broker_rates;
 
-/// Shows the reassignments with their progress.
 pub async fn show(
     context: HttpRequestContext,
     submissions: Arc<Submissions>,

@@ -25,7 +25,6 @@ struct CatchUp {
     replicas: usize,
 }
 
-/// Shows the repairs.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http(REPAIRS), DESCRIBE_CLUSTER)?;
     let reports = context.query_brokers(TIMEOUT).await?;

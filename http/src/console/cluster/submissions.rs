@@ -53,7 +53,6 @@ impl Argument for Arc<Submissions> {
     }
 }
 
-/// A reassignment to submit.
 pub struct NewSubmission {
     pub title: String,
     pub migration: ReplicaMigration,

@@ -8,7 +8,6 @@ use crate::console::fields::PathName;
 use crate::console::ui::{Form, FormInput, PageResult, Section, command, redirect};
 use crate::context::request_context::HttpRequestContext;
 
-/// Returns the confirmation.
 pub fn form<'a>(context: &HttpRequestContext, id: &str, input: &'a FormInput) -> Form<'a> {
     Form::new("delete", "Delete group", &format!("{}/delete", group_path(id)), input)
         .text(

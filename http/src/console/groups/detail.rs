@@ -23,7 +23,6 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// How long the page waits for the lag history, which the coordinator keeps.
 const HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Shows a group.
 pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) -> PageResult {
     let progress = GroupProgress::load(&context, &id, TIME_LIMIT).await?;
     let history = context.lag_series(&id, HISTORY_TIMEOUT).await.points(Metric::Lag);

@@ -4,19 +4,16 @@ use maud::Markup;
 
 use crate::console::ui::{Page, Section, Tone, badge, path_of};
 
-/// A tab of a group's page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupTab {
     Overview,
     Settings,
 }
 
-/// Returns the path of a group's first tab.
 pub fn group_path(id: &str) -> String {
     path_of(Section::Groups.path(), id)
 }
 
-/// Returns the path of a group's settings.
 pub fn settings_path(id: &str) -> String {
     format!("{}/settings", group_path(id))
 }

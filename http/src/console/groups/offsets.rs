@@ -16,9 +16,6 @@ pub struct GroupOffsets {
 
 impl GroupOffsets {
     /// Queries the coordinator. A group that has just been deleted is empty.
-    ///
-    /// # Errors
-    /// If the coordinator does not respond, or the caller may not describe the group.
     pub async fn load(
         context: &HttpRequestContext,
         admin: &Admin,

@@ -20,10 +20,6 @@ pub struct GroupProgress {
 
 impl GroupProgress {
     /// Waits up to `limit` for the coordinator, and as long again for the partition leaders.
-    ///
-    /// # Errors
-    /// If the group does not exist, the caller may not describe it, or its coordinator does not
-    /// respond.
     pub async fn load(
         context: &HttpRequestContext,
         id: &str,
@@ -48,7 +44,6 @@ impl GroupProgress {
         Ok(Self { group, partitions, lag_error })
     }
 
-    /// Formats the total lag.
     pub fn lag(&self) -> String {
         format_offset(lag::total(&self.partitions))
     }
@@ -89,7 +84,6 @@ impl TimeLag {
     }
 }
 
-/// Formats an offset or a lag that may be unknown.
 pub fn format_offset(offset: Option<i64>) -> String {
     offset.map_or_else(|| NONE.to_owned(), number)
 }

@@ -72,7 +72,6 @@ fn value_field(setting: &str, value: &str) -> Field {
     Field::text("value", "Value").value(&editable_value(setting, value))
 }
 
-/// Sets or removes an override.
 pub async fn submit(context: HttpRequestContext, id: PathName, input: FormInput) -> PageResult {
     let Err(error) = change(&context, &id, &input).await else {
         return Ok(redirect(&settings_path(&id)));

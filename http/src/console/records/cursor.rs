@@ -9,10 +9,6 @@ use crate::context::error::Failure;
 /// Offsets by partition.
 pub type Cursor = BTreeMap<i32, i64>;
 
-/// Parses a cursor.
-///
-/// # Errors
-/// If the text is not a cursor.
 pub fn parse(text: &str) -> Result<Cursor, Failure> {
     let entry = |part: &str| {
         let (partition, offset) = part.split_once('-')?;
@@ -23,7 +19,6 @@ pub fn parse(text: &str) -> Result<Cursor, Failure> {
     Ok(entries.ok_or_else(invalid)?.into_iter().collect_btree())
 }
 
-/// Writes a cursor.
 pub fn format(cursor: &Cursor) -> String {
     let entries = cursor.iter().map(|(partition, offset)| format!("{partition}-{offset}"));
     entries.collect::<Vec<_>>().join(".")

@@ -37,9 +37,6 @@ pub struct StoredRecord {
 }
 
 /// Reads the record that the parameters `partition` and `offset` name.
-///
-/// # Errors
-/// If the caller may not read the topic, or the record does not exist.
 pub async fn read_record(
     context: &HttpRequestContext,
     topic: &str,

@@ -22,10 +22,6 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Validates the form of a topic with this many partitions.
-    ///
-    /// # Errors
-    /// If a field is invalid.
     pub fn read(input: &FormInput, partition_count: i32) -> Result<Self, FormError> {
         let partition = input.parse("partition", |text| read_partition(text, partition_count))?;
         let key = read_data(input, "key")?;
@@ -68,7 +64,6 @@ pub fn parse_hex(text: &str) -> Option<Vec<u8>> {
     digits.chunks(2).map(hex_byte).collect()
 }
 
-/// Writes bytes as hexadecimal digits.
 pub fn format_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

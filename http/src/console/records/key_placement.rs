@@ -29,9 +29,6 @@ pub struct KeyPlacement<'a> {
 impl KeyPlacement<'_> {
     /// Returns the partition of the key's newest record, among those that clients hash it to.
     /// `None` if a short search finds none, or the caller may not read.
-    ///
-    /// # Errors
-    /// If the topic does not exist.
     pub async fn newest_partition(&self) -> Result<Option<i32>, Failure> {
         let likely = self.likely();
         if likely.len() == 1 || !self.may_read() {

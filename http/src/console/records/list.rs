@@ -16,7 +16,6 @@ use crate::records::transactions::Uncommitted;
 /// The maximum number of partitions that an alert names.
 const MAX_NAMED: usize = 5;
 
-/// Returns the link to one record.
 pub fn record_path(topic: &str, partition: i32, offset: i64) -> String {
     format!("{}/view?partition={partition}&offset={offset}", records_path(topic))
 }

@@ -19,7 +19,6 @@ use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::records::produce::{RecordContent, TopicProducer};
 
-/// Builds the form.
 pub fn form<'a>(context: &HttpRequestContext, topic: &str, input: &'a FormInput) -> Form<'a> {
     let mut key_formats = vec![("text", "Text"), ("hex", "Hexadecimal")];
     let mut value_formats = vec![
@@ -81,7 +80,6 @@ pub async fn edit(context: HttpRequestContext, topic: PathName, query: FormInput
     Ok(form(&context, &topic, &input).respond(&context, page(&topic)))
 }
 
-/// Produces a record, then shows the newest records.
 pub async fn submit(context: HttpRequestContext, topic: PathName, input: FormInput) -> PageResult {
     Ok(match produce(&context, &topic, &input).await {
         Ok(()) => redirect(&records_path(&topic)),

@@ -12,7 +12,6 @@ use crate::records::search::SearchRange;
 /// A command for more partitions would be too long to read.
 const COMMAND_PARTITIONS: usize = 10;
 
-/// Renders the form, with the error of its input.
 pub fn render(topic: &str, input: &FormInput) -> Markup {
     let starts = [("newest", "Newest"), ("oldest", "Oldest")];
     let main = [
@@ -46,7 +45,6 @@ pub fn render(topic: &str, input: &FormInput) -> Markup {
     }
 }
 
-/// Renders the current search as hidden fields of another form.
 pub fn hidden_fields(input: &FormInput) -> Markup {
     html! {
         @for (name, value) in input.pairs() {

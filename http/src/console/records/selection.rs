@@ -31,7 +31,6 @@ pub const FILTER_PARAMETERS: [&str; 8] =
 /// The query parameters that select the start.
 pub const START_PARAMETERS: [&str; 2] = ["from", "at"];
 
-/// Where reading starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     Newest,
@@ -123,9 +122,6 @@ pub fn query_of(input: &FormInput, names: &[&str]) -> String {
 
 impl Selection {
     /// Validates the search form of a topic with this many partitions.
-    ///
-    /// # Errors
-    /// If a field is invalid.
     pub fn read(input: &FormInput, partition_count: i32) -> Result<Self, FormError> {
         let chosen = input.parse("partition", |text| read_partition(text, partition_count))?;
         let raw = |name: &str| input.raw(name).unwrap_or_default().to_owned();

@@ -78,7 +78,6 @@ pub fn form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> 
         .done("Topic created.")
 }
 
-/// Creates a topic and shows it.
 pub async fn submit(context: HttpRequestContext, input: FormInput) -> PageResult {
     Ok(match create(&context, &input).await {
         Ok(()) => redirect(&topic_path(input.text("name"))),

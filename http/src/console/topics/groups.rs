@@ -36,7 +36,6 @@ struct GroupRow {
     age: TimeLag,
 }
 
-/// Shows the groups.
 pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let deadline = Instant::now() + TIME_LIMIT;

@@ -4,7 +4,6 @@ use maud::Markup;
 
 use crate::console::ui::{Page, Section, path_of, user_link};
 
-/// A page of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicTab {
     Overview,

@@ -10,9 +10,6 @@ use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 
 /// Returns a topic. Unlike a Metadata request, this does not copy its partitions.
-///
-/// # Errors
-/// If the caller may not describe it, or it does not exist.
 pub fn find_topic(context: &HttpRequestContext, name: &str) -> Result<Arc<TopicImage>, Failure> {
     context.check(ApiKey::Metadata, (AclOperation::Describe, AclResource::Topic(name)))?;
     let topic = context.broker.metadata.image().topic(name).cloned();
@@ -20,9 +17,6 @@ pub fn find_topic(context: &HttpRequestContext, name: &str) -> Result<Arc<TopicI
 }
 
 /// Protects the topics that hold the cluster's own state from actions that delete records.
-///
-/// # Errors
-/// If the topic is internal.
 pub fn reject_internal(topic: &TopicImage) -> Result<(), Failure> {
     if !topic.is_internal() {
         return Ok(());

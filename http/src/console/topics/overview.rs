@@ -36,7 +36,6 @@ const MAIN_SETTINGS: [(&str, &str); 6] = [
 const TIER_SETTINGS: [(&str, &str); 2] =
     [("local.retention.ms", "Time on disk"), ("local.retention.bytes", "Size on disk")];
 
-/// Shows a topic.
 pub async fn show(context: HttpRequestContext, name: PathName) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let target = ConfigTarget::Topic(name.clone());

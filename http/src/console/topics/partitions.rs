@@ -28,7 +28,6 @@ struct PartitionRow<'a> {
     local_bytes: Option<u64>,
 }
 
-/// Shows a page of partitions.
 pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let table = Table::new("Partitions", &query, rows(&context, &topic))

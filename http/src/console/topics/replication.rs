@@ -52,7 +52,6 @@ impl Replication {
         }
     }
 
-    /// Renders the state as a badge.
     pub fn badge(self) -> Markup {
         let (tone, label) = self.label();
         badge(tone, label)
@@ -89,7 +88,6 @@ impl TopicReplication {
         }
     }
 
-    /// Renders the state as a badge.
     pub fn badge(self) -> Markup {
         match self.worst.label() {
             (Tone::Good, _) => self.worst.badge(),

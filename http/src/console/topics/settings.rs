@@ -97,7 +97,6 @@ fn value_field(setting: &str, value: &str) -> Field {
     setting_field("value", "Value", setting).value(&editable_value(setting, value)).help(help)
 }
 
-/// Sets or removes an override.
 pub async fn submit(context: HttpRequestContext, topic: PathName, input: FormInput) -> PageResult {
     let Err(error) = change(&context, &topic, &input).await else {
         return Ok(redirect(&settings_path(&topic)));

@@ -16,7 +16,6 @@ use crate::console::ui::{
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 
-/// The records to delete.
 #[derive(Clone, Copy, Debug)]
 struct TrimRequest {
     partition: Option<PartitionIndex>,

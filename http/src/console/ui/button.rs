@@ -2,7 +2,6 @@
 
 use maud::{Markup, html};
 
-/// How prominent a button is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ButtonStyle {
     /// The main action of a page or form.
@@ -25,7 +24,6 @@ impl ButtonStyle {
     }
 }
 
-/// Renders a link that looks like a button.
 pub fn link_button(label: &str, path: &str, style: ButtonStyle) -> Markup {
     html! { a class=(style.class()) href=(path) { (label) } }
 }

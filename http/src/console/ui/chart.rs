@@ -10,7 +10,6 @@ use super::text::escape;
 /// The number of series colours in the style sheet.
 const COLOURS: usize = 8;
 
-/// The unit of a chart's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     Count,
@@ -58,7 +57,6 @@ pub struct Chart {
 }
 
 impl Chart {
-    /// Creates a chart without series.
     pub fn new(title: &str, unit: Unit) -> Self {
         Self { title: title.to_owned(), unit, series: Vec::new() }
     }

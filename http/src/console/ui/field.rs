@@ -44,7 +44,6 @@ impl Field {
         }
     }
 
-    /// Creates a single-line text field.
     pub fn text(name: &str, label: &str) -> Self {
         Self::new(name, label, Control::Input("text"))
     }

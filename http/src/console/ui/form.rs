@@ -102,7 +102,6 @@ impl<'a> Form<'a> {
         self.markup(html! { input type="hidden" name=(name) value=(value); })
     }
 
-    /// Sets the label of the submit button.
     pub fn submit(self, label: &str) -> Self {
         Self { submit: escape(label).into_owned(), ..self }
     }

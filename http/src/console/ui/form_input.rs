@@ -12,9 +12,7 @@ use super::page::PageFailure;
 use crate::context::error::Failure;
 use crate::context::handler::{Argument, ArgumentError, IncomingRequest};
 
-/// The maximum size of a form, in bytes.
 pub const MAX_FORM_BYTES: usize = 2 << 20;
-/// The maximum number of fields in a form.
 const MAX_FIELDS: usize = 20_000;
 
 /// Why a form was rejected. `?` converts a [`Failure`] to an error of the whole form.

@@ -26,12 +26,10 @@ pub fn decimal(value: f64) -> String {
     format!("{value:.digits$}").trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Formats a size in bytes, as the command line does.
 pub fn size(bytes: u64) -> String {
     format_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-/// Formats a throughput.
 pub fn byte_rate(bytes_per_second: f64) -> String {
     format!("{}/s", size(bytes_per_second.round() as u64))
 }

@@ -37,7 +37,6 @@ pub struct Stat {
 }
 
 impl Stat {
-    /// Creates a number with a label above it.
     pub fn new(label: &'static str, value: impl Into<String>) -> Self {
         Self { label, value: value.into(), ..Self::default() }
     }
@@ -76,7 +75,6 @@ pub fn stats(stats: &[Stat]) -> Markup {
     }
 }
 
-/// Renders names with their values.
 pub fn properties(properties: &[(&str, Markup)]) -> Markup {
     html! { dl.properties { @for (name, value) in properties { dt { (name) } dd { (value) } } } }
 }

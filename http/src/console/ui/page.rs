@@ -19,7 +19,6 @@ use crate::context::request_context::HttpRequestContext;
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
                       img-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// The result of a request for a page.
 pub type PageResult = Result<Response, PageFailure>;
 
 /// A page without its content.
@@ -66,7 +65,6 @@ impl Page {
         Self { description: escape(description).into_owned(), ..self }
     }
 
-    /// Adds a badge beside the title.
     pub fn badge(mut self, badge: Markup) -> Self {
         self.badges.push(badge);
         self

@@ -165,7 +165,6 @@ impl<R> Table<R> {
         self.column(label, "number")
     }
 
-    /// Adds a column for buttons.
     pub fn actions(self) -> Self {
         self.column("Actions", "row-actions")
     }

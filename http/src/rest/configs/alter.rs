@@ -65,7 +65,6 @@ pub struct NewValue {
 }
 
 impl Alteration {
-    /// Creates a change that sets a value.
     pub fn set(name: &str, new: NewValue) -> Self {
         Self { name: name.to_owned(), value: new.value, operation: Some(Verb::Set) }
     }
@@ -91,10 +90,6 @@ impl Alteration {
 }
 
 impl HttpRequestContext {
-    /// Applies one change.
-    ///
-    /// # Errors
-    /// As [`HttpRequestContext::alter`].
     pub async fn alter_one(
         &self,
         owner: &ConfigTarget,
@@ -138,9 +133,6 @@ impl HttpRequestContext {
     }
 
     /// Returns the effective settings of a resource.
-    ///
-    /// # Errors
-    /// As [`HttpRequestContext::describe`].
     pub async fn settings(&self, owner: &ConfigTarget) -> Result<Vec<ConfigEntry>, Failure> {
         Ok(self.describe(owner, None).await?.into_iter().map(|config| config.entry).collect())
     }

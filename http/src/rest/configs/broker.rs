@@ -13,7 +13,6 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::List;
 use crate::rest::brokers;
 
-/// Checks that the broker exists.
 async fn broker(call: &HttpRequestContext, id: i32) -> Result<ConfigTarget, Failure> {
     let there = call.cluster().await?.brokers.iter().any(|broker| broker.node_id.0 == id);
     if there { Ok(ConfigTarget::Broker(id)) } else { Err(brokers::broker_not_found(id)) }

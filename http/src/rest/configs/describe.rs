@@ -50,7 +50,6 @@ pub struct Synonym {
     source: &'static str,
 }
 
-/// Returns the name of a source, as used in responses.
 pub fn source_name(source: ConfigSource) -> &'static str {
     match source {
         ConfigSource::Topic => "DYNAMIC_TOPIC_CONFIG",
@@ -64,7 +63,6 @@ pub fn source_name(source: ConfigSource) -> &'static str {
 }
 
 impl Config {
-    /// Builds the resource for a setting.
     pub fn of(
         call: &HttpRequestContext,
         owner: &ConfigTarget,
@@ -104,9 +102,6 @@ impl Config {
 
 impl HttpRequestContext {
     /// Describes the configurations of a resource: all, or one.
-    ///
-    /// # Errors
-    /// If the caller is not authorized, or the broker does not respond.
     pub async fn describe(
         &self,
         owner: &ConfigTarget,
@@ -117,19 +112,16 @@ impl HttpRequestContext {
         described.map_err(|error| self.failure(error, right))
     }
 
-    /// Returns all configurations of a resource.
     pub(super) async fn configs(&self, owner: &ConfigTarget) -> Result<Vec<Config>, Failure> {
         let described = self.describe(owner, None).await?.into_iter();
         Ok(described.map(|it| Config::of(self, owner, it.entry, it.synonyms)).collect())
     }
 
-    /// Returns all configurations of a resource as a list resource.
     pub(super) async fn config_list(&self, owner: &ConfigTarget) -> Result<List<Config>, Failure> {
         let data = self.configs(owner).await?;
         Ok(self.list(owner.list_kind(), &owner.path(), data))
     }
 
-    /// Returns one configuration of a resource.
     pub(super) async fn config(&self, owner: &ConfigTarget, name: &str) -> Result<Config, Failure> {
         // Nodes serve their status under these names, but they are not configurations.
         if StatusKind::from_setting(name).is_some() {
@@ -141,7 +133,6 @@ impl HttpRequestContext {
     }
 }
 
-/// Returns the failure for a configuration that does not exist.
 pub(super) fn config_not_found(owner: &ConfigTarget, name: &str) -> Failure {
     Failure::not_found(format!("there is no configuration {name} of {}", owner.resource()))
 }

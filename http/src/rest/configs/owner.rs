@@ -6,7 +6,6 @@ use milena_protocol::ids::NodeId;
 
 use crate::context::resource::encode_path_segment;
 
-/// A resource that has configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigTarget {
     Topic(String),
@@ -18,7 +17,6 @@ pub enum ConfigTarget {
 }
 
 impl ConfigTarget {
-    /// Returns the resource for admin operations.
     pub fn resource(&self) -> ConfigResource {
         match self {
             Self::Topic(name) => (&Resource::Topic(name.clone())).into(),
@@ -57,7 +55,6 @@ impl ConfigTarget {
         }
     }
 
-    /// The `kind` of one configuration.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Topic(_) => "KafkaTopicConfig",
@@ -67,7 +64,6 @@ impl ConfigTarget {
         }
     }
 
-    /// The `kind` of a list of configurations.
     pub fn list_kind(&self) -> &'static str {
         match self {
             Self::Topic(_) => "KafkaTopicConfigList",

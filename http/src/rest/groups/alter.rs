@@ -85,18 +85,13 @@ impl OffsetAlteration {
 /// The type of group to create if the group does not exist yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewGroup {
-    /// A consumer group.
     Consumer,
-    /// A share group.
     Share,
 }
 
 impl HttpRequestContext {
     /// Resets the offsets of a consumer group or share group in a topic, or only computes them. A
     /// group that does not exist is created with the type `new`.
-    ///
-    /// # Errors
-    /// If the offsets cannot be reset.
     pub async fn reset_offsets(
         &self,
         id: &str,

@@ -16,16 +16,11 @@ use crate::context::request_context::HttpRequestContext;
 /// page must not report the node that serves it as unresponsive.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maps each assigned partition to its member.
 pub fn readers(group: &DescribedGroup) -> BTreeMap<&TopicPartition, &GroupMember> {
     let members = group.members.iter();
     members.flat_map(|member| member.assigned.iter().map(move |it| (it, member))).collect_btree()
 }
 
-/// Looks up a member by id.
-///
-/// # Errors
-/// 404 if there is no such member.
 pub fn member<'a>(group: &'a DescribedGroup, id: &str) -> Result<&'a GroupMember, Failure> {
     let missing = || Failure::not_found(format!("group {} has no consumer {id}", group.group));
     group.members.iter().find(|member| member.member_id == id).ok_or_else(missing)
@@ -65,10 +60,6 @@ impl HttpRequestContext {
         found.ok_or_else(|| Failure::not_found(format!("there is no consumer group {id}")))
     }
 
-    /// Describes a share group.
-    ///
-    /// # Errors
-    /// As [`HttpRequestContext::group`].
     pub async fn share_group(&self, id: &str) -> Result<DescribedGroup, Failure> {
         let found = self.find_group(id).await?.map(|found| found.group);
         let found = found.filter(|group| group.kind == SHARE);
@@ -77,9 +68,6 @@ impl HttpRequestContext {
 
     /// Lists the groups that read topics and that the caller may describe. Coordinators that do not
     /// respond within `limit` are reported as missing; −1 stands for groups without a coordinator.
-    ///
-    /// # Errors
-    /// If a response cannot be decoded.
     pub async fn list_all_groups(&self, limit: Duration) -> Result<GroupListing, Failure> {
         let (own, own_limit) = (self.broker.node_id, limit.max(LOCAL_TIMEOUT));
         let with_limit = |node| (node, if node == own { own_limit } else { limit });

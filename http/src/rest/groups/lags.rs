@@ -153,9 +153,6 @@ impl ConsumerLag {
 impl HttpRequestContext {
     /// Returns a group's lag in each partition that has an offset and still exists, or `only` in
     /// one. The largest lag comes first.
-    ///
-    /// # Errors
-    /// If the coordinator does not respond, or a leader that a consumer group's lag depends on.
     pub async fn lags(
         &self,
         group: &DescribedGroup,
@@ -168,9 +165,6 @@ impl HttpRequestContext {
     }
 
     /// Returns a group's offsets, without their lag.
-    ///
-    /// # Errors
-    /// If the coordinator does not respond, or the caller may not describe the group.
     pub async fn committed(&self, group: &DescribedGroup) -> Result<Vec<PartitionLag>, Failure> {
         let permission = (AclOperation::Describe, AclResource::Group(&group.group));
         lag::committed(&self.admin(), group).await.map_err(|it| self.failure(it, permission))
@@ -179,9 +173,6 @@ impl HttpRequestContext {
     /// Like [`lags`](Self::lags) for the offsets of a group of this kind, but soon stops fetching
     /// ages from other brokers. Those of the largest lags come first. Ranges that are already
     /// known are not requested again.
-    ///
-    /// # Errors
-    /// As [`lags`](Self::lags).
     pub async fn lags_for_page(
         &self,
         committed: Vec<PartitionLag>,
