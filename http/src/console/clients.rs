@@ -10,8 +10,7 @@ use milena_protocol::ids::NodeId;
 use super::cluster::header::{node_link, unresponsive_alert};
 use super::ui::format::{NONE, count, millis, number, percent};
 use super::ui::{
-    Page, PageResult, Section, Table, TableQuery, empty_state, long_text, path_of, section,
-    user_link, user_text,
+    Page, PageResult, Section, Table, TableQuery, long_text, path_of, section, user_link, user_text,
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
@@ -127,7 +126,7 @@ fn clients(query: &TableQuery, clients: Vec<ClientSummary>) -> Markup {
         .optional()
         .text("Slowest broker")
         .optional()
-        .empty(empty_state("No clients are connected", hint, &html! {}))
+        .empty("No clients are connected", hint)
         .render(|client| {
             let metrics = &client.figures;
             vec![

@@ -22,7 +22,7 @@ use super::topics::header::{TopicTab, topic_page, topic_path};
 use super::ui::format::{count, number};
 use super::ui::{
     ButtonStyle, Field, Form, FormInput, Page, PageResult, Table, TableQuery, Tone, alert, command,
-    empty_state, link_button, long_text, user_link,
+    link_button, long_text, user_link,
 };
 use crate::context::error::Failure;
 use crate::context::request_context::{HttpRequestContext, run_to_completion};
@@ -168,7 +168,7 @@ fn table(name: &str, letters: &[DeadLetter]) -> Markup {
         .wide("Value")
         .wide("Reason")
         .actions()
-        .empty(empty_state("No pending dead letters", hint, &html! {}))
+        .empty("No pending dead letters", hint)
         .render(|letter| {
             let (record, origin) = (&letter.record, &letter.origin);
             let link = record_path(name, record.partition.0, record.offset.0);

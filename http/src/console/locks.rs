@@ -16,8 +16,7 @@ use tokio::time::timeout;
 
 use super::ui::format::{NONE, count, millis, number};
 use super::ui::{
-    Page, PageFailure, PageResult, Section, Table, TableQuery, Tone, alert, empty_state, long_text,
-    user_text,
+    Page, PageFailure, PageResult, Section, Table, TableQuery, Tone, alert, long_text, user_text,
 };
 use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
@@ -113,7 +112,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         .optional()
         .number("Waiting")
         .sort("waiting", |row| row.waiting.into())
-        .empty(empty_state("No locks are held", hint, &html! {}))
+        .empty("No locks are held", hint)
         .render(|LockRow { path, holder, waiting }| {
             let age_ms = (now.0 - holder.znode.created_ms).max(0);
             vec![
@@ -142,7 +141,7 @@ pub async fn show_sessions(context: HttpRequestContext, query: TableQuery) -> Pa
         .optional()
         .wide("Ephemeral znodes")
         .sort("znodes", |session| session.ephemeral_nodes.len().into())
-        .empty(empty_state("No sessions", hint, &html! {}))
+        .empty("No sessions", hint)
         .render(|session| {
             let znodes = &session.ephemeral_nodes;
             vec![

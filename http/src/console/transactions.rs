@@ -16,7 +16,7 @@ use super::cluster::header::{node_link, unresponsive_alert};
 use super::ui::format::{NONE, count, millis, number};
 use super::ui::{
     ButtonStyle, Form, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, alert, badge,
-    command, empty_state, long_text, redirect,
+    command, long_text, redirect,
 };
 use crate::context::error::{Failure, is_unconfirmed};
 use crate::context::permissions::DESCRIBE_CLUSTER;
@@ -118,7 +118,7 @@ fn table(
         .text("Coordinator")
         .optional()
         .actions()
-        .empty(empty_state("No transactional producers", hint, &html! {}))
+        .empty("No transactional producers", hint)
         .render(|&TransactionRow { transaction, open_ms }| {
             let topics = transaction.partitions.iter().map(|(topic, _)| AclResource::Topic(topic));
             let id = &transaction.transactional_id;

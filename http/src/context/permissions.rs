@@ -50,7 +50,12 @@ impl HttpRequestContext {
 
     /// Returns whether a list may show a resource to the caller.
     pub fn may_see(&self, resource: AclResource<'_>) -> bool {
-        self.broker.security.authorizer.sees(self.requester(), AclOperation::Describe, resource)
+        self.may(AclOperation::Describe, resource)
+    }
+
+    /// Unlike [`Self::check`], records no denial in the audit log.
+    pub fn may(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
+        self.broker.security.authorizer.sees(self.requester(), operation, resource)
     }
 
     /// What the caller may see of the data that this node collects.

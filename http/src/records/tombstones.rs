@@ -49,8 +49,7 @@ impl TombstoneKeys {
         if self.holders.is_empty() {
             return;
         }
-        let (authorizer, requester) = (&context.broker.security.authorizer, context.requester());
-        if !authorizer.sees(requester, AclOperation::Read, AclResource::Topic(topic)) {
+        if !context.may(AclOperation::Read, AclResource::Topic(topic)) {
             self.problem = Some("finding the key needs READ on the topic");
             return;
         }

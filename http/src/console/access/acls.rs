@@ -25,7 +25,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
                         to use ACLs.";
             return Ok(page(ACLS)
                 .command("milena config explain authorizer.class.name")
-                .render(&context, &empty_state("No authorizer is configured", hint, &html! {})));
+                .render(&context, &empty_state("No authorizer is configured", hint)));
         }
         Err(error) => return Err(context.failure(error, DESCRIBE_CLUSTER).into()),
     };
@@ -66,7 +66,7 @@ fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -
         .sort("resource", |acl| acl.resource_name.as_str().into())
         .text("Host")
         .actions()
-        .empty(empty_state("No ACLs", hint, &html! {}))
+        .empty("No ACLs", hint)
         .render(|acl| {
             let is_prefixed = acl.pattern == AclPatternType::Prefixed;
             vec![

@@ -38,7 +38,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     let mut input = FormInput::from(values.to_vec());
     let mut page = page(EXPLAIN);
     let hint = "Enter the user and the resource from the client's authorization error.";
-    let mut result = empty_state("Check a user's permissions", hint, &html! {});
+    let mut result = empty_state("Check a user's permissions", hint);
     if !input.text("user").is_empty() {
         match read(&input) {
             Ok(question) => {

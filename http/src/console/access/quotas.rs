@@ -9,7 +9,7 @@ use super::header::{QUOTAS, form_id, page};
 use crate::console::ui::format::byte_rate;
 use crate::console::ui::{
     ButtonStyle, Field, Form, FormError, FormInput, PageResult, Table, TableQuery, command,
-    empty_state, redirect, user_text,
+    redirect, user_text,
 };
 use crate::context::error::Failure;
 use crate::context::permissions::Permission;
@@ -60,7 +60,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         .number("Value per broker")
         .sort("value", |row| row.value.into())
         .actions()
-        .empty(empty_state("No quotas", hint, &html! {}))
+        .empty("No quotas", hint)
         .render(|row| {
             let is_in_bytes = row.limit.ends_with("_byte_rate");
             let value = if is_in_bytes { byte_rate(row.value) } else { row.value.to_string() };

@@ -5,8 +5,8 @@ use milena_admin::users;
 
 use super::header::{USERS, form_id, page};
 use crate::console::ui::{
-    ButtonStyle, Field, Form, FormError, FormInput, PageResult, Table, TableQuery, empty_state,
-    redirect, user_text,
+    ButtonStyle, Field, Form, FormError, FormInput, PageResult, Table, TableQuery, redirect,
+    user_text,
 };
 use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
@@ -23,7 +23,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         .sort("name", |user| user.0.as_str().into())
         .text("Mechanisms")
         .actions()
-        .empty(empty_state("No SCRAM users", hint, &html! {}))
+        .empty("No SCRAM users", hint)
         .render(|(name, credentials)| {
             let mechanisms: Vec<&str> =
                 credentials.iter().map(|it| it.mechanism.as_str()).collect();

@@ -14,7 +14,7 @@ use crate::console::topics::header::{partition_link, topic_path};
 use crate::console::ui::format::{NONE, byte_rate, count, number, size};
 use crate::console::ui::{
     ButtonStyle, Form, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, badge,
-    empty_state, redirect, section, stats, user_link, user_text,
+    redirect, section, stats, user_link, user_text,
 };
 use crate::context::error::Failure;
 use crate::context::permissions::ALTER_CLUSTER;
@@ -190,7 +190,7 @@ fn moves(query: &TableQuery, report: &BalanceReport) -> Markup {
         .text("Replicas afterwards")
         .number("To copy")
         .text("Reason")
-        .empty(empty_state("Nothing to move", "", &html! {}))
+        .empty("Nothing to move", "")
         .render(|step| {
             vec![
                 partition_link(&step.topic_name, step.partition_id),

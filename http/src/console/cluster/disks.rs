@@ -8,8 +8,7 @@ use milena_protocol::ids::NodeId;
 use super::header::{DISKS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
 use crate::console::ui::format::{NONE, count, number, size};
 use crate::console::ui::{
-    PageResult, Stat, Table, TableQuery, Tone, badge, empty_state, progress, stats, usage,
-    user_text,
+    PageResult, Stat, Table, TableQuery, Tone, badge, progress, stats, usage, user_text,
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
@@ -65,7 +64,7 @@ pub fn disk_table(query: &TableQuery, reports: &BrokerSurvey, only: Option<NodeI
         .wide("Usage")
         .sort("usage", |(_, directory)| used_fraction(directory).unwrap_or(-1.0).into())
         .wide("Incoming from other disks")
-        .empty(empty_state("No disks reported", "", &html! {}))
+        .empty("No disks reported", "")
         .render(|(node, directory)| {
             let state = if directory.is_offline {
                 badge(Tone::Danger, "Offline")

@@ -74,7 +74,7 @@ pub async fn preview(context: HttpRequestContext, node: NodeId, query: TableQuer
                 }
             })),
             Ok(()) if steps.is_empty() => div.card {
-                (empty_state("This node has no replicas", "There is nothing to drain.", &html! {}))
+                (empty_state("This node has no replicas", "There is nothing to drain."))
             },
             Ok(()) => {
                 @if !plan.shrinking.is_empty() {

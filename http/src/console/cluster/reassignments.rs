@@ -14,8 +14,7 @@ use super::submissions::Submissions;
 use crate::console::topics::header::partition_link;
 use crate::console::ui::format::{NONE, byte_rate, number, percent, size};
 use crate::console::ui::{
-    ButtonStyle, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, empty_state,
-    progress, stats,
+    ButtonStyle, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, progress, stats,
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
@@ -131,7 +130,7 @@ fn table(
         .number("Speed")
         .number("Time left")
         .actions()
-        .empty(empty_state("No reassignments in progress", hint, &html! {}))
+        .empty("No reassignments in progress", hint)
         .render(|row| {
             let moved = &row.moved;
             let cancel = cancel_form(context, Some((&moved.topic, moved.partition)), &input);

@@ -11,9 +11,7 @@ use milena_protocol::ids::NodeId;
 use super::header::{REPAIRS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
 use crate::console::topics::header::partition_link;
 use crate::console::ui::format::{number, size};
-use crate::console::ui::{
-    PageResult, Table, TableQuery, Tone, badge, empty_state, progress, section, sentence,
-};
+use crate::console::ui::{PageResult, Table, TableQuery, Tone, badge, progress, section, sentence};
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
@@ -77,7 +75,7 @@ fn catch_up_table(
         .text("State")
         .number("Out of sync")
         .wide("Replicas in sync")
-        .empty(empty_state("No replica is out of sync", hint, &html! {}))
+        .empty("No replica is out of sync", hint)
         .render(|(node, CatchUp { in_sync, replicas })| {
             vec![
                 node_link(*node),
@@ -112,7 +110,7 @@ fn damage_table(
         .number("Offsets to repair")
         .sort("offsets", |(_, range)| (range.end_offset - range.start_offset).into())
         .wide("State")
-        .empty(empty_state("No damage found", hint, &html! {}))
+        .empty("No damage found", hint)
         .render(|(node, range)| {
             let state = match (range.has_no_copy, range.unavailable_replicas.is_empty()) {
                 (true, true) => badge(Tone::Danger, "No intact replica"),

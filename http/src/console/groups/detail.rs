@@ -13,8 +13,7 @@ use crate::console::fields::PathName;
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
     ButtonStyle, Chart, FormInput, PageResult, Section, Stat, Table, TableQuery, Tone, Unit, alert,
-    badge, command, empty_state, long_text, path_of, section, sentence, stats, user_link,
-    user_text,
+    badge, command, long_text, path_of, section, sentence, stats, user_link, user_text,
 };
 use crate::context::request_context::HttpRequestContext;
 
@@ -85,7 +84,7 @@ fn partitions(
         .sort("time", |row| row.seconds().unwrap_or(-1.0).into())
         .text("Consumer")
         .actions()
-        .empty(empty_state("No committed offsets", hint, &html! {}))
+        .empty("No committed offsets", hint)
         .render(|row| {
             let (topic, index) = (row.partition.0.as_str(), row.partition.1.to_string());
             // Several members of a share group may consume a partition.
@@ -118,7 +117,7 @@ fn members(query: &TableQuery, members: &[GroupMember]) -> Markup {
         .wide("Member id")
         .text("Host")
         .number("Partitions")
-        .empty(empty_state("No members", "No consumer is connected to this group.", &html! {}))
+        .empty("No members", "No consumer is connected to this group.")
         .render(|member| {
             vec![
                 long_text(&member.client_id),

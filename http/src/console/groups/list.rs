@@ -15,9 +15,7 @@ use super::header::{group_path, state_badge};
 use super::offsets::GroupOffsets;
 use super::progress::{TimeLag, format_offset};
 use crate::console::ui::format::{NONE, count, number};
-use crate::console::ui::{
-    Page, PageResult, Section, Table, TableQuery, Tone, alert, empty_state, user_link,
-};
+use crate::console::ui::{Page, PageResult, Section, Table, TableQuery, Tone, alert, user_link};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
 
@@ -140,7 +138,7 @@ fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Table<GroupRow> {
         .sort("lag", |(totals, _)| totals.and_then(|it| it.lag).unwrap_or(-1).into())
         .number("Time lag")
         .sort("time", |(totals, _)| totals.map_or(-1.0, |it| it.age.seconds()).into())
-        .empty(empty_state("No groups", hint, &html! {}))
+        .empty("No groups", hint)
 }
 
 fn cells(listed: &ListedGroup, totals: Option<&GroupTotals>) -> Vec<Markup> {

@@ -2,7 +2,7 @@
 
 pub mod delete;
 pub mod detail;
-mod header;
+pub mod header;
 pub mod list;
 pub mod offsets;
 pub mod progress;

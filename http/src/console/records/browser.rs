@@ -213,5 +213,5 @@ fn nothing_found(selection: &Selection, found: &SearchResult) -> Markup {
     } else {
         ("No records here", "Produce a record, or start the live tail to wait for one.")
     };
-    empty_state(title, hint, &html! {})
+    empty_state(title, hint)
 }

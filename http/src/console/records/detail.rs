@@ -92,9 +92,7 @@ fn render(context: &HttpRequestContext, topic: &str, id: Uuid, record: &ShownRec
     let path = format!("{}&topic_id={id}", record_path(topic, partition, offset));
     let resend = format!("{records}/new?partition={partition}&offset={offset}&topic_id={id}");
     let following = format!("{records}?partition={partition}&at={offset}");
-    let authorizer = &context.broker.security.authorizer;
-    let may_write =
-        authorizer.sees(context.requester(), AclOperation::Write, AclResource::Topic(topic));
+    let may_write = context.may(AclOperation::Write, AclResource::Topic(topic));
     html! {
         div #record .record-detail {
             div.actions {

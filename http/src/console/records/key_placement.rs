@@ -111,8 +111,6 @@ impl KeyPlacement<'_> {
     }
 
     fn may_read(&self) -> bool {
-        let (authorizer, requester) =
-            (&self.context.broker.security.authorizer, self.context.requester());
-        authorizer.sees(requester, AclOperation::Read, AclResource::Topic(self.topic))
+        self.context.may(AclOperation::Read, AclResource::Topic(self.topic))
     }
 }

@@ -20,9 +20,7 @@ pub fn form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> 
     let image = context.broker.metadata.image_owned();
     let resolver = context.broker.resolver(&image);
     // Defaults come from the broker's configuration, which not every user may read.
-    let (caller, operation) = (context.requester(), AclOperation::DescribeConfigs);
-    let may_read_defaults =
-        context.broker.security.authorizer.sees(caller, operation, AclResource::Cluster);
+    let may_read_defaults = context.may(AclOperation::DescribeConfigs, AclResource::Cluster);
     let default = |setting: &str| {
         let declaration = configs::topic(setting).filter(|_| may_read_defaults);
         let value = declaration

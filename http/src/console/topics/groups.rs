@@ -13,12 +13,11 @@ use super::actions::page_with_actions;
 use super::header::TopicTab;
 use super::lookup::find_topic;
 use crate::console::fields::PathName;
+use crate::console::groups::header::{group_path, state_badge};
 use crate::console::groups::offsets::GroupOffsets;
 use crate::console::groups::progress::TimeLag;
 use crate::console::ui::format::{NONE, count, number};
-use crate::console::ui::{
-    PageResult, Section, Table, TableQuery, Tone, alert, badge, empty_state, path_of, user_link,
-};
+use crate::console::ui::{PageResult, Table, TableQuery, Tone, alert, user_link};
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
@@ -106,18 +105,13 @@ fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Markup {
         .sort("lag", |row| row.lag.unwrap_or(-1).into())
         .number("Time lag")
         .sort("time", |row| row.age.seconds().into())
-        .empty(empty_state("No group consumes this topic", hint, &html! {}))
+        .empty("No group consumes this topic", hint)
         .render(|row| {
             let group = &row.group;
-            let tone = match group.state.as_str() {
-                "Stable" => Tone::Good,
-                "Empty" | "Dead" => Tone::Neutral,
-                _ => Tone::Warning,
-            };
             vec![
-                user_link(&path_of(Section::Groups.path(), &group.group), &group.group),
+                user_link(&group_path(&group.group), &group.group),
                 html! { (group.kind) },
-                badge(tone, &group.state),
+                state_badge(&group.state),
                 html! { (number(row.members)) },
                 html! { (row.lag.map_or_else(|| NONE.to_owned(), number)) },
                 html! { (row.age.format()) },

@@ -11,8 +11,8 @@ use super::replication::{TopicReplication, replication_factor};
 use crate::console::cluster::header::unresponsive_alert;
 use crate::console::ui::format::{NONE, byte_rate, count, decimal, number, size};
 use crate::console::ui::{
-    ButtonStyle, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, badge, empty_state,
-    link_button, user_link,
+    ButtonStyle, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, badge, link_button,
+    user_link,
 };
 use crate::context::request_context::HttpRequestContext;
 use crate::context::sorting::sort_by;
@@ -87,7 +87,7 @@ fn table(query: &TableQuery, rows: Vec<TopicRow<'_>>) -> Markup {
         .sort("read", |row| row.rate.bytes_out.into())
         .actions()
         .optional()
-        .empty(empty_state("No topics yet", hint, &html! {}))
+        .empty("No topics yet", hint)
         .render(|row| {
             let path = topic_path(row.topic.name());
             vec![

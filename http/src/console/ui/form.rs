@@ -136,7 +136,7 @@ impl<'a> Form<'a> {
         context: &HttpRequestContext,
         (operation, resource): (AclOperation, AclResource<'_>),
     ) -> Self {
-        if !context.broker.security.authorizer.sees(context.requester(), operation, resource) {
+        if !context.may(operation, resource) {
             let kind = match resource {
                 AclResource::Cluster => "the cluster",
                 AclResource::Topic(_) => "this topic",

@@ -79,14 +79,12 @@ pub fn properties(properties: &[(&str, Markup)]) -> Markup {
     html! { dl.properties { @for (name, value) in properties { dt { (name) } dd { (value) } } } }
 }
 
-/// Renders the placeholder for an empty list: what is missing, how it gets there, and optionally a
-/// button. `hint` may contain code in backticks.
-pub fn empty_state(title: &str, hint: &str, action: &Markup) -> Markup {
+/// Says what is missing from a list, and how it gets there. `hint` may contain code in backticks.
+pub fn empty_state(title: &str, hint: &str) -> Markup {
     html! {
         div.empty {
             p.title { (escape(title)) }
             @if !hint.is_empty() { p { (prose(hint)) } }
-            (action)
         }
     }
 }

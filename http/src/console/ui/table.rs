@@ -75,7 +75,7 @@ impl Column {
 ///     .search("Filter by name", |row| vec![&row.name])
 ///     .text("Name").sort("name", |row| row.name.as_str().into())
 ///     .number("Size").sort("size", |row| row.bytes.into())
-///     .empty(empty_state("No topics", "", &html! {}))
+///     .empty("No topics", "")
 ///     .render(|row| vec![user_link(&row.path, &row.name), html! { (size(row.bytes)) }])
 /// ```
 #[derive(Debug)]
@@ -192,8 +192,8 @@ impl<R> Table<R> {
     }
 
     /// Sets what to show if there are no rows at all.
-    pub fn empty(mut self, empty: Markup) -> Self {
-        self.view.empty = Some(empty);
+    pub fn empty(mut self, title: &str, hint: &str) -> Self {
+        self.view.empty = Some(empty_state(title, hint));
         self
     }
 
@@ -267,11 +267,11 @@ impl TableView {
                     }
                     @if self.last_page() > 0 { (self.pager()) }
                 } @else if total > 0 {
-                    (empty_state("No matches", "Change or clear the filter.", &html! {}))
+                    (empty_state("No matches", "Change or clear the filter."))
                 } @else if let Some(empty) = &self.empty {
                     (empty)
                 } @else {
-                    (empty_state("Nothing to show", "", &html! {}))
+                    (empty_state("Nothing to show", ""))
                 }
             }
         }

@@ -121,9 +121,7 @@ impl HttpRequestContext {
         let right = (AclOperation::AlterConfigs, owner.acl_resource());
         if *owner == ConfigTarget::AllBrokers && !deleting_changes(&[], &changes).is_empty() {
             // A denial would be audited. Without the current values, each limit counts as lower.
-            let (authorizer, operation) =
-                (&self.broker.security.authorizer, AclOperation::DescribeConfigs);
-            if authorizer.sees(self.requester(), operation, owner.acl_resource()) {
+            if self.may(AclOperation::DescribeConfigs, owner.acl_resource()) {
                 current = self.settings(owner).await.unwrap_or_default();
             }
         }

@@ -24,8 +24,7 @@ fn topic(name: &str) -> ConfigTarget {
     operation_id = "listTopicConfigs", tag = "Configs", params(TopicPath),
     responses((status = 200, description = "Effective values.", body = List<Config>), Failure))]
 pub async fn list(at: ClusterRequest<TopicPath>) -> Result<Json<List<Config>>, Failure> {
-    let owner = topic(&at.path.topic_name);
-    Ok(Json(at.config_list(&owner).await?))
+    Ok(Json(at.config_list(&topic(&at.path.topic_name)).await?))
 }
 
 /// Changes configurations of a topic: all of them or none.
@@ -39,8 +38,7 @@ pub async fn alter(
     at: ClusterRequest<TopicPath>,
     JsonBody(changes): JsonBody<Alterations>,
 ) -> Result<Altered, Failure> {
-    let owner = topic(&at.path.topic_name);
-    at.alter(&owner, changes).await
+    at.alter(&topic(&at.path.topic_name), changes).await
 }
 
 /// Describes a configuration of a topic.
@@ -48,8 +46,7 @@ pub async fn alter(
     operation_id = "getTopicConfig", tag = "Configs", params(TopicConfigPath),
     responses((status = 200, description = "The effective value.", body = Config), Failure))]
 pub async fn one(at: ClusterRequest<TopicConfigPath>) -> Result<Json<Config>, Failure> {
-    let owner = topic(&at.path.topic_name);
-    Ok(Json(at.config(&owner, &at.path.name).await?))
+    Ok(Json(at.config(&topic(&at.path.topic_name), &at.path.name).await?))
 }
 
 /// Sets a configuration of a topic.
@@ -63,8 +60,7 @@ pub async fn set(
     at: ClusterRequest<TopicConfigPath>,
     JsonBody(new): JsonBody<NewValue>,
 ) -> Result<Altered, Failure> {
-    let owner = topic(&at.path.topic_name);
-    at.alter_one(&owner, Alteration::set(&at.path.name, new)).await
+    at.alter_one(&topic(&at.path.topic_name), Alteration::set(&at.path.name, new)).await
 }
 
 /// Resets a configuration of a topic to its default.
@@ -74,8 +70,7 @@ pub async fn set(
         description = "Names a change that can delete records, or an implausible value."))),
         Failure))]
 pub async fn reset(at: ClusterRequest<TopicConfigPath>) -> Result<Altered, Failure> {
-    let owner = topic(&at.path.topic_name);
-    at.alter_one(&owner, Alteration::delete(&at.path.name)).await
+    at.alter_one(&topic(&at.path.topic_name), Alteration::delete(&at.path.name)).await
 }
 
 /// Lists the configurations of all topics.

@@ -243,11 +243,7 @@ impl HttpRequestContext {
     }
 
     fn may_read(&self, topic: &str) -> bool {
-        self.broker.security.authorizer.sees(
-            self.requester(),
-            AclOperation::Read,
-            AclResource::Topic(topic),
-        )
+        self.may(AclOperation::Read, AclResource::Topic(topic))
     }
 }
 
