@@ -76,7 +76,6 @@ pub async fn gather<T, F: Future<Output = Result<T, ClientError>>>(
     Ok(parts)
 }
 
-/// Formats the error of a single broker, for when the others respond.
 pub fn format_broker_error(error: &ClientError) -> String {
     let ClientError::Unreachable { tried } = error else { return error.to_string() };
     let each = tried.iter().map(|(address, why)| format!("{address} cannot be reached: {why}"));

@@ -7,7 +7,6 @@ pub enum OperationError {
     /// A broker did not respond, or rejected a request.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// What the operation applies to does not exist.
     #[error("{0}")]
     NotFound(String),
     /// The arguments are invalid, or not valid in the current state. Nothing was changed.

@@ -218,7 +218,6 @@ fn big_decimal(bytes: &[u8]) -> Result<String, DecodeFailure> {
     decimal::text(unscaled, parts.zigzag()?)
 }
 
-/// Reads length-prefixed bytes.
 fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], DecodeFailure> {
     let length = input.zigzag()?;
     input.take(u64::try_from(length).map_err(|_| "a length is negative")?)

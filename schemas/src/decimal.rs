@@ -88,7 +88,6 @@ impl Decimal {
         is_valid.then(|| Self { is_negative, digits: digits.trim_start_matches('0').into(), scale })
     }
 
-    /// Returns the number of digits of the unscaled integer.
     pub fn precision(&self) -> u64 {
         self.digits.len().max(1) as u64
     }

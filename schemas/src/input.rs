@@ -39,13 +39,11 @@ impl<'a> Input<'a> {
         Err("a number has more than ten bytes".into())
     }
 
-    /// Reads a zigzag-encoded signed varint.
     pub fn zigzag(&mut self) -> Result<i64, DecodeFailure> {
         self.varint().map(unzigzag)
     }
 }
 
-/// Decodes a zigzag-encoded integer.
 pub fn unzigzag(value: u64) -> i64 {
     (value >> 1).cast_signed() ^ -((value & 1).cast_signed())
 }

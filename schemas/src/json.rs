@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use crate::decode_failure::DecodeFailure;
 
-/// The maximum nesting depth of records, arrays and maps.
 const MAX_DEPTH: usize = 64;
 /// How many bytes a conversion may copy, index or reread for each byte of its size limit.
 const WORK_FACTOR: usize = 16;
@@ -22,7 +21,6 @@ pub struct JsonWriter {
 }
 
 impl JsonWriter {
-    /// Creates an empty document of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self { text: Vec::new(), limit, depth: 0, work: 0 }
     }

@@ -12,7 +12,6 @@ use serde_json::value::RawValue;
 
 use crate::decode_failure::DecodeFailure;
 
-/// The maximum nesting depth of objects and arrays.
 const MAX_DEPTH: usize = 64;
 /// The maximum number of values in a document.
 const MAX_VALUES: usize = 200_000;
@@ -31,7 +30,6 @@ pub enum Json<'a> {
     Object(Vec<(String, Json<'a>)>),
 }
 
-/// Returns the error for a value of another type or range.
 pub fn expected(what: &str) -> DecodeFailure {
     format!("expected {what}").into()
 }

@@ -36,7 +36,6 @@ pub struct SchemaVersion {
     pub kind: SchemaType,
 }
 
-/// The result of looking for a schema. Clones share the schema.
 #[derive(Clone, Debug)]
 pub enum Lookup {
     Found(FoundSchema),

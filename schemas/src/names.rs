@@ -6,7 +6,6 @@ use crate::decode_failure::DecodeFailure;
 /// name.
 const MAX_NAME_BYTES: usize = 512;
 
-/// Fails if a name of this many bytes is too long.
 pub fn check_length(bytes: usize) -> Result<(), DecodeFailure> {
     if bytes > MAX_NAME_BYTES {
         return Err(format!("a name in the schema has more than {MAX_NAME_BYTES} bytes").into());

@@ -14,7 +14,6 @@ use crate::input::Input;
 pub const KEY_HEADER: &str = "__key_schema_id";
 pub const VALUE_HEADER: &str = "__value_schema_id";
 
-/// The maximum number of indexes in the path of a message.
 const MAX_INDEXES: i64 = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -16,12 +16,10 @@ pub enum SchemaType {
     Protobuf,
     /// JSON Schema.
     Json,
-    /// A language that is not supported here.
     Other,
 }
 
 impl SchemaType {
-    /// Parses a registry's name for a schema type.
     pub fn from_name(name: &str) -> Self {
         match name {
             "AVRO" => Self::Avro,

@@ -84,7 +84,6 @@ pub fn operations_of(resource_type: AclResourceType) -> impl Iterator<Item = Acl
     AclOperation::ALL.iter().copied().filter(move |operation| bits & 1 << operation.code() != 0)
 }
 
-/// Checks that a resource type supports these operations.
 pub fn check_operations(
     resource_type: AclResourceType,
     operations: &[AclOperation],

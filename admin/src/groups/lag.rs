@@ -74,7 +74,6 @@ impl PartitionLag {
         self.age.is_none() && self.offsets().is_some_and(|lag| lag <= MAX_MARKER_LAG)
     }
 
-    /// Returns the age of the oldest unread record in seconds.
     pub fn seconds(&self) -> Option<f64> {
         self.age.map(|age| age.as_secs_f64())
     }

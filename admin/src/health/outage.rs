@@ -21,9 +21,7 @@ use crate::format::counts::counted;
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a leader of the metadata quorum; longer than an election takes.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay between checks within that time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// Time limit for a connection during the diagnosis.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An error that may come from a request to the cluster.

@@ -37,7 +37,6 @@ impl PartitionHealth {
         self.replicas.saturating_sub(self.adding)
     }
 
-    /// Whether fewer replicas are in sync than should be.
     pub fn is_under_replicated(&self) -> bool {
         self.in_sync < self.expected_in_sync()
     }

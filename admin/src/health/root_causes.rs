@@ -23,7 +23,6 @@ use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
 use crate::format::node_ids::join_ids;
 
-/// The maximum number of partitions that a consequence names.
 const MAX_EXAMPLES: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,6 @@ use super::survey::BrokerSurvey;
 use crate::format::counts::counted;
 use crate::format::node_ids::join_ids;
 
-/// The most partitions that a sentence names.
 const MAX_EXAMPLES: usize = 5;
 
 /// Whether a node can stop now. It reserves nothing, so stop one node at a time.

@@ -24,15 +24,12 @@ use crate::health::outage::{ControllerOutage, await_controller};
 
 /// The maximum number of reassignments per request.
 const MOVES_AT_ONCE: usize = 500;
-/// The delay between checks of the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of checks without a move in progress after which the moves are started again.
 const MAX_IDLE_POLLS: usize = 20;
 
-/// Why a reassignment did not complete.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrationError {
-    /// A broker does not answer, or refuses.
     #[error(transparent)]
     Client(#[from] ClientError),
     /// It is not possible in the current state. The text gives the reason and the fix.
@@ -52,7 +49,6 @@ impl From<ControllerOutage> for MigrationError {
 pub trait MigrationObserver {
     fn notify(&mut self, line: &str);
 
-    /// Receives a warning that the operator must not miss.
     fn warn(&mut self, line: &str);
 
     /// Periodically reports the moves in progress in more detail. `line` is the last reported line.

@@ -36,7 +36,6 @@ pub struct PlannedRound {
     pub copy_rate: u64,
 }
 
-/// Describes this broker's disks and replicas.
 pub fn own_load(balancer: &Balancer) -> BrokerLoad {
     let mut load = BrokerLoad::default();
     for usage in balancer.replicas.directories().iter().map(|directory| directory.usage()) {

@@ -13,7 +13,6 @@ use crate::fixture::{assert_contains, produce_json, resource, run_command};
 
 const RECORDS: &str = "/console/topics/people/records";
 
-/// Produces the number 42 with the schema id 1.
 fn produce_value(rest: &Rest) {
     produce_json(rest, "people", &json!({"value": {"type": "BINARY", "data": "AAAAAAFU"}}));
 }

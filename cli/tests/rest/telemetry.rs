@@ -14,7 +14,6 @@ use serde_json::Value;
 struct Collector(TcpListener);
 
 impl Collector {
-    /// Receives messages until one arrives at this path, and returns its body.
     fn message_to(&self, path: &str) -> Value {
         loop {
             let (stream, _) = self.0.accept().unwrap();

@@ -18,7 +18,6 @@ use crate::time::ClockReading;
 /// Traffic is balanced once the rates of this fraction of the partitions are known.
 const MEASURED_FRACTION: f64 = 0.9;
 
-/// A broker's report of its disks and replicas.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerLoad {

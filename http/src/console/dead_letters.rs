@@ -30,7 +30,6 @@ use crate::context::request_limits;
 use crate::records::preview::{DataPreview, PREVIEW_CHARACTERS};
 use crate::records::record_view::ShownData;
 
-/// The maximum number of records on the page.
 const ROWS: usize = 50;
 /// The time limit for reading the records.
 const TIME_LIMIT: Duration = Duration::from_secs(2);

@@ -46,13 +46,11 @@ pub fn latency_chart(series: &TimeSeries) -> Markup {
     chart("Produce latency", Unit::Millis, series, &lines)
 }
 
-/// Renders the rates of all requests and of failed ones.
 pub fn requests_chart(series: &TimeSeries) -> Markup {
     let lines = [("All", Metric::Requests), ("Failed", Metric::Errors)];
     chart("Requests", Unit::PerSecond, series, &lines)
 }
 
-/// Renders a note if the samples of some brokers are missing.
 pub fn missing_note(series: &TimeSeries) -> Markup {
     let missing: Vec<NodeId> = series.missing_broker_ids.iter().copied().map(NodeId).collect();
     html! {

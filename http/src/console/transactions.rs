@@ -28,7 +28,6 @@ const MAX_DESCRIBED: usize = 500;
 
 struct TransactionRow<'a> {
     transaction: &'a DescribedTransaction,
-    /// How long it has been open, in milliseconds.
     open_ms: Option<i64>,
 }
 

@@ -15,7 +15,6 @@ use milena_broker::admission::MemoryReservation;
 
 /// The maximum size of a body with records, and of one record in a stream, in bytes.
 pub const MAX_RECORD_BODY_BYTES: usize = 16 << 20;
-/// The maximum size of a body without records, in bytes.
 const MAX_PLAIN_BYTES: usize = 1 << 20;
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 

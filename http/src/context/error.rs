@@ -43,13 +43,11 @@ mod code {
     pub const NO_PARTITION: u32 = 40402;
     /// There is no such topic or partition.
     pub const NO_TOPIC_PARTITION: u32 = 40403;
-    /// The `Host` header does not name this node.
     pub const FOREIGN_HOST: u32 = 42101;
     /// The caller is throttled.
     pub const THROTTLED: u32 = 42901;
     pub const FAULT: u32 = 50002;
     pub const RETRIABLE: u32 = 50003;
-    /// The node does not serve clients now.
     pub const NOT_READY: u32 = 50301;
     /// The broker that must handle the request is not available.
     pub const BROKER_NOT_AVAILABLE: u32 = 50302;
@@ -65,7 +63,6 @@ impl Failure {
         Self::new(status, u32::from(status.as_u16()), message)
     }
 
-    /// 400: an invalid body or parameter.
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self::plain(StatusCode::BAD_REQUEST, message)
     }
@@ -81,12 +78,10 @@ impl Failure {
         Self::plain(StatusCode::UNPROCESSABLE_ENTITY, message)
     }
 
-    /// 403: the user lacks a permission.
     pub fn forbidden(message: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, code::NOT_AUTHORIZED, message)
     }
 
-    /// 429: the caller has to slow down.
     pub fn throttled(message: impl Into<String>) -> Self {
         Self::new(StatusCode::TOO_MANY_REQUESTS, code::THROTTLED, message)
     }
@@ -97,7 +92,6 @@ impl Failure {
         Self::plain(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
-    /// 404: there is no such resource.
     pub fn not_found(message: impl Into<String>) -> Self {
         Self::plain(StatusCode::NOT_FOUND, message)
     }
@@ -107,13 +101,11 @@ impl Failure {
         Self::new(StatusCode::NOT_FOUND, code::NO_PARTITION, message)
     }
 
-    /// 421: the `Host` header does not name this node.
     pub fn foreign_host(name: &str) -> Self {
         let message = format!("this node does not accept the host name {name}; use its address");
         Self::new(StatusCode::MISDIRECTED_REQUEST, code::FOREIGN_HOST, message)
     }
 
-    /// 503: the node is not serving clients at the moment.
     pub fn not_ready(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code::NOT_READY, message)
     }
@@ -256,7 +248,6 @@ impl IntoResponses for Failure {
     }
 }
 
-/// Handles requests for an unknown path.
 pub async fn no_such_route(OriginalUri(uri): OriginalUri) -> Failure {
     let path = uri.path();
     Failure::not_found(format!("there is nothing at {path}; GET /openapi.json lists the paths"))

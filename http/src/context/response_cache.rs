@@ -21,7 +21,6 @@ pub const TIMEOUT: Duration = Duration::from_millis(80);
 pub const RECORDS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time after which a node counts as unresponsive rather than slow.
 const SLOW: Duration = Duration::from_millis(1500);
-/// The delay before a failed request is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a request keeps being retried after a page last needed it.
 const INTEREST: Duration = Duration::from_secs(30);

@@ -15,7 +15,6 @@ use crate::context::known_nodes::ReplicaSizes;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
 
-/// The maximum number of partitions whose progress is measured.
 const MAX_MEASURED: usize = 2_000;
 
 #[derive(Debug)]

@@ -22,7 +22,6 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 
-/// How often to check whether the throttle is still needed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The throttle set from this node's console, if any. Clones share it.

@@ -19,7 +19,6 @@ use crate::context::error::{ErrorBody, Failure};
 use crate::context::path::{ClusterRequest, TopicPath};
 
 const MAX_ENTRIES: usize = 1000;
-/// The maximum length of an entry's id, in characters.
 const MAX_ID_LENGTH: usize = 80;
 
 /// A batch of records to produce.

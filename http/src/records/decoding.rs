@@ -23,7 +23,6 @@ pub struct RecordDecoder {
 }
 
 impl HttpRequestContext {
-    /// Creates a decoder with the schemas that the caller may read.
     pub fn decoder(&self) -> RecordDecoder {
         RecordDecoder { source: Some(SchemaSource::default()), decoder: Decoder::default() }
     }

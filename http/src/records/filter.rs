@@ -49,7 +49,6 @@ impl RecordFilter {
         all.into_iter().filter(|(_, text)| !text.is_empty())
     }
 
-    /// Returns whether the filter has no conditions, so that it matches every record.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -6,7 +6,6 @@ use bytes::{Buf, BytesMut};
 use crate::context::body::{MAX_RECORD_BODY_BYTES, too_large};
 use crate::context::error::Failure;
 
-/// Splits received bytes into objects.
 #[derive(Debug, Default)]
 pub struct JsonObjectSplitter {
     buffer: BytesMut,

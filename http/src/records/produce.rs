@@ -31,7 +31,6 @@ use milena_admin::format::timestamp;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::produce::{self as here, ProduceOutcome};
 
-/// Time limit for the acknowledgement, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
 /// Acknowledgement by all in-sync replicas.
 const ACKS_ALL: i16 = -1;

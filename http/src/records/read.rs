@@ -52,7 +52,6 @@ static PAGE_PERMITS: Semaphore = Semaphore::const_new(4);
 const BUDGET_UNIT_BYTES: usize = 1 << 10;
 /// How long to wait for a partition to get a new leader, or for the leader to know a new topic.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to wait for records from the remote tier.
 const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -383,7 +382,6 @@ enum PageOutcome {
     },
 }
 
-/// Why no more records are added to a page.
 enum StopReason {
     /// The next record, of this size, does not fit.
     Large(usize),

@@ -201,7 +201,6 @@ impl HttpRequestContext {
 }
 
 impl Search<'_> {
-    /// Reads the next records of a partition and keeps their matches.
     async fn advance(&mut self, scan: &mut PartitionScan) -> Result<(), Failure> {
         let is_forward = self.direction == Direction::Forward;
         let (page, covered) = if is_forward {

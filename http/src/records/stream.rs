@@ -169,7 +169,6 @@ enum StreamState {
     /// No record has arrived yet.
     Fresh,
     Flowing,
-    /// No more records will arrive.
     Ended,
 }
 
@@ -243,7 +242,6 @@ impl ProduceStream {
         })
     }
 
-    /// Waits for the next bytes of the body.
     async fn read_more(&mut self, share: &mut MemoryReservation<'_>) -> Result<(), Failure> {
         let idle_timeout = self.broker.limits.idle_timeout();
         let next = tokio::time::timeout(idle_timeout, self.chunks.next()).await;

@@ -67,7 +67,6 @@ pub struct StreamQuery {
     characters: Option<usize>,
 }
 
-/// The state of a stream between two events.
 struct RecordSubscription {
     call: HttpRequestContext,
     topic: Arc<str>,

@@ -16,7 +16,6 @@ use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
 
-/// The maximum number of partitions in one cancellation request.
 const CANCEL_BATCH: usize = 500;
 
 /// A partition whose replicas are being reassigned.

@@ -18,7 +18,6 @@ static HASHING_PERMITS: Semaphore = Semaphore::const_new(2);
 
 type UserCredential = (ScramMechanism, ScramCredential);
 
-/// A verifier for the passwords of PLAIN and SCRAM users.
 pub struct PasswordCheck {
     broker: Arc<Broker>,
     plain: Vec<Arc<SaslSettings>>,
@@ -32,7 +31,6 @@ impl std::fmt::Debug for PasswordCheck {
 }
 
 impl PasswordCheck {
-    /// Creates a verifier for the users that a node knows.
     pub fn new(broker: &Arc<Broker>) -> Self {
         Self {
             broker: broker.clone(),

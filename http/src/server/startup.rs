@@ -34,7 +34,6 @@ const MAX_CONNECTIONS: usize = 64;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a request head, in bytes.
 const BUFFER_BYTES: usize = 16 << 10;
-/// The pause after a connection could not be accepted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A temporary server that accepts connections until it is dropped.

@@ -32,7 +32,6 @@ pub struct OpenStream {
     pub credential: Option<Credential>,
 }
 
-/// Why a connection is not served.
 pub enum OpenError {
     /// The client closed the connection without sending anything.
     Closed,

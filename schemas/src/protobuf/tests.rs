@@ -18,7 +18,6 @@ fn display(text: &str, path: &[i64], bytes: &[u8]) -> String {
     json.unwrap_or_else(|why| why)
 }
 
-/// Encodes a length-delimited field.
 fn sized(number: u8, bytes: &[u8]) -> Vec<u8> {
     let length = [(bytes.len() & 0x7f) as u8 | 0x80, (bytes.len() >> 7) as u8];
     [&[number << 3 | 2][..], &length, bytes].concat()

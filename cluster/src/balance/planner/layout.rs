@@ -15,7 +15,6 @@ use crate::balance::model::{
 /// A drain is an operator's decision, so it may fill disks beyond the usual limit.
 const DRAIN_DISK_LIMIT: f64 = 0.95;
 
-/// A quantity that replicas add to a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Metric {
     Bytes,
@@ -248,7 +247,6 @@ impl<'a> Layout<'a> {
         self.reasons[partition].get_or_insert(goal);
     }
 
-    /// Makes one of a partition's replicas its preferred leader.
     pub(super) fn prefer(&mut self, partition: usize, leader: usize) {
         self.replicas[partition].stable_sort_by_key(|replica| *replica != leader);
         self.reasons[partition].get_or_insert(MoveReason::Leaders);

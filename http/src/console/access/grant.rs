@@ -102,7 +102,6 @@ pub fn form<'a>(context: &HttpRequestContext, preset: Preset, input: &'a FormInp
     .requires(context, ALTER_CLUSTER)
 }
 
-/// Creates the ACLs and shows the list.
 pub async fn submit(context: HttpRequestContext, input: FormInput) -> PageResult {
     let preset = parse_name("preset", input.text("preset"), Preset::from_name)?;
     let result = match read(preset, &input) {

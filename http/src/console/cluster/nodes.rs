@@ -65,7 +65,6 @@ impl BrokerRow {
         Ok(brokers.into_iter().map(row).collect())
     }
 
-    /// Returns the broker's `host:port`.
     pub fn address(&self) -> String {
         self.broker.address.clone()
     }

@@ -177,7 +177,6 @@ async fn stop_balancer(context: &HttpRequestContext) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Builds the form that changes or removes the throttle of all brokers.
 pub fn throttle_form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> {
     let current = broker_rates(&context.broker.metadata.image()).into_values().min();
     let value = current.map(|rate| rate.to_string()).unwrap_or_default();

@@ -23,7 +23,6 @@ use crate::context::response_cache::TIMEOUT;
 const ROW_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the page measures groups before it shows what it has.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
-/// The number of groups that are measured at the same time.
 const CONCURRENT_GROUPS: usize = 64;
 
 /// What the list of a coordinator does not say about a group.

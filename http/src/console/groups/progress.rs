@@ -88,7 +88,6 @@ pub fn format_offset(offset: Option<i64>) -> String {
     offset.map_or_else(|| NONE.to_owned(), number)
 }
 
-/// Formats a time lag that may be unknown.
 pub fn format_age(age: Option<Duration>) -> String {
     age.map_or_else(|| NONE.to_owned(), |age| millis(age.as_millis() as f64))
 }

@@ -16,7 +16,6 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::encode_path_segment;
 use crate::records::export::{Export, ExportFormat};
 
-/// Renders the button and dialog that export the current search.
 pub fn dialog(topic: &str, input: &FormInput) -> Markup {
     html! {
         button.button type="button" commandfor="export-dialog" command="show-modal"

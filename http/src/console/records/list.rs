@@ -54,7 +54,6 @@ pub fn schema_note(data: Option<&DataPreview>) -> Markup {
     }
 }
 
-/// Marks a record whose transaction is not committed.
 pub fn transaction_badge(transaction: Option<Uncommitted>) -> Markup {
     html! {
         @match transaction {

@@ -146,7 +146,6 @@ impl Selection {
         Ok(Self { partition: chosen, key_partitions, partition_count, start, filter })
     }
 
-    /// Looks up the offsets of the selected partitions.
     pub async fn ranges(&self, context: &HttpRequestContext, topic: &str) -> LogRanges {
         let indexes = match (self.partition, &self.key_partitions) {
             (Some(only), _) => vec![only.0],

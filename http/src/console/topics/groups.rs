@@ -24,7 +24,6 @@ use crate::context::response_cache::TIMEOUT;
 
 /// How long the page waits for the offsets of all groups.
 const TIME_LIMIT: Duration = Duration::from_secs(1);
-/// The number of groups that are queried at the same time.
 const CONCURRENT_GROUPS: usize = 64;
 
 struct GroupRow {

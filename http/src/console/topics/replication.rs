@@ -21,7 +21,6 @@ pub enum Replication {
 }
 
 impl Replication {
-    /// Returns the state of a partition whose topic has this `min.insync.replicas`.
     pub fn of(partition: &PartitionImage, min_in_sync: usize) -> Self {
         let health = PartitionHealth::of(partition, min_in_sync);
         if !health.has_leader {

@@ -57,7 +57,6 @@ impl Stat {
     }
 }
 
-/// Renders a row of headline numbers.
 pub fn stats(stats: &[Stat]) -> Markup {
     html! {
         dl.stats {

@@ -22,7 +22,6 @@ pub enum Section {
 }
 
 impl Section {
-    /// All sections, in the sidebar's order.
     pub const ALL: [Self; 9] = [
         Self::Overview,
         Self::Topics,

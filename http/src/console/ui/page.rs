@@ -183,12 +183,10 @@ impl Page {
     }
 }
 
-/// Responds to a successful form by sending the browser to a page.
 pub fn redirect(path: &str) -> Response {
     Redirect::to(path).into_response()
 }
 
-/// A failed request, rendered as an error page.
 #[derive(Debug)]
 pub struct PageFailure(Failure);
 

@@ -33,7 +33,6 @@ impl Tone {
     }
 }
 
-/// Renders a state or a label in a few words.
 pub fn badge(tone: Tone, text: &str) -> Markup {
     html! { span.badge.(tone.class()) { (escape(text)) } }
 }

@@ -69,7 +69,6 @@ impl Alteration {
         Self { name: name.to_owned(), value: new.value, operation: Some(Verb::Set) }
     }
 
-    /// Creates a change that removes the value.
     pub fn delete(name: &str) -> Self {
         Self { name: name.to_owned(), value: None, operation: Some(Verb::Delete) }
     }

@@ -26,7 +26,6 @@ impl ConfigTarget {
         }
     }
 
-    /// Returns the ACL resource that controls access to these configurations.
     pub fn acl_resource(&self) -> AclResource<'_> {
         match self {
             Self::Topic(name) => AclResource::Topic(name),
