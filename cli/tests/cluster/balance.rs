@@ -2,20 +2,18 @@
 //! its command and its controller.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
-use milena_harness::command::outcome;
-use milena_harness::milena;
-use milena_harness::process::broker::{POLL_PAUSE, create_replicated, until};
-use milena_harness::process::cluster::{Cluster, topic};
-use milena_protocol::error_code::ErrorCode;
+use milena_harness::client::{block_on, connect, write_each};
+use milena_harness::command::{CommandLine, assert_contains, assert_exit, milena_at, outcome};
+use milena_harness::process::broker::{POLL_PAUSE, until};
+use milena_harness::process::cluster::Cluster;
 use milena_protocol::ids::PartitionIndex;
 use serde_json::Value;
 
@@ -27,37 +25,54 @@ const SETTINGS: [&str; 3] = [
     "milena.initial.version=0",
 ];
 
-fn addresses(cluster: &Cluster) -> String {
-    cluster.up().map(|node| node.address()).collect::<Vec<_>>().join(",")
+/// Three nodes and the topic. Commands get all addresses, because any broker may be removed.
+struct Nodes {
+    cluster: Cluster,
 }
 
-fn command(cluster: &Cluster, line: &str) -> Command {
-    let mut command = Command::new(milena());
-    command.args(line.split_whitespace()).args(["-b", &addresses(cluster)]);
-    command
+impl CommandLine for Nodes {
+    fn command(&self, line: &str) -> Command {
+        milena_at(&self.addresses(), line)
+    }
 }
 
-/// Runs a command, and returns whether it succeeded and its output.
-fn attempt(cluster: &Cluster, line: &str) -> (bool, String) {
-    outcome(command(cluster, line).output().expect("it runs"))
-}
+impl Nodes {
+    fn start(factor: i16) -> Self {
+        let cluster = Cluster::grown(3, &SETTINGS);
+        cluster.create(TOPIC, PARTITIONS, factor, &[]);
+        Self { cluster }
+    }
 
-fn run(cluster: &Cluster, line: &str) -> String {
-    let (has_succeeded, text) = attempt(cluster, line);
-    assert!(has_succeeded, "{line}: {text}");
-    text
-}
+    /// Starts at the feature level of the balancer.
+    fn upgraded(factor: i16) -> Self {
+        let nodes = Self::start(factor);
+        nodes.run("cluster features upgrade milena.version=3");
+        nodes
+    }
 
-/// Waits until the balancer's report meets a condition, and returns it.
-fn until_report(cluster: &Cluster, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    loop {
-        let text = attempt(cluster, "cluster balance --dry-run --json").1;
-        match serde_json::from_str(&text) {
-            Ok(report) if holds(&report) => return report,
-            _ => assert!(Instant::now() < deadline, "never came: {what}: {text}"),
+    fn addresses(&self) -> String {
+        self.cluster.up().map(|node| node.address()).collect::<Vec<_>>().join(",")
+    }
+
+    /// Writes a record to each of these partitions. A fetch copies one, then a throttle applies.
+    fn write_large(&self, topic: &str, partitions: impl IntoIterator<Item = i32>) {
+        let record =
+            |index| NewRecord::new(topic).partition(PartitionIndex(index)).value(vec![7; 600_000]);
+        let records = partitions.into_iter().map(record);
+        block_on(async { write_each(&connect(&self.addresses()).await, records).await });
+    }
+
+    /// Waits until the balancer's report meets a condition, and returns it.
+    fn until_report(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Instant::now() + Duration::from_secs(90);
+        loop {
+            let text = outcome(self.output("cluster balance --dry-run --json")).1;
+            match serde_json::from_str(&text) {
+                Ok(report) if holds(&report) => return report,
+                _ => assert!(Instant::now() < deadline, "never came: {what}: {text}"),
+            }
+            std::thread::sleep(POLL_PAUSE);
         }
-        std::thread::sleep(POLL_PAUSE);
     }
 }
 
@@ -73,23 +88,10 @@ fn is_idle(report: &Value) -> bool {
         && report["is_running"] == false
 }
 
-fn three_nodes(factor: i16) -> Cluster {
-    let mut cluster = Cluster::alone(&SETTINGS);
-    cluster.grow(2, &SETTINGS);
-    cluster.until_voters(&[1, 2, 3]);
-    let created = create_replicated(&mut cluster.connect(), TOPIC, PARTITIONS, factor, &[]);
-    assert_eq!(created, ErrorCode::NONE);
-    cluster
-}
-
-fn block_on<T>(work: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
-}
-
 /// Writes numbered records with `acks=all` until it is stopped, and returns how many.
 fn produce(addresses: String, is_stopped: Arc<AtomicBool>) -> JoinHandle<u64> {
     let producing = async move {
-        let client = Client::connect(ClientOptions::new(&addresses)).await.unwrap();
+        let client = connect(&addresses).await;
         let producer = Producer::new(client, ProducerOptions::default());
         let mut count = 0_u64;
         while count < PARTITIONS as u64 || !is_stopped.load(Ordering::Relaxed) {
@@ -103,9 +105,9 @@ fn produce(addresses: String, is_stopped: Arc<AtomicBool>) -> JoinHandle<u64> {
     std::thread::spawn(|| block_on(producing))
 }
 
-fn assert_all_present(cluster: &Cluster, count: u64) {
+fn assert_all_present(nodes: &Nodes, count: u64) {
     block_on(async {
-        let client = Client::connect(ClientOptions::new(&addresses(cluster))).await.unwrap();
+        let client = connect(&nodes.addresses()).await;
         let mut consumer = Consumer::new(&client, ConsumerOptions::default());
         for index in 0..PARTITIONS {
             consumer.assign(TOPIC, PartitionIndex(index), Start::Beginning);
@@ -124,203 +126,151 @@ fn assert_all_present(cluster: &Cluster, count: u64) {
 
 #[test]
 fn a_cluster_grows_to_five_loses_one_and_shrinks_to_three_under_load() {
-    let mut cluster = three_nodes(3);
-    run(&cluster, "cluster features upgrade milena.version=3");
-    run(&cluster, "cluster config set milena.balance.mode=on milena.balance.dead.broker.ms=3000");
+    let mut nodes = Nodes::upgraded(3);
+    nodes.run("cluster config set milena.balance.mode=on milena.balance.dead.broker.ms=3000");
     let is_stopped = Arc::new(AtomicBool::new(false));
-    let producer = produce(addresses(&cluster), Arc::clone(&is_stopped));
+    let producer = produce(nodes.addresses(), Arc::clone(&is_stopped));
 
-    cluster.grow(2, &SETTINGS);
+    nodes.cluster.grow(2, &SETTINGS);
     let joined_at = Instant::now();
-    until_report(&cluster, "the first move", |it| counts(it, "replicas").last() > Some(&0));
+    nodes.until_report("the first move", |it| counts(it, "replicas").last() > Some(&0));
     println!("the first replica has moved {:?} after the join", joined_at.elapsed());
-    let report = until_report(&cluster, "five balanced brokers", is_idle);
+    let report = nodes.until_report("five balanced brokers", is_idle);
     assert_eq!(
         (counts(&report, "replicas"), counts(&report, "leaders")),
         (vec![12; 5], vec![4; 5])
     );
 
-    cluster.node(5).kill();
-    until_report(&cluster, "the rebuild", |it| {
+    nodes.cluster.node(5).kill();
+    nodes.until_report("the rebuild", |it| {
         is_idle(it) && counts(it, "replicas") == [15, 15, 15, 15, 0]
     });
-    run(&cluster, "cluster remove 5");
+    nodes.run("cluster remove 5");
 
     // The active controller cannot remove itself, so its successor has to finish.
-    let controller = cluster.controller();
-    assert!(run(&cluster, &format!("cluster remove {controller}")).contains("is removed"));
-    cluster.node(controller).kill();
-    let report = until_report(&cluster, "three balanced brokers", is_idle);
+    let controller = nodes.cluster.controller();
+    assert!(nodes.run(&format!("cluster remove {controller}")).contains("is removed"));
+    nodes.cluster.node(controller).kill();
+    let report = nodes.until_report("three balanced brokers", is_idle);
     assert_eq!(counts(&report, "replicas"), [20; 3]);
     assert!(counts(&report, "leaders").iter().all(|count| (6..=7).contains(count)), "{report}");
     assert_eq!(report["pinned_topics"], serde_json::json!([]));
 
     is_stopped.store(true, Ordering::Relaxed);
-    assert_all_present(&cluster, producer.join().expect("every record is acknowledged"));
+    assert_all_present(&nodes, producer.join().expect("every record is acknowledged"));
 }
 
 #[test]
 fn a_drain_outlives_its_command_and_its_controller_and_leaves_no_throttle() {
-    let mut cluster = three_nodes(2);
-    run(&cluster, "cluster features upgrade milena.version=3");
-    block_on(async {
-        let client = Client::connect(ClientOptions::new(&addresses(&cluster))).await.unwrap();
-        let producer = Producer::new(client, ProducerOptions::default());
-        // A fetch copies one of these per partition, and then the throttle applies.
-        for number in 0..5 * PARTITIONS {
-            let record = NewRecord::new(TOPIC).partition(PartitionIndex(number % PARTITIONS));
-            producer.send(record.value(vec![7; 600_000])).await.unwrap().wait().await.unwrap();
-        }
-    });
-    let controller = cluster.controller();
+    let mut nodes = Nodes::upgraded(2);
+    nodes.write_large(TOPIC, (0..PARTITIONS).flat_map(|index| [index; 5]));
+    let controller = nodes.cluster.controller();
     let drained = controller % 3 + 1;
-    let mut draining = command(&cluster, &format!("cluster drain {drained} --throttle 1"));
-    let mut draining = draining.stdout(Stdio::null()).spawn().expect("it runs");
-    until_report(&cluster, "a move", |report| report["moves_in_progress"] != 0);
-    draining.kill().expect("the process is ours");
-    draining.wait().expect("it ends");
-    cluster.node(controller).kill();
-    cluster.node(controller).start();
-    let report = until_report(&cluster, "a report", |_| true);
+    let draining = nodes.spawn(&format!("cluster drain {drained} --throttle 1"));
+    nodes.until_report("a move", |report| report["moves_in_progress"] != 0);
+    drop(draining);
+    nodes.cluster.node(controller).restart();
+    let report = nodes.until_report("a report", |_| true);
     assert!(report["remaining_bytes"].as_u64() > Some(0), "the throttle has no effect: {report}");
 
     // A new throttle replaces the old one.
-    let mut draining = command(&cluster, &format!("cluster drain {drained} --throttle 100000000"));
-    let mut draining = draining.stdout(Stdio::null()).spawn().expect("it runs");
-    until_report(&cluster, "the new throttle", |it| it["remaining_seconds"].as_u64() < Some(9));
-    let _ = draining.kill();
-    draining.wait().expect("it ends");
+    let draining = nodes.spawn(&format!("cluster drain {drained} --throttle 100000000"));
+    nodes.until_report("the new throttle", |it| it["remaining_seconds"].as_u64() < Some(9));
+    drop(draining);
     let state = |report: &Value| report["brokers"][drained as usize - 1]["state"].clone();
-    let report = until_report(&cluster, "the end of the drain", |it| state(it) == "drained");
+    let report = nodes.until_report("the end of the drain", |it| state(it) == "drained");
     assert_eq!(counts(&report, "replicas")[drained as usize - 1], 0);
-    let settings = run(&cluster, "cluster config list") + &run(&cluster, "topic describe orders");
+    let settings = nodes.run("cluster config list") + &nodes.run("topic describe orders");
     assert!(!settings.contains("throttled"), "{settings}");
 
-    run(&cluster, &format!("cluster drain {drained} --cancel"));
-    until_report(&cluster, "the broker is open", |report| state(report) == "active");
+    nodes.run(&format!("cluster drain {drained} --cancel"));
+    nodes.until_report("the broker is open", |report| state(report) == "active");
 }
 
 #[test]
 fn by_default_the_balancer_only_advises_and_it_respects_assignments() {
-    let mut cluster = three_nodes(1);
-    cluster.grow(1, &SETTINGS);
-    let plan = run(&cluster, "cluster balance --dry-run");
-    assert!(plan.contains("0 → 5") && plan.contains("replica count"), "{plan}");
-    let (has_succeeded, error) = attempt(&cluster, "cluster balance");
-    assert!(!has_succeeded && error.contains("features upgrade milena.version=3"), "{error}");
+    let mut nodes = Nodes::start(1);
+    nodes.cluster.grow(1, &SETTINGS);
+    nodes.assert_prints("cluster balance --dry-run", &["0 → 5", "replica count"]);
+    nodes.assert_fails("cluster balance", &["features upgrade milena.version=3"]);
 
-    run(&cluster, "cluster features upgrade milena.version=3");
-    let other = topic(&mut cluster.connect(), TOPIC).partitions[0].replica_nodes[0].0 % 3 + 1;
-    let moved = run(&cluster, &format!("topic move {TOPIC} --partition 0 --to {other}"));
-    assert!(moved.contains("balance unpin orders"), "{moved}");
-    let report =
-        until_report(&cluster, "the pin", |it| it["pinned_topics"][0] == TOPIC && is_idle(it));
+    nodes.run("cluster features upgrade milena.version=3");
+    let other = nodes.cluster.partition(TOPIC).replica_nodes[0].0 % 3 + 1;
+    let moved = nodes.output(&format!("topic move {TOPIC} --partition 0 --to {other}"));
+    assert_exit(&moved, 0, &["balance unpin orders"]);
+    let report = nodes.until_report("the pin", |it| it["pinned_topics"][0] == TOPIC && is_idle(it));
     assert_eq!(counts(&report, "replicas")[3], 0, "{report}");
     assert!(report["blocked"].to_string().contains("its topics are pinned"), "{report}");
 
-    run(&cluster, &format!("cluster balance unpin {TOPIC}"));
-    until_report(&cluster, "a plan", |report| report["planned_moves"] != 0);
-    assert!(run(&cluster, "cluster balance").contains("balancing is complete"));
-    assert_eq!(counts(&until_report(&cluster, "the end", is_idle), "replicas"), [5; 4]);
+    nodes.run(&format!("cluster balance unpin {TOPIC}"));
+    nodes.until_report("a plan", |report| report["planned_moves"] != 0);
+    assert!(nodes.run("cluster balance").contains("balancing is complete"));
+    assert_eq!(counts(&nodes.until_report("the end", is_idle), "replicas"), [5; 4]);
 }
 
 #[test]
 fn a_failed_removal_does_not_happen_when_the_node_returns() {
-    let mut cluster = three_nodes(1);
-    run(&cluster, "cluster features upgrade milena.version=3");
-    cluster.node(3).kill();
-    until_report(&cluster, "the fencing", |it| it["brokers"][2]["state"] == "down");
-    let plan = run(&cluster, "cluster balance --dry-run");
-    let (has_succeeded, error) = attempt(&cluster, "cluster remove 3");
-    assert!(!has_succeeded, "{error}");
-    cluster.node(3).start();
-    let report = until_report(&cluster, "the return", |it| it["brokers"][2]["state"] != "down");
+    let mut nodes = Nodes::upgraded(1);
+    nodes.cluster.node(3).kill();
+    nodes.until_report("the fencing", |it| it["brokers"][2]["state"] == "down");
+    nodes.assert_prints("cluster balance --dry-run", &["offline, and cannot be moved"]);
+    nodes.assert_fails("cluster remove 3", &["nothing was changed", "--unclean"]);
+    nodes.cluster.node(3).start();
+    let report = nodes.until_report("the return", |it| it["brokers"][2]["state"] != "down");
     assert_eq!(report["brokers"][2]["state"], "active", "{report}");
-    assert!(error.contains("nothing was changed") && error.contains("--unclean"), "{error}");
-    assert!(plan.contains("offline, and cannot be moved"), "{plan}");
 }
 
 #[test]
 fn a_higher_replication_factor_does_not_fill_a_drained_broker() {
-    let cluster = three_nodes(1);
-    run(&cluster, "cluster features upgrade milena.version=3");
-    run(&cluster, "cluster drain 3");
-    run(&cluster, "topic alter orders --replicas 2");
-    let report = until_report(&cluster, "the new replicas", |it| {
-        counts(it, "replicas").iter().sum::<u64>() == 40
-    });
+    let nodes = Nodes::upgraded(1);
+    nodes.run("cluster drain 3");
+    nodes.run("topic alter orders --replicas 2");
+    let report = nodes
+        .until_report("the new replicas", |it| counts(it, "replicas").iter().sum::<u64>() == 40);
     assert_eq!(counts(&report, "replicas"), [20, 20, 0]);
-    let (has_succeeded, error) = attempt(&cluster, "topic alter orders --replicas 3");
-    assert!(!has_succeeded && error.contains("Drained brokers"), "{error}");
-    let moved = run(&cluster, "cluster leaders move orders --to 1");
-    assert!(moved.contains("orders is pinned"), "{moved}");
+    nodes.assert_fails("topic alter orders --replicas 3", &["Drained brokers"]);
+    assert_exit(&nodes.output("cluster leaders move orders --to 1"), 0, &["orders is pinned"]);
 }
 
 #[test]
 fn a_cluster_matches_its_export_during_a_drain() {
-    let cluster = three_nodes(1);
-    run(&cluster, "cluster features upgrade milena.version=3");
-    run(&cluster, "topic delete orders");
-    run(&cluster, "topic create single -p 1 -r 1");
-    block_on(async {
-        let client = Client::connect(ClientOptions::new(&addresses(&cluster))).await.unwrap();
-        let producer = Producer::new(client, ProducerOptions::default());
-        for _ in 0..8 {
-            let record = NewRecord::new("single").value(vec![7; 600_000]);
-            producer.send(record).await.unwrap().wait().await.unwrap();
-        }
-    });
-    let exported = run(&cluster, "export --only topics");
-    let replicas = || topic(&mut cluster.connect(), "single").partitions.remove(0).replica_nodes;
-    let mut drain = command(&cluster, &format!("cluster drain {} --throttle 1", replicas()[0]));
-    let mut drain = drain.stdout(Stdio::null()).spawn().unwrap();
-    until_report(&cluster, "the move", |it| it["moves_in_progress"] == 1 && replicas().len() == 2);
-    drain.kill().unwrap();
-    drain.wait().unwrap();
+    let nodes = Nodes::upgraded(1);
+    nodes.run("topic delete orders");
+    nodes.run("topic create single -p 1 -r 1");
+    nodes.write_large("single", [0; 8]);
+    let exported = nodes.run("export --only topics");
+    let replicas = || nodes.cluster.partition("single").replica_nodes;
+    let drain = nodes.spawn(&format!("cluster drain {} --throttle 1", replicas()[0]));
+    nodes.until_report("the move", |it| it["moves_in_progress"] == 1 && replicas().len() == 2);
+    drop(drain);
 
-    assert_eq!(run(&cluster, "export --only topics"), exported);
+    assert_eq!(nodes.run("export --only topics"), exported);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, exported).unwrap();
-    let applied = run(&cluster, &format!("apply -f {}", file.path().display()));
+    let applied = nodes.run(&format!("apply -f {}", file.path().display()));
     assert_eq!(applied, "the cluster already matches the file\n");
-    let plan = run(&cluster, "cluster balance --dry-run");
-    assert!(plan.contains("the balancer is draining broker"), "{plan}");
+    nodes.assert_prints("cluster balance --dry-run", &["the balancer is draining broker"]);
     assert_eq!(replicas().len(), 2, "the move has lasted");
 }
 
 #[test]
 fn a_change_of_the_replication_factor_reports_replicas_on_a_drained_broker() {
-    let cluster = three_nodes(1);
-    run(&cluster, "cluster features upgrade milena.version=3");
-    run(&cluster, "cluster drain 3");
+    let nodes = Nodes::upgraded(1);
+    nodes.run("cluster drain 3");
     // The same assignment results from a drain that ends while the change is being planned.
-    run(&cluster, "topic move orders --partition 0 --to 3");
-    let altered = run(&cluster, "topic alter orders --replicas 1");
-    assert!(altered.contains("run `milena cluster drain 3` again"), "{altered}");
-    run(&cluster, "cluster drain 3");
-    until_report(&cluster, "an empty broker", |it| counts(it, "replicas")[2] == 0);
+    nodes.run("topic move orders --partition 0 --to 3");
+    nodes.assert_prints("topic alter orders --replicas 1", &["run `milena cluster drain 3` again"]);
+    nodes.run("cluster drain 3");
+    nodes.until_report("an empty broker", |it| counts(it, "replicas")[2] == 0);
 }
 
 #[test]
 fn a_slow_move_reports_its_partitions_and_bytes() {
-    let cluster = three_nodes(1);
-    block_on(async {
-        let client = Client::connect(ClientOptions::new(&addresses(&cluster))).await.unwrap();
-        let producer = Producer::new(client, ProducerOptions::default());
-        for _ in 0..8 {
-            let mut record = NewRecord::new(TOPIC).value(vec![7; 600_000]);
-            record.partition = Some(PartitionIndex(0));
-            producer.send(record).await.unwrap().wait().await.unwrap();
-        }
-    });
-    let other = topic(&mut cluster.connect(), TOPIC).partitions[0].replica_nodes[0].0 % 3 + 1;
+    let nodes = Nodes::start(1);
+    nodes.write_large(TOPIC, [0; 8]);
+    let other = nodes.cluster.partition(TOPIC).replica_nodes[0].0 % 3 + 1;
     let line = format!("topic move {TOPIC} --partition 0 --to {other} --throttle 1");
-    let screen = tempfile::NamedTempFile::new().unwrap();
-    let mut moving = command(&cluster, &line).stdout(screen.reopen().unwrap()).spawn().unwrap();
-    let output = || std::fs::read_to_string(screen.path()).unwrap();
-    until("the move", || output().contains("to move"));
-    until("the remaining bytes", || output().contains("MiB to copy"));
-    moving.kill().unwrap();
-    moving.wait().unwrap();
-    assert!(output().contains("1 partition to move, "), "{}", output());
+    let moving = nodes.spawn(&line);
+    until("the remaining bytes", || moving.stdout().contains("MiB to copy"));
+    assert_contains(&moving.stdout(), &["1 partition to move, "]);
 }

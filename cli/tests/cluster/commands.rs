@@ -8,6 +8,7 @@ use milena_admin::balance::{self, BalanceCommand};
 use milena_admin::command::{self, CaCommand, Command, RestoreTopic, SkipDamaged};
 use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions};
+use milena_harness::command::assert_contains;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{free_ports, made};
@@ -91,8 +92,7 @@ fn check_commands(is_old_broker: bool, is_old_controller: bool) {
         (restore(topic()), "'orders' already exists"),
         (restore("gone".to_owned()), "No such deleted topic 'gone'"),
     ] {
-        let error = execute(command).unwrap_err().to_string();
-        assert!(error.contains(expected), "{error}");
+        assert_contains(&execute(command).unwrap_err().to_string(), &[expected]);
     }
 }
 

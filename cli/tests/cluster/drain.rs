@@ -2,16 +2,15 @@
 //! the command dies; moving leadership; and useful errors when nodes are down.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
-use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
-use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
-use milena_client::client::{Client, ClientOptions};
-use milena_client::producer::{NewRecord, Producer, ProducerOptions};
-use milena_harness::command::outcome;
-use milena_harness::milena;
-use milena_harness::process::broker::{create, create_replicated, until};
-use milena_harness::process::cluster::{Cluster, topic};
+use milena_client::admin::{ConfigChange, ConfigEntry, ConfigSource, Resource};
+use milena_client::producer::NewRecord;
+use milena_harness::background::Background;
+use milena_harness::client::{block_on, connect, with_admin, write_each};
+use milena_harness::command::{CommandLine, assert_contains, failed, milena_at, outcome};
+use milena_harness::process::broker::{create, in_parallel, until};
+use milena_harness::process::cluster::{Cluster, sorted_ids};
 use milena_protocol::api::elect_leaders::ElectLeadersRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -22,17 +21,10 @@ const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 const TOPIC: &str = "two";
 const PARTITIONS: i32 = 6;
 
-fn ask<T>(address: &str, ask: impl AsyncFnOnce(Admin) -> T) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let client = Client::connect(ClientOptions::new(address)).await.expect("a broker");
-        ask(Admin::new(client)).await
-    })
-}
-
 /// Returns the throttle settings of a resource.
-fn limits(address: &str, resource: &Resource) -> BTreeMap<String, String> {
-    let entries = ask(address, async |admin| admin.describe_configs(resource, false).await);
+fn limits(cluster: &Cluster, resource: &Resource) -> BTreeMap<String, String> {
+    let entries =
+        with_admin(cluster.address(), async |admin| admin.describe_configs(resource, false).await);
     let is_set = |entry: &ConfigEntry| {
         let is_own = matches!(entry.source, ConfigSource::Topic | ConfigSource::Broker);
         is_own && entry.name.contains("throttled")
@@ -41,15 +33,18 @@ fn limits(address: &str, resource: &Resource) -> BTreeMap<String, String> {
     set.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect()
 }
 
-fn set(address: &str, resource: &Resource, settings: &[(&str, &str)]) {
+fn set(cluster: &Cluster, resource: &Resource, settings: &[(&str, &str)]) {
     let change =
         |(name, value): &(&str, &str)| ConfigChange::Set((*name).to_owned(), (*value).to_owned());
     let changes: Vec<_> = settings.iter().map(change).collect();
-    ask(address, async |admin| admin.alter_configs(resource, &changes, false).await).expect("set");
+    with_admin(cluster.address(), async |admin| {
+        admin.alter_configs(resource, &changes, false).await
+    })
+    .expect("set");
 }
 
-fn is_moving(address: &str) -> bool {
-    !ask(address, async |admin| admin.reassignments().await).expect("an answer").is_empty()
+fn is_moving(cluster: &Cluster) -> bool {
+    !with_admin(cluster.address(), async |admin| admin.reassignments().await).unwrap().is_empty()
 }
 
 fn on_topic() -> Resource {
@@ -67,158 +62,106 @@ fn filled() -> Cluster {
 
 /// Starts three nodes with a topic that has two replicas and several batches per partition.
 fn filled_with(setting: &str, record_bytes: usize) -> Cluster {
-    let mut cluster = Cluster::alone(&[setting]);
-    cluster.grow(1, &[setting]);
-    cluster.grow(1, &[setting]);
-    cluster.until_voters(&[1, 2, 3]);
-    let mut connection = cluster.node(1).connect();
-    assert_eq!(create_replicated(&mut connection, TOPIC, PARTITIONS, 2, &[]), ErrorCode::NONE);
-    for node in &cluster.nodes {
-        until("the topic is known", || topic(&mut node.connect(), TOPIC).error_code.is_none());
-    }
-    ask(&cluster.node(1).address(), async |admin| {
-        let producer = Producer::new(admin.client().clone(), ProducerOptions::default());
-        for number in 0..3 * PARTITIONS {
-            let partition = Some(PartitionIndex(number % PARTITIONS));
-            let record =
-                NewRecord { partition, ..NewRecord::new(TOPIC).value(vec![7; record_bytes]) };
-            producer.send(record).await.unwrap().wait().await.unwrap();
-        }
-    });
+    let cluster = Cluster::grown(3, &[setting]);
+    cluster.create(TOPIC, PARTITIONS, 2, &[]);
+    let record = NewRecord::new(TOPIC).value(vec![7; record_bytes]);
+    let records = (0..3 * PARTITIONS)
+        .map(|number| record.clone().partition(PartitionIndex(number % PARTITIONS)));
+    block_on(async { write_each(&connect(cluster.address()).await, records).await });
     cluster
 }
 
 /// Returns the replicas of each partition of a topic, according to the first running node.
 fn replicas(cluster: &Cluster, name: &str) -> Vec<Vec<i32>> {
-    let ids = |nodes: &Vec<NodeId>| {
-        let mut ids: Vec<i32> = nodes.iter().map(|id| id.0).collect();
-        ids.sort_unstable();
-        ids
-    };
-    let partitions = topic(&mut cluster.connect(), name).partitions;
-    partitions.iter().map(|partition| ids(&partition.replica_nodes)).collect()
-}
-
-/// Builds a `milena` command with these arguments, connected to this address.
-fn run_milena(line: &str, address: &str) -> Command {
-    let mut command = Command::new(milena());
-    command.args(line.split_whitespace()).args(["-b", address]);
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    command
+    cluster.partitions(name).into_iter().map(|it| sorted_ids(it.replica_nodes)).collect()
 }
 
 /// Starts draining node 3 too slowly to finish. Returns once the reassignment has started.
-fn begin(address: &str) -> Child {
-    let child = run_milena("cluster drain 3 --throttle 1", address).spawn().expect("it runs");
-    until("something moves", || is_moving(address));
-    child
+fn begin(cluster: &Cluster) -> Background {
+    let draining = cluster.spawn("cluster drain 3 --throttle 1");
+    until("something moves", || is_moving(cluster));
+    draining
 }
 
 /// Kills the command. The reassignments that it started continue.
-fn cut_short(mut child: Child, address: &str) {
-    child.kill().expect("the process is ours");
-    child.wait().expect("it ends");
-    assert!(is_moving(address), "one byte per second cannot complete the move");
+fn cut_short(draining: Background, cluster: &Cluster) {
+    drop(draining);
+    assert!(is_moving(cluster), "one byte per second cannot complete the move");
 }
 
-/// Runs a command to completion.
-fn run(line: &str, address: &str) -> (bool, String) {
-    end(run_milena(line, address).spawn().expect("it runs"))
-}
-
-fn end(child: Child) -> (bool, String) {
-    outcome(child.wait_with_output().expect("it ends"))
-}
-
-/// The throttle applies during the drain, and the operator's own throttles are restored afterwards.
 #[test]
 fn a_limit_holds_during_a_drain_and_gives_way_to_those_of_before() {
-    let mut cluster = filled();
-    let address = cluster.node(1).address();
-    set(&address, &on_topic(), &[(OF_LEADERS, "0:9")]);
-    set(&address, &on_broker(1), &[(LEADER_RATE, "5000000")]);
+    let cluster = filled();
+    set(&cluster, &on_topic(), &[(OF_LEADERS, "0:9")]);
+    set(&cluster, &on_broker(1), &[(LEADER_RATE, "5000000")]);
     let resources = || [on_topic(), on_broker(1), on_broker(2), on_broker(3)];
-    let before = resources().map(|resource| limits(&address, &resource));
+    let before = resources().map(|resource| limits(&cluster, &resource));
 
-    let draining = begin(&address);
+    let mut draining = begin(&cluster);
     for id in 1..=3 {
-        let limits = limits(&address, &on_broker(id));
+        let limits = limits(&cluster, &on_broker(id));
         for rate in [LEADER_RATE, FOLLOWER_RATE] {
             assert_eq!(limits.get(rate).map(String::as_str), Some("1"), "broker {id}: {limits:?}");
         }
     }
-    let lists = limits(&address, &on_topic());
+    let lists = limits(&cluster, &on_topic());
     assert!(lists[OF_LEADERS].starts_with("0:9,"), "{lists:?}");
     assert_eq!(lists.len(), 2, "{lists:?}");
-    assert!(is_moving(&address), "one byte per second cannot complete the move");
+    assert!(is_moving(&cluster), "one byte per second cannot complete the move");
 
     // The operator may raise the throttle while the command runs.
     for id in 1..=3 {
-        set(&address, &on_broker(id), &[(LEADER_RATE, "100000000"), (FOLLOWER_RATE, "100000000")]);
+        set(&cluster, &on_broker(id), &[(LEADER_RATE, "100000000"), (FOLLOWER_RATE, "100000000")]);
     }
-    let (done, said) = end(draining);
-    assert!(done && said.contains("broker 3 has no replicas left"), "{said}");
-    assert!(said.contains("restored the previous throttles on brokers 1"), "{said}");
-    assert_eq!(resources().map(|resource| limits(&address, &resource)), before);
+    assert_eq!(draining.exit_code(), Some(0));
+    let expected =
+        ["broker 3 has no replicas left", "restored the previous throttles on brokers 1"];
+    assert_contains(&draining.stdout(), &expected);
+    assert_eq!(resources().map(|resource| limits(&cluster, &resource)), before);
 }
 
 /// A failing command must not remove the throttle of reassignments that continue.
 #[test]
 fn a_drain_that_fails_leaves_its_limit_and_says_so() {
-    let mut cluster = filled();
-    let address = cluster.node(1).address();
-    let draining = begin(&address);
+    let cluster = filled();
+    let draining = begin(&cluster);
     // A partition with replicas on all three brokers cannot be moved.
-    let mut connection = cluster.node(1).connect();
-    assert_eq!(create_replicated(&mut connection, "three", 1, 3, &[]), ErrorCode::NONE);
-    let (done, said) = end(draining);
-    assert!(!done && said.contains("the throttle of 1 byte per second stays"), "{said}");
+    cluster.create("three", 1, 3, &[]);
+    assert_contains(&draining.error(), &["the throttle of 1 byte per second stays"]);
     for id in 1..=3 {
-        assert_eq!(limits(&address, &on_broker(id)).len(), 2, "broker {id}");
+        assert_eq!(limits(&cluster, &on_broker(id)).len(), 2, "broker {id}");
     }
-    assert!(is_moving(&address), "one byte per second cannot complete the move");
+    assert!(is_moving(&cluster), "one byte per second cannot complete the move");
 
     // A command that starts no reassignment sets no throttle.
-    let before = limits(&address, &on_broker(1));
-    let (done, said) = run("cluster drain 3 --throttle 7", &address);
-    assert!(!done && !said.contains("the throttle of 7"), "{said}");
-    assert_eq!(limits(&address, &on_broker(1)), before);
+    let before = limits(&cluster, &on_broker(1));
+    let said = cluster.error("cluster drain 3 --throttle 7");
+    assert!(!said.contains("the throttle of 7"), "{said}");
+    assert_eq!(limits(&cluster, &on_broker(1)), before);
 }
 
 /// The reassignments of an interrupted command must not block a second run or be copied twice.
 #[test]
 fn a_drain_that_was_cut_short_is_run_again() {
-    let mut cluster = filled();
-    let address = cluster.node(1).address();
+    let cluster = filled();
     let held = replicas(&cluster, TOPIC).iter().filter(|ids| ids.contains(&3)).count();
-    cut_short(begin(&address), &address);
+    cut_short(begin(&cluster), &cluster);
     // This would take minutes if the new throttle did not apply to reassignments in progress.
-    let (done, said) = run("cluster drain 3 --throttle 100000000", &address);
-    assert!(
-        done && said.contains(&format!("broker 3 has no replicas left; {held} partition")),
-        "{said}"
-    );
+    let expected = format!("broker 3 has no replicas left; {held} partition");
+    cluster.assert_prints("cluster drain 3 --throttle 100000000", &[&expected]);
     assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
 }
 
-/// A drain must not wait silently and for ever for a dead broker, and neither must the next one.
 #[test]
 fn a_drain_names_the_broker_that_it_waits_for_and_finds_another_one() {
     let mut cluster = filled();
     cluster.grow(1, &[]);
-    let address = cluster.node(1).address();
-    let screen = tempfile::NamedTempFile::new().unwrap();
-    let mut command = run_milena("cluster drain 3 --throttle 1", &address);
-    let draining = command.stdout(screen.reopen().unwrap()).spawn().expect("it runs");
-    until("something moves", || is_moving(&address));
+    let draining = begin(&cluster);
     cluster.node(4).kill();
-    until("the warning is printed", || {
-        let said = std::fs::read_to_string(screen.path()).unwrap();
-        said.contains("waiting for broker 4, which is fenced")
-    });
-    cut_short(draining, &address);
-    let (done, said) = run("cluster drain 3 --throttle 100000000", &address);
-    assert!(done, "{said}");
+    let warning = "waiting for broker 4, which is fenced";
+    until("the warning is printed", || draining.stdout().contains(warning));
+    cut_short(draining, &cluster);
+    cluster.run("cluster drain 3 --throttle 100000000");
     assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
 }
 
@@ -229,18 +172,12 @@ fn the_balancers_drain_names_brokers_that_are_down_and_counts_moves_in_progress(
     cluster.grow(1, &[]);
     cluster.node(4).kill();
     cluster.until_live(&[1, 2, 3]);
-    let address = cluster.node(1).address();
-    let screen = tempfile::NamedTempFile::new().unwrap();
-    let mut command = run_milena("cluster drain 3 --throttle 1", &address);
-    let mut draining = command.stdout(screen.reopen().unwrap()).spawn().expect("it runs");
-    until("something moves", || is_moving(&address));
-    until("the broker is named", || {
-        std::fs::read_to_string(screen.path()).unwrap().contains("brokers that are down: 4")
-    });
-    draining.kill().and_then(|()| draining.wait()).unwrap();
+    let draining = begin(&cluster);
+    until("the broker is named", || draining.stdout().contains("brokers that are down: 4"));
+    drop(draining);
     let held = replicas(&cluster, TOPIC).iter().filter(|ids| ids.contains(&3)).count();
-    let (done, output) = run("cluster drain 3 --throttle 100000000", &address);
-    assert!(held > 0 && done && output.contains(&format!("; {held} partition")), "{output}");
+    let output = cluster.run("cluster drain 3 --throttle 100000000");
+    assert!(held > 0 && output.contains(&format!("; {held} partition")), "{output}");
 }
 
 /// A dead broker must not block the drain, nor lose its replicas when it may only be restarting.
@@ -248,27 +185,22 @@ fn the_balancers_drain_names_brokers_that_are_down_and_counts_moves_in_progress(
 fn a_broker_is_drained_while_another_one_is_dead() {
     let mut cluster = filled();
     cluster.grow(1, &[]);
-    let address = cluster.node(1).address();
     cluster.until_live(&[1, 2, 3, 4]);
-    let mut connection = cluster.node(1).connect();
     // On every broker, so the test does not depend on the placement.
-    assert_eq!(create_replicated(&mut connection, "all", 1, 4, &[]), ErrorCode::NONE);
+    cluster.create("all", 1, 4, &[]);
     cluster.node(2).kill();
     cluster.until_live(&[1, 3, 4]);
     for line in ["cluster drain 3", "cluster drain 3 --fewer-replicas"] {
-        let (done, said) = run(line, &address);
-        let expected = "broker 2 is fenced. Start it, or remove it first";
-        assert!(!done && said.contains(expected), "{said}");
+        cluster.assert_fails(line, &["broker 2 is fenced. Start it, or remove it first"]);
     }
-    assert!(!is_moving(&address));
+    assert!(!is_moving(&cluster));
 
     // Topics with two replicas fit on the two other brokers.
-    let deleted = ask(&address, async |admin| admin.delete_topics(&["all"]).await);
+    let deleted = with_admin(cluster.address(), async |admin| admin.delete_topics(&["all"]).await);
     assert_eq!(deleted.expect("an answer"), [("all".to_owned(), Ok(()))]);
     let moved = |ids: Vec<i32>| if ids.contains(&3) { vec![1, 4] } else { ids };
     let expected: Vec<_> = replicas(&cluster, TOPIC).into_iter().map(moved).collect();
-    let (done, said) = run("cluster drain 3", &address);
-    assert!(done, "{said}");
+    cluster.run("cluster drain 3");
     assert_eq!(replicas(&cluster, TOPIC), expected);
 }
 
@@ -281,34 +213,24 @@ fn a_topic_gets_the_requested_replication_factor() {
     let mut cluster = Cluster::alone(&soon);
     assert_eq!(create(&mut cluster.connect(), "early", 2, &[]), ErrorCode::NONE);
     cluster.grow(2, &soon);
-    let address = cluster.node(1).address();
-    let (done, said) = run("topic alter early --replicas 4", &address);
-    assert!(!done && said.contains("4 replicas with 3 live brokers"), "{said}");
-    let (done, said) = run("topic alter early --replicas 3 --partitions 3", &address);
-    assert!(done && said.contains("early: each partition now has 3 replicas"), "{said}");
-    until("all replicas are in sync", || {
-        let partitions = topic(&mut cluster.connect(), "early").partitions;
-        partitions.len() == 3 && partitions.iter().all(|one| one.isr_nodes.len() == 3)
-    });
+    cluster.assert_fails("topic alter early --replicas 4", &["4 replicas with 3 live brokers"]);
+    let line = "topic alter early --replicas 3 --partitions 3";
+    cluster.assert_prints(line, &["early: each partition now has 3 replicas"]);
+    until("three partitions", || cluster.partitions("early").len() == 3);
+    cluster.until_in_sync("early", 3);
     until("each broker leads its share", || {
-        let partitions = topic(&mut cluster.connect(), "early").partitions;
+        let partitions = cluster.partitions("early");
         let leaders: BTreeSet<i32> = partitions.iter().map(|one| one.leader_id.0).collect();
         leaders == BTreeSet::from([1, 2, 3])
     });
-    let (done, said) = run("topic create late --partitions 3", &address);
-    assert!(done, "{said}");
-    until("three copies by default", || {
-        let partitions = topic(&mut cluster.connect(), "late").partitions;
-        partitions.len() == 3 && partitions.iter().all(|one| one.isr_nodes.len() == 3)
-    });
-    let (done, said) = run("topic alter early --replicas 1 --json", &address);
-    let output: serde_json::Value = serde_json::from_str(&said).expect("JSON");
-    assert!(done && output["replicas"] == 1, "{said}");
-    for partition in topic(&mut cluster.connect(), "early").partitions {
+    cluster.run("topic create late --partitions 3");
+    until("three partitions", || cluster.partitions("late").len() == 3);
+    cluster.until_in_sync("late", 3);
+    assert_eq!(cluster.json("topic alter early --replicas 1")["replicas"], 1);
+    for partition in cluster.partitions("early") {
         assert_eq!(partition.replica_nodes, [partition.leader_id]);
     }
-    let (done, said) = run("topic alter nowhere --replicas 1", &address);
-    assert!(!done && said.contains("milena topic list"), "{said}");
+    cluster.assert_fails("topic alter nowhere --replicas 1", &["milena topic list"]);
 }
 
 /// An operator can restore a restarted node's leaderships without waiting for the next automatic
@@ -319,21 +241,14 @@ fn leaders_go_back_on_an_operators_request() {
         ["auto.leader.rebalance.enable=false", "controller.quorum.auto.join.enable=false"];
     let mut cluster = Cluster::alone(&settings);
     cluster.grow(1, &settings);
-    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 2, 2, &[]), ErrorCode::NONE);
-    let leaders = |cluster: &Cluster| {
-        let partitions = topic(&mut cluster.connect(), TOPIC).partitions;
-        let mut leaders: Vec<i32> = partitions.iter().map(|it| it.leader_id.0).collect();
-        leaders.sort_unstable();
-        leaders
-    };
+    cluster.create(TOPIC, 2, 2, &[]);
+    let leaders =
+        |cluster: &Cluster| sorted_ids(cluster.partitions(TOPIC).iter().map(|it| it.leader_id));
     until("each leads one", || leaders(&cluster) == [1, 2]);
     cluster.node(2).kill();
     until("one leads both", || leaders(&cluster) == [1, 1]);
     cluster.node(2).start();
-    until("all replicas are in sync", || {
-        let partitions = topic(&mut cluster.connect(), TOPIC).partitions;
-        partitions.iter().all(|it| it.isr_nodes.len() == 2)
-    });
+    cluster.until_in_sync(TOPIC, 2);
     assert_eq!(leaders(&cluster), [1, 1]);
     // Sent to a broker that has to forward it.
     let response = cluster.node(2).connect().ask(&ElectLeadersRequest::default(), 2);
@@ -344,14 +259,10 @@ fn leaders_go_back_on_an_operators_request() {
 /// The command must find out that the node cannot be removed before it copies any replica.
 #[test]
 fn a_voter_that_cannot_go_is_not_drained() {
-    let cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
-    let address = cluster.nodes[0].process().address.clone();
-    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 3, 2, &[]), ErrorCode::NONE);
-    until("it is known", || topic(&mut cluster.connect(), TOPIC).error_code.is_none());
+    let cluster = Cluster::live(3, &[]);
+    cluster.create(TOPIC, 3, 2, &[]);
     let before = replicas(&cluster, TOPIC);
-    let (done, said) = run("cluster remove 3", &address);
-    assert!(!done && said.contains("milena cluster features upgrade kraft.version=1"), "{said}");
+    cluster.assert_fails("cluster remove 3", &["milena cluster features upgrade kraft.version=1"]);
     assert_eq!(replicas(&cluster, TOPIC), before);
 }
 
@@ -360,13 +271,9 @@ fn a_voter_that_cannot_go_is_not_drained() {
 fn a_change_of_the_voters_that_is_made_already_is_no_error() {
     let mut cluster = Cluster::alone(&[]);
     cluster.grow(1, &["controller.quorum.auto.join.enable=false"]);
-    let address = cluster.node(1).address();
-    let (done, said) = run("cluster voters remove 2", &address);
-    assert!(done && said.contains("node 2 is already an observer"), "{said}");
-    let (done, said) = run("cluster voters add 1", &address);
-    assert!(done && said.contains("node 1 is already a voter"), "{said}");
-    let (done, said) = run("cluster voters add 3", &address);
-    assert!(!done && said.contains("is not an observer"), "{said}");
+    cluster.assert_prints("cluster voters remove 2", &["node 2 is already an observer"]);
+    cluster.assert_prints("cluster voters add 1", &["node 1 is already a voter"]);
+    cluster.assert_fails("cluster voters add 3", &["is not an observer"]);
 }
 
 /// Leadership can be moved without Apache Kafka's tools, and restored after a restart without
@@ -374,35 +281,23 @@ fn a_change_of_the_voters_that_is_made_already_is_no_error() {
 #[test]
 fn leaders_are_moved_and_given_back() {
     let mut cluster = filled();
-    let first = |cluster: &Cluster| topic(&mut cluster.connect(), TOPIC).partitions[0].clone();
-    let replicas = first(&cluster).replica_nodes;
+    let replicas = cluster.partition(TOPIC).replica_nodes;
     let [before, after] = [replicas[0].0, replicas[1].0];
-    let address = cluster.node(before).address();
-    let (done, said) = run(&format!("cluster leaders move {TOPIC} -p 0 --to {after}"), &address);
-    assert!(done && said.contains(&format!("now has broker {after} as its leader")), "{said}");
-    until("it leads", || first(&cluster).leader_id.0 == after);
-    assert_eq!(
-        first(&cluster).replica_nodes,
-        [after, before].map(NodeId),
-        "the broker has become the leader"
-    );
+    let move_to = |id: i32| format!("cluster leaders move {TOPIC} -p 0 --to {id}");
+    cluster.assert_prints(&move_to(after), &[&format!("now has broker {after} as its leader")]);
+    until("it leads", || cluster.partition(TOPIC).leader_id.0 == after);
+    assert_eq!(cluster.partition(TOPIC).replica_nodes, [after, before].map(NodeId));
     let third = 6 - before - after;
-    let (done, said) = run(&format!("cluster leaders move {TOPIC} -p 0 --to {third}"), &address);
-    assert!(!done && said.contains("its replicas are on"), "{said}");
+    cluster.assert_fails(&move_to(third), &["its replicas are on"]);
 
     cluster.node(after).kill();
-    until("the other broker leads", || first(&cluster).leader_id.0 == before);
-    let (done, said) = run("cluster leaders elect", &address);
-    assert!(!done && said.contains("no election in"), "{said}");
+    until("the other broker leads", || cluster.partition(TOPIC).leader_id.0 == before);
+    cluster.assert_fails("cluster leaders elect", &["no election in"]);
     cluster.node(after).start();
-    until("all are in sync", || {
-        let partitions = topic(&mut cluster.connect(), TOPIC).partitions;
-        partitions.iter().all(|one| one.isr_nodes.len() == 2)
-    });
-    let (done, said) = run("cluster leaders", &address);
-    assert!(done && said.contains("not led by the preferred broker"), "{said}");
-    until("the preferred leaders are elected", || run("cluster leaders elect", &address).0);
-    until("it leads again", || first(&cluster).leader_id.0 == after);
+    cluster.until_in_sync(TOPIC, 2);
+    cluster.assert_prints("cluster leaders", &["not led by the preferred broker"]);
+    until("the preferred leaders are elected", || cluster.succeeds("cluster leaders elect"));
+    until("it leads again", || cluster.partition(TOPIC).leader_id.0 == after);
 }
 
 /// Commands must not wait a minute and then report that no broker is reachable although one
@@ -411,13 +306,14 @@ fn leaders_are_moved_and_given_back() {
 fn without_a_majority_each_command_says_so_within_seconds() {
     const NO_CONTROLLER: &str = "no controller is active";
     let mut cluster = filled();
-    let address = cluster.node(1).address();
-    run("group seek readers --topic two --to beginning", &address);
+    cluster.output("group seek readers --topic two --to beginning");
     for id in [2, 3] {
         cluster.node(id).kill();
     }
-    until("the leader has noticed the loss of its majority", || !run("cluster voters", &address).0);
-    let began_at = std::time::Instant::now();
+    until("the leader has noticed the loss of its majority", || {
+        !cluster.succeeds("cluster voters")
+    });
+    let began_at = Instant::now();
     let commands = [
         ("cluster info", true, "no response"),
         ("cluster info", true, NO_CONTROLLER),
@@ -442,26 +338,24 @@ fn without_a_majority_each_command_says_so_within_seconds() {
         ("group seek readers --topic two --to end", false, "milena cluster health"),
         ("txn list", false, "does not respond"),
     ];
-    let mut producing = run_milena("topic produce two", &address);
-    let mut producing = producing.stdin(Stdio::piped()).spawn().expect("it runs");
-    producing.stdin.take().expect("it is piped").write_all(b"one\ntwo\n").expect("it reads");
     // In parallel, because each waits for the same timeout.
-    let children = commands.map(|(line, ..)| run_milena(line, &address).spawn().expect("it runs"));
-    for ((line, works, expected), child) in commands.into_iter().zip(children) {
-        let (done, said) = end(child);
-        assert!(done == works && said.contains(expected), "{line}: {said}");
-    }
-    let (done, said) = end(producing);
-    assert!(!done && said.contains("waiting for acknowledgements"), "{said}");
-    assert!(said.contains(NO_CONTROLLER) && said.contains("2 not acknowledged"), "{said}");
-    let took = began_at.elapsed();
-    assert!(
-        took < std::time::Duration::from_secs(25),
-        "a question is held back for 30 s: {took:?}"
+    let produced = std::thread::scope(|scope| {
+        let producing =
+            scope.spawn(|| cluster.output_with_input("topic produce two", "one\ntwo\n"));
+        in_parallel(commands, |(line, works, expected)| {
+            let (done, said) = outcome(cluster.output(line));
+            assert!(done == works && said.contains(expected), "{line}: {said}");
+        });
+        failed(producing.join().unwrap())
+    });
+    assert_contains(
+        &produced,
+        &["waiting for acknowledgements", NO_CONTROLLER, "2 not acknowledged"],
     );
+    let took = began_at.elapsed();
+    assert!(took < Duration::from_secs(25), "a question is held back for 30 s: {took:?}");
     // Run this separately, because the reader above needs the records.
-    let (done, said) = run("topic trim two --all", &address);
-    assert!(!done && said.contains(NO_CONTROLLER), "{said}");
+    cluster.assert_fails("topic trim two --all", &[NO_CONTROLLER]);
 }
 
 /// After a power cut, commands must not wait half a minute and then report only that a node does
@@ -469,23 +363,17 @@ fn without_a_majority_each_command_says_so_within_seconds() {
 #[test]
 fn a_node_that_restarts_without_a_majority_says_so_within_seconds() {
     let mut cluster = filled();
-    let address = cluster.node(1).address();
-    for id in [1, 2, 3] {
-        cluster.node(id).kill();
-    }
-    let log = tempfile::tempfile().expect("a file");
-    let mut node = cluster.node(1).attempt(log);
+    let address = cluster.address().to_owned();
+    cluster.kill_all();
+    let _node = cluster.node(1).spawn();
     until("it listens", || std::net::TcpStream::connect(&address).is_ok());
-    let began_at = std::time::Instant::now();
+    let began_at = Instant::now();
     let lines = ["cluster health", "topic list", "topic create new", "topic consume two -e"];
-    let children = lines.map(|line| run_milena(line, &address).spawn().expect("it runs"));
-    let responses = children.map(end);
-    let took = began_at.elapsed();
-    node.kill().expect("the process is ours");
-    node.wait().expect("it ends");
-    for (line, (done, said)) in lines.into_iter().zip(responses) {
+    in_parallel(lines, |line| {
+        let (done, said) = outcome(milena_at(&address, line).output().unwrap());
         assert!(!done && said.contains("2 voters do not respond"), "{line}: {said}");
         assert!(said.contains("milena quorum recover"), "{line}: {said}");
-    }
-    assert!(took < std::time::Duration::from_secs(20), "a request is held back for 30 s: {took:?}");
+    });
+    let took = began_at.elapsed();
+    assert!(took < Duration::from_secs(20), "a request is held back for 30 s: {took:?}");
 }

@@ -3,33 +3,12 @@
 use std::collections::BTreeSet;
 
 use milena_harness::group_client;
+use milena_harness::group_client::committed_offset;
 use milena_harness::process::broker::{create, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
-use milena_protocol::api::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
-};
-use milena_protocol::ids::PartitionIndex;
 
 const GROUP: &str = "group";
 const TOPIC: &str = "read";
-
-/// Returns the group's committed offset, according to a node that coordinates it.
-fn committed(node: &Node) -> Option<i64> {
-    let requested = OffsetFetchRequestTopics {
-        name: TOPIC.into(),
-        partition_indexes: vec![PartitionIndex(0)],
-        ..Default::default()
-    };
-    let group = OffsetFetchRequestGroup {
-        group_id: GROUP.into(),
-        topics: Some(vec![requested]),
-        ..Default::default()
-    };
-    let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-    let response = node.connect().ask(&request, 8).groups.remove(0);
-    let found = response.topics.first().filter(|_| response.error_code.is_none())?;
-    found.partitions.first().map(|partition| partition.committed_offset.0)
-}
 
 #[test]
 fn groups_outlive_the_first_node() {
@@ -43,22 +22,20 @@ fn groups_outlive_the_first_node() {
     cluster.grow(2, &[]);
     cluster.until_voters(&[1, 2, 3]);
     for name in ["__consumer_offsets", "__transaction_state"] {
-        until("three copies of everything", || {
-            let partitions = topic(&mut connection, name).partitions;
-            partitions.len() == 5 && partitions.iter().all(|it| it.isr_nodes.len() == 3)
-        });
-        let partitions = topic(&mut connection, name).partitions;
+        cluster.until_in_sync(name, 3);
+        let partitions = cluster.partitions(name);
+        assert_eq!(partitions.len(), 5);
         let preferred: BTreeSet<i32> = partitions.iter().map(|it| it.replica_nodes[0].0).collect();
         assert_eq!(preferred, BTreeSet::from([1, 2, 3]), "each node leads its share of {name}");
     }
     cluster.node(1).kill();
+    let committed = |node: &Node| committed_offset(&mut node.connect(), GROUP, TOPIC);
     until("the group's offset", || cluster.up().any(|node| committed(node) == Some(7)));
 }
 
 #[test]
 fn a_topic_that_is_created_during_a_restart_gets_all_its_replicas() {
-    let mut cluster = Cluster::start(3, &["offsets.topic.num.partitions=6"]);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = Cluster::live(3, &["offsets.topic.num.partitions=6"]);
     cluster.node(3).stop();
     cluster.until_live(&[1, 2]);
     let mut connection = cluster.connect();

@@ -1,11 +1,11 @@
 //! Three real nodes form one cluster, and each of them serves requests for it.
 
+use bytes::Bytes;
 use milena_cluster::quorum::QuorumState;
-use milena_harness::process::broker::{
-    batch, create, create_replicated, fetch_request, produce, records_of, until,
-};
-use milena_harness::process::cluster::{Cluster, Node, describe, made, quorum, topic};
+use milena_harness::process::broker::{batch, create, fetch, fetch_request, records_of, until};
+use milena_harness::process::cluster::{Cluster, Node, describe, made, quorum, sorted_ids, topic};
 use milena_harness::rest_client::{call, cluster_path};
+use milena_harness::settings::HTTP;
 use milena_protocol::error_code::ErrorCode;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
@@ -13,18 +13,17 @@ const NAMES: [&str; 3] = ["one", "two", "three"];
 /// All nodes describe the same cluster, and none sends clients away to find the controller.
 #[test]
 fn every_node_accepts_and_reports_the_same() {
-    let cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
+    let cluster = Cluster::live(3, &[]);
     for (node, name) in cluster.nodes.iter().zip(NAMES) {
         let mut connection = node.connect();
         until("a topic is created", || {
             let code = create(&mut connection, name, 3, &[]);
-            assert!(matches!(
-                code,
-                ErrorCode::NONE | ErrorCode::NOT_CONTROLLER | ErrorCode::TOPIC_ALREADY_EXISTS
-            ));
-            code != ErrorCode::NOT_CONTROLLER
+            let is_created = matches!(code, ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS);
+            assert!(is_created || code == ErrorCode::NOT_CONTROLLER, "{code}");
+            is_created
         });
+        let requested = format!("auto-{name}");
+        until("automatic creation", || made(&mut connection, &requested).error_code.is_none());
     }
     let mut cluster_ids = std::collections::BTreeSet::new();
     for node in &cluster.nodes {
@@ -32,34 +31,20 @@ fn every_node_accepts_and_reports_the_same() {
         cluster_ids.insert(describe(&mut connection).cluster_id);
         for name in NAMES {
             until("the topic is known", || topic(&mut connection, name).error_code.is_none());
-            let mut leaders: Vec<i32> = topic(&mut connection, name)
-                .partitions
-                .iter()
-                .map(|partition| partition.leader_id.0)
-                .collect();
-            leaders.sort_unstable();
-            assert_eq!(leaders, [1, 2, 3], "spread over all brokers");
+            let partitions = topic(&mut connection, name).partitions;
+            assert_eq!(
+                sorted_ids(partitions.iter().map(|it| it.leader_id)),
+                [1, 2, 3],
+                "spread over all brokers"
+            );
         }
     }
     assert_eq!(cluster_ids.len(), 1, "one cluster");
 }
 
-/// Automatic topic creation works through any node.
-#[test]
-fn every_node_creates_the_requested_topics() {
-    let cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
-    for (node, name) in cluster.nodes.iter().zip(NAMES) {
-        let mut connection = node.connect();
-        until("the topic is created", || made(&mut connection, name).error_code.is_none());
-    }
-}
-
-/// Metadata changes survive the controller, and new ones are possible.
 #[test]
 fn another_controller_takes_over() {
-    let mut cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = Cluster::live(3, &[]);
     let first = cluster.controller();
     assert_eq!(create(&mut cluster.node(first).connect(), "before", 1, &[]), ErrorCode::NONE);
     cluster.node(first).kill();
@@ -71,19 +56,16 @@ fn another_controller_takes_over() {
     });
     cluster.node(first).start();
     cluster.until_live(&[1, 2, 3]);
-    let mut connection = cluster.node(first).connect();
-    for name in ["before", "after"] {
-        until("the topic is known", || topic(&mut connection, name).error_code.is_none());
-    }
-    let described = quorum(&mut connection);
+    cluster.until_known("before");
+    cluster.until_known("after");
+    let described = quorum(&mut cluster.node(first).connect());
     assert_eq!((described.current_voters.len(), described.observers.len()), (3, 0));
 }
 
 /// Brokers must not wait for a paused controller and get fenced by the new one.
 #[test]
 fn a_paused_controller_does_not_block_brokers() {
-    let mut cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = Cluster::live(3, &[]);
     let paused = cluster.controller();
     // By now, every node has a connection to it.
     for (node, name) in cluster.nodes.iter().zip(NAMES) {
@@ -112,8 +94,7 @@ fn a_paused_controller_does_not_block_brokers() {
 fn a_new_controller_notices_at_once_that_a_process_has_ended() {
     const LONG: [&str; 2] =
         ["broker.heartbeat.interval.ms=300000", "broker.session.timeout.ms=600000"];
-    let mut cluster = Cluster::start(3, &LONG);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = Cluster::live(3, &LONG);
     let first = cluster.controller();
     cluster.node(first).kill();
     let second = cluster.controller();
@@ -130,14 +111,8 @@ fn a_new_controller_notices_at_once_that_a_process_has_ended() {
 /// dead leader again, the client would back off before its next attempt.
 #[test]
 fn a_leader_that_was_lost_is_not_named() {
-    let mut cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
-    let mut connection = cluster.connect();
-    assert_eq!(create_replicated(&mut connection, "lost", 3, 3, &[]), ErrorCode::NONE);
-    for node in &cluster.nodes {
-        let mut connection = node.connect();
-        until("the topic is known", || topic(&mut connection, "lost").error_code.is_none());
-    }
+    let mut cluster = Cluster::live(3, &[]);
+    cluster.create("lost", 3, 3, &[]);
     // Without a majority, no new leaders can be elected.
     cluster.node(1).kill();
     cluster.node(2).kill();
@@ -161,13 +136,10 @@ fn leaders(node: &Node, name: &str) -> Vec<i32> {
 /// Otherwise, clients would keep sending to a stopped broker until the others noticed.
 #[test]
 fn a_stopping_broker_hands_over_before_it_exits() {
-    const SETTINGS: [&str; 2] =
-        ["http.listeners=http://127.0.0.1:0", "broker.heartbeat.interval.ms=100"];
-    let mut cluster = Cluster::start(3, &SETTINGS);
-    cluster.until_live(&[1, 2, 3]);
+    const SETTINGS: [&str; 2] = [HTTP, "broker.heartbeat.interval.ms=100"];
+    let mut cluster = Cluster::live(3, &SETTINGS);
     let active = cluster.controller();
-    let mut connection = cluster.node(active).connect();
-    assert_eq!(create_replicated(&mut connection, "led", 3, 3, &[]), ErrorCode::NONE);
+    cluster.create("led", 3, 3, &[]);
     let stopped = if active == 1 { 2 } else { 1 };
     for node in &cluster.nodes {
         until("it leads", || leaders(node, "led").contains(&stopped));
@@ -191,9 +163,7 @@ fn a_stopping_broker_hands_over_before_it_exits() {
 fn a_stopping_quorum_leader_has_a_successor_before_it_exits() {
     // With a timeout of ten hours, only the successor named by the old leader starts an election.
     const LONG: [&str; 1] = ["controller.quorum.election.timeout.ms=36000000"];
-    let mut cluster = Cluster::alone(&LONG);
-    cluster.grow(2, &LONG);
-    cluster.until_voters(&[1, 2, 3]);
+    let mut cluster = Cluster::grown(3, &LONG);
     let stopped = cluster.controller();
     assert!(cluster.node(stopped).stop().success());
     // A killed node still has itself recorded as leader.
@@ -203,67 +173,28 @@ fn a_stopping_quorum_leader_has_a_successor_before_it_exits() {
     assert_ne!(cluster.controller(), stopped);
 }
 
-fn leader_of(cluster: &Cluster, name: &str) -> i32 {
-    let mut leader = -1;
-    until("a live leader", || {
-        leader = topic(&mut cluster.connect(), name).partitions[0].leader_id.0;
-        cluster.up().any(|node| node.id == leader)
-    });
-    leader
-}
-
-fn in_sync(cluster: &Cluster, name: &str) -> Vec<i32> {
-    let described = topic(&mut cluster.connect(), name);
-    let mut isr: Vec<i32> = described.partitions[0].isr_nodes.iter().map(|id| id.0).collect();
-    isr.sort_unstable();
-    isr
-}
-
-/// Produces a record with acks=all until it is acknowledged, wherever the leader is.
-fn acknowledged(cluster: &mut Cluster, name: &str, count: i64) -> i64 {
-    let mut base = -1;
-    until("an acknowledgement", || {
-        let leader = leader_of(cluster, name);
-        let mut connection = cluster.node(leader).connect();
-        let response = produce(&mut connection, name, batch(&vec![1; count as usize]), -1);
-        base = response.base_offset.0;
-        response.error_code.is_none()
-    });
-    base
-}
-
-fn records_at(cluster: &mut Cluster, name: &str, offset: i64) -> bytes::Bytes {
-    let leader = leader_of(cluster, name);
-    let mut connection = cluster.node(leader).connect();
-    let response = connection.ask(&fetch_request(name, offset, 0), 12);
-    records_of(&response.responses[0].partitions[0])
+fn records_at(cluster: &Cluster, name: &str, offset: i64) -> Bytes {
+    records_of(&fetch(&mut cluster.leader(name).connect(), &fetch_request(name, offset, 0)))
 }
 
 #[test]
 fn another_replica_leads_on_with_every_acknowledged_record() {
-    let mut cluster = Cluster::start(3, &["min.insync.replicas=2"]);
-    cluster.until_live(&[1, 2, 3]);
-    let controller = cluster.controller();
-    let mut connection = cluster.node(controller).connect();
-    assert_eq!(create_replicated(&mut connection, "kept", 1, 3, &[]), ErrorCode::NONE);
-    for node in &cluster.nodes {
-        let mut connection = node.connect();
-        until("the topic is known", || topic(&mut connection, "kept").error_code.is_none());
-    }
+    let mut cluster = Cluster::live(3, &["min.insync.replicas=2"]);
+    cluster.create("kept", 1, 3, &[]);
     let mut end = 0;
     for round in 0..3 {
-        let offset = acknowledged(&mut cluster, "kept", 5);
+        let offset = cluster.write("kept", batch(&[1; 5]));
         assert!(offset >= end, "round {round}: offsets continue");
         end = offset + 5;
-        let before = records_at(&mut cluster, "kept", offset);
-        let leader = leader_of(&cluster, "kept");
+        let before = records_at(&cluster, "kept", offset);
+        let leader = cluster.leader("kept").id;
         cluster.node(leader).kill();
-        let next = acknowledged(&mut cluster, "kept", 1);
+        let next = cluster.write("kept", batch(&[1]));
         assert_eq!(next, end, "round {round}: no record is lost or duplicated");
         end = next + 1;
-        assert_eq!(records_at(&mut cluster, "kept", offset)[..before.len()], before[..]);
+        assert_eq!(records_at(&cluster, "kept", offset)[..before.len()], before[..]);
         cluster.node(leader).start();
-        until("all are in sync", || in_sync(&cluster, "kept") == [1, 2, 3]);
+        cluster.until_in_sync("kept", 3);
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize};
 use std::time::Duration;
 
-use milena_harness::process::broker::{POLL_PAUSE, until};
+use milena_harness::process::broker::{POLL_PAUSE, until, until_some};
 use milena_harness::process::cluster::{Cluster, topic};
 use milena_harness::zookeeper_client::{
     LISTENER, ZooKeeperConnection, address, four_letter_word, socket,
@@ -19,8 +19,7 @@ const LOG: &str = "__milena_zookeeper";
 const REGISTER: &str = "/register";
 
 fn start() -> Cluster {
-    let mut cluster = Cluster::start(3, &[LISTENER]);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = Cluster::live(3, &[LISTENER]);
     let mut client = ZooKeeperConnection::open(cluster.node(1).process());
     client.create(REGISTER, b"", CreateMode::Persistent).unwrap();
     cluster
@@ -91,8 +90,7 @@ fn a_leader_without_followers_reports_an_outage_until_one_returns() {
 
 #[test]
 fn a_log_that_is_created_while_a_broker_is_down_gets_all_its_replicas() {
-    let mut cluster = Cluster::start(3, &[LISTENER]);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = Cluster::live(3, &[LISTENER]);
     cluster.node(3).kill();
     cluster.until_live(&[1, 2]);
     ZooKeeperConnection::open(cluster.node(1).process());
@@ -147,14 +145,8 @@ impl Race {
             client = resumed;
             let (relative_zxid, data) =
                 (client.last_zxid, watched.map(|_| REGISTER).into_iter().collect());
-            if client
-                .call(&Request::SetWatches(SetWatches {
-                    relative_zxid,
-                    data,
-                    ..Default::default()
-                }))
-                .is_err()
-            {
+            let watches = SetWatches { relative_zxid, data, ..Default::default() };
+            if client.call(&Request::SetWatches(watches)).is_err() {
                 client.stream = Box::new(std::io::empty());
             }
         }
@@ -199,13 +191,11 @@ fn compare_and_set_sessions_and_watches_are_sound_under_kills_and_freezes() {
     *race.addresses.lock() = addresses(&cluster);
     for id in 1..=3 {
         let socket = || socket(&race.addresses.lock()[id - 1], Duration::from_secs(2));
-        let mut client = None;
-        until("a session is opened", || {
-            client = socket().and_then(|it| ZooKeeperConnection::handshake(Box::new(it), None));
-            client.is_some()
+        let client = until_some("a session is opened", || {
+            socket().and_then(|it| ZooKeeperConnection::handshake(Box::new(it), None))
         });
         let race = race.clone();
-        std::thread::spawn(move || race.run_client(id as u64, client.unwrap()));
+        std::thread::spawn(move || race.run_client(id as u64, client));
     }
     for fault in 0..quick_or_long(4, 100) {
         let (leader, follower) = roles(&cluster);

@@ -2,12 +2,10 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::process::Command;
 
-use milena_harness::milena;
+use milena_harness::command::CommandLine;
+use milena_harness::process::shell::Shell;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
-
-use crate::shell::Shell;
 
 /// Runs a command on a pseudo-terminal. Returns whether it succeeded, and what the terminal shows.
 fn on_terminal(shell: &Shell, line: &str, typed: &str) -> (bool, String) {
@@ -18,23 +16,16 @@ fn on_terminal(shell: &Shell, line: &str, typed: &str) -> (bool, String) {
     let terminal = File::options().read(true).write(true).open(path).unwrap();
     let mut screen = File::from(screen);
     screen.write_all(typed.as_bytes()).unwrap();
-    let output = Command::new(milena())
-        .args(line.split(' '))
-        .args(["-b", &shell.node.address])
-        .stdin(terminal.try_clone().unwrap())
-        .stderr(terminal)
-        .output()
-        .unwrap();
+    let output = shell.command(line).stdin(terminal.try_clone().unwrap()).stderr(terminal).output();
     let mut shown = Vec::new();
     // Linux reports the end of a terminal's output as an error.
     let _ = screen.read_to_end(&mut shown);
-    (output.status.success(), String::from_utf8(shown).unwrap())
+    (output.unwrap().status.success(), String::from_utf8(shown).unwrap())
 }
 
 #[test]
 fn destructive_commands_stop_unless_the_user_agrees() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     let file = shell.write("none.toml", "topic = []");
     let prune = format!("apply -f {} --prune topics", file.display());
     let file = shell.write("short.toml", "[[topic]]\nname = 't'\nconfig.retention.ms = '1h'");
@@ -65,13 +56,12 @@ fn destructive_commands_stop_unless_the_user_agrees() {
         let expected = format!("on {}? [y/N] milena: nothing was changed", shell.node.address);
         assert!(!succeeded && shown.contains(&expected), "{line}: {shown}");
     }
-    assert_eq!(shell.out("topic delete t"), "t deleted\n", "without a terminal");
+    assert_eq!(shell.run("topic delete t"), "t deleted\n", "without a terminal");
 }
 
 #[test]
 fn a_typed_yes_or_the_option_confirms() {
-    let shell = Shell::start();
-    shell.out("topic create a b");
+    let shell = Shell::with_topic("a b");
     let (succeeded, shown) = on_terminal(&shell, "topic delete a", "y\n");
     assert!(succeeded, "{shown}");
     let (succeeded, shown) = on_terminal(&shell, "topic delete b --yes", "n\n");
@@ -80,8 +70,7 @@ fn a_typed_yes_or_the_option_confirms() {
 
 #[test]
 fn a_setting_that_deletes_no_records_needs_no_confirmation() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     for setting in ["retention.ms=8d", "retention.ms=-1", "cleanup.policy=delete", "flush.ms=1"] {
         let (succeeded, shown) = on_terminal(&shell, &format!("topic alter t -s {setting}"), "n\n");
         assert!(succeeded, "{setting}: {shown}");

@@ -1,22 +1,21 @@
 //! A denied command names the permission that lets it succeed.
 
+use milena_harness::command::{CommandLine, assert_exit};
 use milena_harness::process::broker::until;
-
-use crate::shell::{Shell, assert_failed};
+use milena_harness::process::shell::Shell;
 
 /// Checks that a command of bob's names a permission, and succeeds once an ACL grants just that.
 fn assert_needs(shell: &Shell, line: &str, permission: &str, acl: &str) {
-    until("bob has lost the previous ACL", || !shell.run_as_bob(line).status.success());
-    assert_failed(&shell.run_as_bob(line), 1, &[&format!("this needs {permission}")]);
-    shell.out(&format!("acl add bob {acl}"));
-    until(line, || shell.run_as_bob(line).status.success());
-    shell.out(&format!("acl remove bob {acl}"));
+    until("bob has lost the previous ACL", || !shell.output_as("bob", line).status.success());
+    assert_exit(&shell.output_as("bob", line), 1, &[&format!("this needs {permission}")]);
+    shell.run(&format!("acl add bob {acl}"));
+    until(line, || shell.output_as("bob", line).status.success());
+    shell.run(&format!("acl remove bob {acl}"));
 }
 
 #[test]
 fn commands_name_their_permission() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     for (line, permission, acl) in [
         ("topic create new", "CREATE on the topic", "create --topic new"),
         ("topic produce t", "WRITE on the topic", "write --topic t"),
@@ -33,19 +32,21 @@ fn commands_name_their_permission() {
 
 #[test]
 fn a_producer_that_may_only_describe_its_topic_is_not_sent_to_the_cluster() {
-    let shell = Shell::start();
-    shell.out("topic create t");
-    shell.out("acl add bob describe --topic t");
-    until("bob sees the topic", || shell.run_as_bob("topic list").stdout.starts_with(b"TOPIC"));
+    let shell = Shell::with_topic("t");
+    shell.run("acl add bob describe --topic t");
+    until("bob sees the topic", || {
+        shell.output_as("bob", "topic list").stdout.starts_with(b"TOPIC")
+    });
     assert_needs(&shell, "topic produce t", "WRITE on the topic", "write --topic t");
 }
 
 #[test]
 fn export_and_apply_name_their_permission() {
-    let shell = Shell::start();
-    shell.out("topic create t");
-    shell.out("acl add bob describe --topic t");
-    until("bob sees the topic", || shell.run_as_bob("topic list").stdout.starts_with(b"TOPIC"));
+    let shell = Shell::with_topic("t");
+    shell.run("acl add bob describe --topic t");
+    until("bob sees the topic", || {
+        shell.output_as("bob", "topic list").stdout.starts_with(b"TOPIC")
+    });
     shell.write("new", "[[topic]]\nname = 'new'\n");
     shell.write("grow", "[[topic]]\nname = 't'\npartitions = 2\n");
     for (line, permission, acl) in [
@@ -61,12 +62,11 @@ fn export_and_apply_name_their_permission() {
 
 #[test]
 fn apply_explains_a_topic_that_exists_but_is_hidden() {
-    let shell = Shell::start();
-    shell.out("topic create t");
-    shell.out("acl add bob create --topic t");
+    let shell = Shell::with_topic("t");
+    shell.run("acl add bob create --topic t");
     shell.write("file", "[[topic]]\nname = 't'\n");
     until("the explanation", || {
-        let error = shell.run_as_bob("apply -f file").stderr;
+        let error = shell.output_as("bob", "apply -f file").stderr;
         String::from_utf8_lossy(&error).contains("comparing it needs DESCRIBE on the topic")
     });
 }

@@ -4,11 +4,11 @@ use milena_client::admin::{
     Acl, AclOperation, AclPatternType, AclPermission, AclResourceType, Admin, NewTopic,
     QuotaEntity, QuotaSubject,
 };
-use milena_client::client::{Client, ClientOptions};
+use milena_harness::client::{block_on, connect};
+use milena_harness::command::{CommandLine, stderr, succeeded};
 use milena_harness::process::broker::until;
+use milena_harness::process::shell::Shell;
 use milena_seeds::{Rng, quick_or_long};
-
-use crate::shell::{Shell, succeeded};
 
 const NAMES: &[&str] = &[
     "a",
@@ -90,7 +90,7 @@ fn random_entity(rng: &mut Rng) -> QuotaEntity {
 
 /// Sends random changes. The cluster rejects some of them.
 async fn fill(address: &str, rng: &mut Rng) {
-    let admin = Admin::new(Client::connect(ClientOptions::new(address)).await.unwrap());
+    let admin = Admin::new(connect(address).await);
     let topics: Vec<NewTopic> = (0..8).map(|number| random_topic(rng, number)).collect();
     admin.create_topics(&topics, false).await.unwrap();
     let acls: Vec<Acl> = (0..600).map(|_| random_acl(rng)).collect();
@@ -105,18 +105,17 @@ async fn fill(address: &str, rng: &mut Rng) {
 
 #[test]
 fn a_random_cluster_matches_its_export_and_is_recreated_from_it() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     for seed in 0..quick_or_long(3, 50) {
         println!("seed {seed}");
         let (source, copy) = (Shell::start(), Shell::start());
-        runtime.block_on(fill(&source.node.address, &mut Rng::new(seed)));
-        until("the last change is visible", || source.out("topic list").contains("last"));
-        let exported = source.out("export");
+        block_on(fill(&source.node.address, &mut Rng::new(seed)));
+        until("the last change is visible", || source.run("topic list").contains("last"));
+        let exported = source.run("export");
         let apply = "apply -f - --prune topics,configs,acls,quotas";
-        let output = source.run_with_input(apply, &exported);
-        assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+        let output = source.output_with_input(apply, &exported);
+        assert_eq!(stderr(&output), "");
         assert_eq!(succeeded(output), "the cluster already matches the file\n");
-        succeeded(copy.run_with_input(apply, &exported));
-        until("the exports are equal", || copy.out("export") == exported);
+        copy.run_with_input(apply, &exported);
+        until("the exports are equal", || copy.run("export") == exported);
     }
 }

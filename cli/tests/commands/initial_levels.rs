@@ -1,23 +1,23 @@
 //! The feature levels at which a new cluster starts.
 
-use serde_json::Value;
-
-use crate::shell::Shell;
+use milena_harness::command::CommandLine;
+use milena_harness::process::shell::Shell;
 
 const GIVEN_ID: &str = "cluster.id=4L6g3nShT-eMCtK--X86sw";
 
 /// Returns `milena.version` and `milena.storage.version`.
 fn levels(shell: &Shell) -> [i64; 2] {
-    let features: Vec<Value> = serde_json::from_str(&shell.out("cluster features --json")).unwrap();
+    let features = shell.json("cluster features");
     ["milena.version", "milena.storage.version"].map(|name| {
-        let feature = features.iter().find(|feature| feature["name"] == name).unwrap();
+        let feature =
+            features.as_array().unwrap().iter().find(|feature| feature["name"] == name).unwrap();
         feature["finalized"].as_i64().unwrap_or(0)
     })
 }
 
 #[test]
 fn a_new_cluster_starts_at_the_newest_levels() {
-    let output = Shell::start().out("cluster features upgrade --all");
+    let output = Shell::start().run("cluster features upgrade --all");
     assert!(output.starts_with("every feature is at the highest level"), "{output}");
 }
 
@@ -47,7 +47,7 @@ fn a_cluster_with_a_given_id_starts_as_high_as_its_settings_need() {
 #[test]
 fn raising_to_a_passed_level_succeeds_and_changes_nothing() {
     let shell = Shell::start();
-    let output = shell.out("cluster features upgrade milena.version=1");
+    let output = shell.run("cluster features upgrade milena.version=1");
     assert_eq!(output, "milena.version is already at level 3\n");
     assert_eq!(levels(&shell), [3, 1]);
 }

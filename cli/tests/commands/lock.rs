@@ -3,17 +3,18 @@
 use std::fs;
 use std::process::Command;
 
-use milena_harness::process::broker::until;
+use milena_harness::background::Background;
+use milena_harness::command::{CommandLine, assert_exit};
+use milena_harness::process::broker::{in_parallel, until};
 
-use crate::shell::assert_failed;
-use crate::zookeeper_node::{Background, ZooKeeperNode};
+use crate::zookeeper_node::ZooKeeperNode;
 
 const SHORT_SESSION: &str = "l --session-timeout 4";
 /// Ignores SIGTERM in a child process, whose id is in the file `pid`.
 const STUBBORN: &str = "sh -c 'trap \"\" TERM; echo $$ > pid; exec sleep 600' & \
                         trap 'echo TERM >> log' TERM; wait; wait";
 
-fn signal(name: &str, pid: impl ToString) {
+pub fn signal(name: &str, pid: impl ToString) {
     let kill = Command::new("kill").args([format!("-{name}"), pid.to_string()]).status();
     assert!(kill.unwrap().success());
 }
@@ -30,7 +31,7 @@ fn is_running(pid: &str) -> bool {
 
 /// Prints whether the first holder's process is still running when the next holder starts.
 fn successor(node: &ZooKeeperNode) -> String {
-    node.out("milena lock l --wait 15 -- sh -c 'grep -c \") [^Z] \" /proc/$(cat pid)/stat || true'")
+    node.run("milena lock l --wait 15 -- sh -c 'grep -c \") [^Z] \" /proc/$(cat pid)/stat || true'")
 }
 
 #[test]
@@ -49,11 +50,11 @@ fn contenders_run_one_at_a_time_with_growing_tokens() {
 #[test]
 fn input_and_exit_status_pass_through() {
     let node = ZooKeeperNode::start();
-    assert_eq!(node.out("echo text | milena lock l -- cat"), "text\n");
-    assert_failed(&node.run("milena lock l -- sh -c 'exit 42'"), 42, &[]);
-    assert_failed(&node.run("milena lock l -- sh -c 'kill -9 $$'"), 137, &[]);
-    assert_failed(&node.run("milena lock l -- ./missing"), 127, &["cannot run"]);
-    node.out("milena lock l --wait 0 -- true");
+    assert_eq!(node.run("echo text | milena lock l -- cat"), "text\n");
+    assert_exit(&node.output("milena lock l -- sh -c 'exit 42'"), 42, &[]);
+    assert_exit(&node.output("milena lock l -- sh -c 'kill -9 $$'"), 137, &[]);
+    assert_exit(&node.output("milena lock l -- ./missing"), 127, &["cannot run"]);
+    node.run("milena lock l --wait 0 -- true");
 }
 
 #[test]
@@ -61,13 +62,13 @@ fn a_signal_reaches_the_command_and_ends_a_waiting_contender() {
     let node = ZooKeeperNode::start();
     let mut holder = node.hold("l", "trap 'exit 7' TERM; sleep 600 & echo $! > pid; wait");
     let left_behind = pid_of_command(&node);
-    assert_failed(&node.run("milena lock l --wait 1 -- true"), 3, &["is not free"]);
+    assert_exit(&node.output("milena lock l --wait 1 -- true"), 3, &["is not free"]);
     let mut waiter = node.hold("l", "touch ran");
     node.until_file_has("log", "waiting for /locks/l");
-    signal("TERM", waiter.0.id());
+    waiter.signal("TERM");
     assert_eq!(waiter.exit_code(), Some(143));
-    assert_eq!(node.out("milena zk list /locks/l").lines().count(), 1);
-    signal("TERM", holder.0.id());
+    assert_eq!(node.run("milena zk list /locks/l").lines().count(), 1);
+    holder.signal("TERM");
     assert_eq!(holder.exit_code(), Some(7));
     until("the background process ends", || !is_running(&left_behind));
 }
@@ -80,7 +81,7 @@ fn the_lock_survives_a_restart_of_the_server() {
     let mut waiter = node.hold("l", "true");
     node.until_file_has("log", "waiting");
     node.restart();
-    assert_failed(&node.run("milena lock l --wait 1 -- true"), 3, &["is not free"]);
+    assert_exit(&node.output("milena lock l --wait 1 -- true"), 3, &["is not free"]);
     signal("TERM", pid);
     assert_eq!((holder.exit_code(), waiter.exit_code()), (Some(143), Some(0)));
 }
@@ -102,25 +103,26 @@ fn the_command_is_killed_when_its_znode_is_deleted() {
     let node = ZooKeeperNode::start();
     let mut holder = node.hold("l", STUBBORN);
     let pid = pid_of_command(&node);
-    node.out("milena zk delete $(milena zk list /locks/l)");
+    node.run("milena zk delete $(milena zk list /locks/l)");
     assert_eq!(holder.exit_code(), Some(4));
     until("the command ends", || !is_running(&pid));
 }
 
 #[test]
 fn the_command_ends_before_the_successor_starts_if_milena_lock_is_killed_or_suspended() {
-    for name in ["KILL", "STOP"] {
+    in_parallel(["KILL", "STOP"], |name| {
         let node = ZooKeeperNode::start();
         let holder = node.hold(SHORT_SESSION, STUBBORN);
         pid_of_command(&node);
-        signal(name, holder.0.id());
+        holder.signal(name);
         assert_ne!(successor(&node), "1\n", "after SIG{name}");
-    }
+    });
 }
 
 #[test]
 fn no_descendant_outlives_the_lock() {
-    for start in ["timeout 600 sh job.sh; echo done", "(setsid sh job.sh &); exec sleep 600"] {
+    let starts = ["timeout 600 sh job.sh; echo done", "(setsid sh job.sh &); exec sleep 600"];
+    in_parallel(starts, |start| {
         for end in ["command", "znode", "KILL", "STOP", "guard"] {
             let node = ZooKeeperNode::start();
             node.write("job.sh", "trap '' TERM; echo $$ > pid; exec sleep 60");
@@ -130,22 +132,22 @@ fn no_descendant_outlives_the_lock() {
             match end {
                 "command" | "guard" => signal("KILL", node.read(end).trim()),
                 "znode" => {
-                    node.out("milena zk delete $(milena zk list /locks/l)");
+                    node.run("milena zk delete $(milena zk list /locks/l)");
                     node.until_file_has("log", "stopped the command");
                     assert!(!is_running(&pid), "{start}");
                 }
-                _ => signal(end, holder.0.id()),
+                _ => holder.signal(end),
             }
             assert_ne!(successor(&node), "1\n", "{start}, after {end}");
         }
-    }
+    });
 }
 
 #[test]
 fn a_process_that_the_command_has_not_started_is_spared() {
     let node = ZooKeeperNode::start();
     let script = "sleep 60 >&- 2>&- & echo $! > pid; exec milena lock l -- sh -c 'kill -9 $PPID'";
-    assert_failed(&node.run(script), 137, &[]);
+    assert_exit(&node.output(script), 137, &[]);
     let pid = pid_of_command(&node);
     assert!(is_running(&pid));
     signal("KILL", pid);
@@ -158,7 +160,7 @@ fn on_a_terminal_the_command_reads_it_and_its_descendants_are_killed() {
     node.write("input", "typed\n");
     let line = format!("milena lock {SHORT_SESSION} -- sh job.sh; exec sleep 600");
     let mut terminal = node.command(&format!("exec script -qc '{line}' /dev/null <input >screen"));
-    let _terminal = Background(terminal.spawn().unwrap());
+    let _terminal = Background::spawn(&mut terminal);
     pid_of_command(&node);
     let parent = node.read("parent");
     let guard =
@@ -173,17 +175,17 @@ fn node_with_leader_script(mode: &str) -> ZooKeeperNode {
     let script = page.split("```sh\n").find(|block| block.starts_with("# leader.sh")).unwrap();
     let node = ZooKeeperNode::start();
     node.write("leader.sh", script.split("```").next().unwrap());
-    node.out(&format!("milena topic create journal --config milena.conditional.append={mode}"));
+    node.run(&format!("milena topic create journal --config milena.conditional.append={mode}"));
     node
 }
 
 #[test]
 fn the_leader_of_the_manual_takes_over_a_journal_whose_records_are_deleted() {
     let node = node_with_leader_script("required");
-    node.out("seq 12 | milena topic produce journal --key 1 --expect-offset 0");
-    node.out("milena topic trim journal --all");
+    node.run("seq 12 | milena topic produce journal --key 1 --expect-offset 0");
+    node.run("milena topic trim journal --all");
     let _ann = node.hold("l", "exec sh leader.sh ann");
-    let journal = || node.out("milena topic consume journal --exit --format '%o %s;'");
+    let journal = || node.run("milena topic consume journal --exit --format '%o %s;'");
     until("ann works", || journal().contains("ann works"));
     assert!(journal().starts_with("12 ann takes over;"), "{}", journal());
 }
@@ -198,13 +200,13 @@ fn the_leader_of_the_manual_ends_after_an_error_that_is_no_conflict() {
 #[test]
 fn a_paused_leader_of_the_manual_cannot_write_after_the_standby_has_taken_over() {
     let node = node_with_leader_script("required");
-    let journal = || node.out("milena topic consume journal --exit");
+    let journal = || node.run("milena topic consume journal --exit");
     let ann = node.hold(SHORT_SESSION, "echo $$ > pid; exec sh leader.sh ann > ann.out");
     until("ann works", || journal().contains("ann works"));
     let _bob = node.hold("l", "exec sh leader.sh bob");
 
     // Her whole machine pauses: `milena lock`, its guard and the script.
-    let id = ann.0.id();
+    let id = ann.id();
     let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
     signal("STOP", id);
     children.split_whitespace().for_each(|child| signal("STOP", child));

@@ -1,24 +1,20 @@
 //! Logger names select the same log lines in every release, wherever the code has moved.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::process::Stdio;
 
+use milena_harness::background::Background;
 use milena_harness::process::broker::until;
-use milena_harness::process::{NodeProcess, serve};
+use milena_harness::process::serve;
 use serde_json::Value;
 
 /// Runs a node with a log filter until it has logged a line for `awaited`. Returns the targets of
 /// all its lines.
 fn logged_targets(filter: &str, awaited: &str) -> BTreeSet<String> {
     let directory = tempfile::tempdir().unwrap();
-    let log = directory.path().join("log.json");
-    let mut command = serve(&directory.path().join("data"), &[]);
-    command.args(["--log-format", "json", "--log-level", filter]);
-    command.stderr(File::create(&log).unwrap());
-    let _node = NodeProcess::spawn_with_output(&mut command, Stdio::null()).unwrap();
+    let mut command = serve(directory.path(), &[]);
+    let node = Background::spawn(command.args(["--log-format", "json", "--log-level", filter]));
     let targets = || -> BTreeSet<String> {
-        let text = fs::read_to_string(&log).unwrap();
+        let text = node.stderr();
         let lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         lines.filter_map(|line| Some(line["target"].as_str()?.to_owned())).collect()
     };

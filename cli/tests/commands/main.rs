@@ -16,8 +16,6 @@ mod manual;
 mod positions;
 mod profiles;
 mod records;
-#[path = "../../../testing/harness/src/process/shell.rs"]
-mod shell;
 mod shell_docs;
 mod start;
 mod transactions;

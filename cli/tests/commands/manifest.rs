@@ -1,8 +1,10 @@
 //! `milena apply` and `milena export`.
 
+use milena_harness::command::{CommandLine, assert_exit, succeeded};
 use milena_harness::process::broker::until;
+use milena_harness::process::shell::Shell;
 
-use crate::shell::{Shell, assert_failed, succeeded, windows_files};
+use crate::records::windows_files;
 
 const MATCHES: &str = "the cluster already matches the file\n";
 const FILE: &str = r#"# The shop.
@@ -37,29 +39,29 @@ limits = { producer_byte_rate = "1MiB", request_percentage = 12.5 }
 fn applied() -> Shell {
     let shell = Shell::start();
     shell.write("shop.toml", FILE);
-    assert!(shell.out("apply -f shop.toml").ends_with("7 changes made\n"));
-    until("the file is applied", || shell.out("apply -f shop.toml --dry-run") == MATCHES);
+    assert!(shell.run("apply -f shop.toml").ends_with("7 changes made\n"));
+    until("the file is applied", || shell.run("apply -f shop.toml --dry-run") == MATCHES);
     shell
 }
 
 #[test]
 fn a_dry_run_lists_the_changes_and_makes_none() {
     let shell = Shell::start();
-    let before = shell.out("export");
-    let plan = succeeded(shell.run_with_input("apply -f - --dry-run", FILE));
+    let before = shell.run("export");
+    let plan = shell.run_with_input("apply -f - --dry-run", FILE);
     assert!(plan.starts_with("add     topic orders: 2 partitions, "), "{plan}");
     assert!(plan.contains("retention.ms = 604800000"), "{plan}");
     assert!(plan.ends_with("7 changes to make; nothing was changed\n"), "{plan}");
-    assert_eq!(shell.out("export"), before);
+    assert_eq!(shell.run("export"), before);
 }
 
 #[test]
 fn an_export_recreates_the_cluster() {
     let (source, copy) = (applied(), Shell::start());
-    let exported = source.out("export");
-    succeeded(copy.run_with_input("apply -f -", &exported));
-    until("the exports are equal", || copy.out("export") == exported);
-    let again = copy.run_with_input("apply -f - --prune topics,configs,acls,quotas", FILE);
+    let exported = source.run("export");
+    copy.run_with_input("apply -f -", &exported);
+    until("the exports are equal", || copy.run("export") == exported);
+    let again = copy.output_with_input("apply -f - --prune topics,configs,acls,quotas", FILE);
     assert_eq!(succeeded(again), MATCHES);
 }
 
@@ -67,7 +69,7 @@ fn an_export_recreates_the_cluster() {
 fn windows_files_mean_the_same() {
     let shell = applied();
     for file in windows_files(FILE) {
-        let output = shell.run_with_input("apply -f - --prune topics,configs,acls,quotas", file);
+        let output = shell.output_with_input("apply -f - --prune topics,configs,acls,quotas", file);
         assert_eq!(succeeded(output), MATCHES);
     }
 }
@@ -75,12 +77,12 @@ fn windows_files_mean_the_same() {
 #[test]
 fn only_the_pruned_kinds_are_deleted() {
     let shell = applied();
-    shell.out("topic create other _schemas");
-    shell.out("topic alter orders --set segment.ms=1d");
-    shell.out("acl add carol read --topic other");
-    shell.out("quota set consumer_byte_rate=1000 --user carol");
-    until("the quota is set", || shell.out("quota list").contains("carol"));
-    assert_eq!(shell.out("apply -f shop.toml"), MATCHES);
+    shell.run("topic create other _schemas");
+    shell.run("topic alter orders --set segment.ms=1d");
+    shell.run("acl add carol read --topic other");
+    shell.run("quota set consumer_byte_rate=1000 --user carol");
+    until("the quota is set", || shell.run("quota list").contains("carol"));
+    assert_eq!(shell.run("apply -f shop.toml"), MATCHES);
     for (kind, deleted) in [
         ("configs", "setting of orders: segment.ms"),
         ("acls", "ACL ALLOW User:carol READ on TOPIC:LITERAL:other"),
@@ -88,11 +90,11 @@ fn only_the_pruned_kinds_are_deleted() {
         ("topics", "topic other with all its records"),
     ] {
         let line = format!("apply -f shop.toml --prune {kind}");
-        assert_eq!(shell.out(&line), format!("delete  {deleted}\n1 change made\n"));
-        until("it is deleted", || shell.out(&format!("{line} --dry-run")) == MATCHES);
+        assert_eq!(shell.run(&line), format!("delete  {deleted}\n1 change made\n"));
+        until("it is deleted", || shell.run(&format!("{line} --dry-run")) == MATCHES);
     }
-    let empty = shell.run_with_input("apply -f - --prune topics", "");
-    assert_failed(&empty, 2, &["has no [[topic]]"]);
+    let empty = shell.output_with_input("apply -f - --prune topics", "");
+    assert_exit(&empty, 2, &["has no [[topic]]"]);
 }
 
 #[test]
@@ -101,13 +103,13 @@ fn another_spelling_is_neither_a_change_nor_pruned() {
     let file = "[[topic]]\nname = 't'\nconfig.preallocate = 'TRUE'\nconfig.flush.messages = '+9'\n\
                 [[quota]]\nip = '2001:DB8:0::1'\nlimits.connection_creation_rate = 5\n";
     shell.write("file.toml", file);
-    shell.out("apply -f file.toml");
-    until("a match", || shell.out("apply -f file.toml --prune quotas --dry-run") == MATCHES);
+    shell.run("apply -f file.toml");
+    until("a match", || shell.run("apply -f file.toml --prune quotas --dry-run") == MATCHES);
 }
 
 #[test]
 fn an_empty_file_is_not_reported_as_a_match() {
-    let output = succeeded(Shell::start().run_with_input("apply -f -", "# Nothing yet.\n"));
+    let output = Shell::start().run_with_input("apply -f -", "# Nothing yet.\n");
     assert!(output.starts_with("the file declares no topics"), "{output}");
 }
 
@@ -127,55 +129,57 @@ fn an_invalid_file_is_reported_with_its_line() {
     ] {
         let [_, file, _] = windows_files(&format!("\n[[topic]]\nname = \"a\"\n{rest}\n"));
         shell.write("bad.toml", file);
-        assert_failed(&shell.run("apply -f bad.toml"), 2, &[expected]);
+        assert_exit(&shell.output("apply -f bad.toml"), 2, &[expected]);
     }
 }
 
 #[test]
 fn one_rejected_change_prevents_all() {
     let shell = applied();
-    let before = shell.out("export");
+    let before = shell.run("export");
     let file = "[[topic]]\nname = 'a'\n[[topic]]\nname = 'b'\nconfig.no.such.key = 1\n\
                 [[topic]]\nname = 'orders'\npartitions = 1\nreplication_factor = 2\n";
     let expected = ["-:3: ", "no.such.key", "-:6: ", "cannot be reduced", "--replicas 2"];
-    assert_failed(&shell.run_with_input("apply -f -", file), 1, &expected);
-    assert_eq!(shell.out("export"), before);
+    assert_exit(&shell.output_with_input("apply -f -", file), 1, &expected);
+    assert_eq!(shell.run("export"), before);
 }
 
 #[test]
 fn a_user_applies_and_exports_only_what_is_permitted() {
     let shell = applied();
     shell.write("bob.toml", "[[topic]]\nname = 'bob-1'\n");
-    assert_failed(&shell.run_as_bob("apply -f bob.toml"), 1, &["bob.toml:1: ", "milena acl add"]);
-    shell.out("acl add bob all --topic bob- --prefixed");
-    until("bob may create it", || shell.run_as_bob("apply -f bob.toml").status.success());
-    let denied = shell.run_as_bob("export");
-    assert_failed(&denied, 1, &["milena acl add"]);
+    let denied = shell.output_as("bob", "apply -f bob.toml");
+    assert_exit(&denied, 1, &["bob.toml:1: ", "milena acl add"]);
+    shell.run("acl add bob all --topic bob- --prefixed");
+    until("bob may create it", || shell.output_as("bob", "apply -f bob.toml").status.success());
+    let denied = shell.output_as("bob", "export");
+    assert_exit(&denied, 1, &["milena acl add"]);
     assert_eq!(denied.stdout, b"");
-    let own = succeeded(shell.run_as_bob("export --only topics"));
+    let own = succeeded(shell.output_as("bob", "export --only topics"));
     assert!(own.contains("bob-1") && !own.contains("orders"), "{own}");
 }
 
 #[test]
 fn a_retention_without_its_unit_deletes_nothing() {
     let shell = applied();
-    let before = shell.out("export");
+    let before = shell.run("export");
     let apply = |setting: &str| {
-        shell.run_with_input("apply -f - --yes", format!("[[topic]]\nname = 'orders'\n{setting}"))
+        shell
+            .output_with_input("apply -f - --yes", format!("[[topic]]\nname = 'orders'\n{setting}"))
     };
     for setting in ["config.retention.ms = 7", "config.retention.bytes = '500'"] {
-        assert_failed(&apply(setting), 1, &["would delete records of topic orders", "its unit"]);
+        assert_exit(&apply(setting), 1, &["would delete records of topic orders", "its unit"]);
     }
-    assert_eq!(shell.out("export"), before);
-    assert_failed(&apply("config.retention.ms = '7ms'"), 0, &["can delete records of topic"]);
+    assert_eq!(shell.run("export"), before);
+    assert_exit(&apply("config.retention.ms = '7ms'"), 0, &["can delete records of topic"]);
 }
 
 #[test]
 fn pruning_keeps_the_audit_topic() {
     let shell = Shell::start_with(&["milena.audit.topic=audit"]);
-    shell.out("topic create other");
-    until("the audit topic exists", || shell.out("topic list").contains("audit"));
-    let pruned = succeeded(shell.run_with_input("apply -f - --prune topics", "topic = []"));
+    shell.run("topic create other");
+    until("the audit topic exists", || shell.run("topic list").contains("audit"));
+    let pruned = shell.run_with_input("apply -f - --prune topics", "topic = []");
     assert_eq!(pruned, "delete  topic other with all its records\n1 change made\n");
 }
 
@@ -184,7 +188,7 @@ fn a_denial_that_cannot_match_is_rejected() {
     let shell = Shell::start();
     let apply = |principal: &str, rest: &str| {
         let file = format!("[[acl]]\nprincipal = '{principal}'\noperations = ['read']\n{rest}");
-        shell.run_with_input("apply -f - --dry-run", file)
+        shell.output_with_input("apply -f - --dry-run", file)
     };
     for (principal, resource) in [
         ("a", "topics = ['pii.*']"),
@@ -199,22 +203,22 @@ fn a_denial_that_cannot_match_is_rejected() {
         ("CN=a, O=b", "topics = ['t']"),
     ] {
         let denial = format!("{resource}\ndeny = true");
-        assert_failed(&apply(principal, &denial), 2, &["-:1: ", "does not match"]);
-        assert_failed(&apply(principal, resource), 0, &["warning", "does not match"]);
+        assert_exit(&apply(principal, &denial), 2, &["-:1: ", "does not match"]);
+        assert_exit(&apply(principal, resource), 0, &["warning", "does not match"]);
         assert_eq!(apply(principal, &format!("{denial}\nverbatim = true")).stderr, b"");
     }
     for principal in ["*", r"CN=*.example.com,O=A\, Inc.", "ann@example.com"] {
         succeeded(apply(principal, "topics = ['*', 'a.b']\ndeny = true"));
     }
-    assert_failed(&shell.run("acl add a read --topic pii.* --deny"), 2, &["does not match"]);
+    assert_exit(&shell.output("acl add a read --topic pii.* --deny"), 2, &["does not match"]);
 }
 
 #[test]
 fn pruning_keeps_an_acl_whose_host_has_another_spelling() {
     let shell = Shell::start();
-    shell.out("acl add a read --topic t --deny --host 2001:db8:0:0:0:0:0:1");
-    until("the ACL exists", || shell.out("acl list").contains("DENY"));
+    shell.run("acl add a read --topic t --deny --host 2001:db8:0:0:0:0:0:1");
+    until("the ACL exists", || shell.run("acl list").contains("DENY"));
     let file = "[[acl]]\nprincipal = 'a'\noperations = ['read']\ntopics = ['t']\ndeny = true\n\
                 host = '2001:db8::1'";
-    assert_eq!(succeeded(shell.run_with_input("apply -f - --prune acls", file)), MATCHES);
+    assert_eq!(shell.run_with_input("apply -f - --prune acls", file), MATCHES);
 }

@@ -2,10 +2,11 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 
-use milena_harness::milena;
+use milena_harness::command::{milena_line, stderr, succeeded};
 use milena_harness::process::Process;
+use milena_harness::settings::SASL_LISTENERS;
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "planted-password";
@@ -25,8 +26,7 @@ impl Person {
              org.apache.kafka.common.security.plain.PlainLoginModule required \
              user_alice=\"{PASSWORD}\";"
         );
-        let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0";
-        let settings = [listeners, "sasl.enabled.mechanisms=PLAIN", &users];
+        let settings = [SASL_LISTENERS, "sasl.enabled.mechanisms=PLAIN", &users];
         let broker = Process::start(&home.path().join("data"), &settings);
         Self { home, broker }
     }
@@ -41,8 +41,7 @@ impl Person {
     }
 
     fn run(&self, line: &str, variables: &[(&str, &str)]) -> Output {
-        let mut command = Command::new(milena());
-        command.args(line.split_whitespace()).stdin(Stdio::null());
+        let mut command = milena_line(line);
         command.current_dir(self.home.path()).env("HOME", self.home.path());
         for name in
             ["XDG_CONFIG_HOME", "MILENA_BOOTSTRAP", "MILENA_COMMAND_CONFIG", "MILENA_PROFILE"]
@@ -58,10 +57,7 @@ impl Person {
     }
 
     fn out_with(&self, line: &str, variables: &[(&str, &str)]) -> String {
-        let output = self.run(line, variables);
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{line}: {error}");
-        String::from_utf8(output.stdout).unwrap()
+        succeeded(self.run(line, variables))
     }
 
     /// Runs a command that must fail with this exit code, and returns its stderr.
@@ -159,7 +155,7 @@ fn the_environment_has_client_properties() {
     assert!(person.out_with("topic list", &variables).contains("there are no topics"));
     variables.pop();
     let rejected = person.run("topic list", &variables);
-    assert!(String::from_utf8_lossy(&rejected.stderr).contains("sasl.jaas.config is missing"));
+    assert!(stderr(&rejected).contains("sasl.jaas.config is missing"));
 }
 
 /// `config explain` must work against a secure cluster.

@@ -1,50 +1,54 @@
 //! The input formats of `topic produce`, the filters of `topic consume`, times, and lag in lists.
 
-use milena_client::client::{Client, ClientOptions};
-use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_client::producer::NewRecord;
+use milena_harness::client::{block_on, connect, transactional_producer};
+use milena_harness::command::{CommandLine, assert_exit, milena_line, stdout_of, succeeded};
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
 use milena_harness::process::broker::{now_ms, until};
+use milena_harness::process::shell::Shell;
 use serde_json::{Value, json};
 
-use crate::shell::{Shell, assert_failed, succeeded, windows_files};
+/// Returns a text with CRLF and a byte-order mark, in UTF-8 and both byte orders of UTF-16.
+pub fn windows_files(text: &str) -> [Vec<u8>; 3] {
+    let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    [text.into_bytes(), little, big]
+}
 
 /// Starts a node whose topic `t` has the values a, b and c, from 1, 2 and 3 January 2100.
 fn three_records() -> Shell {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     let lines = r#"{"key":"ann","payload":"a","ts":4102444800000,"headers":["via","web"]}
         {"key":"anna","payload":"b","ts":4102531200000,"headers":["via","app","new",null]}
         {"key":"ann","payload":"c","ts":4102617600000}"#;
-    shell.out("topic alter t --set message.timestamp.after.max.ms=9223372036854775807");
-    until("the setting applies", || shell.out("topic describe t").contains("after.max.ms"));
-    succeeded(shell.run_with_input("topic produce t --input json", lines));
+    shell.run("topic alter t --set message.timestamp.after.max.ms=9223372036854775807");
+    until("the setting applies", || shell.run("topic describe t").contains("after.max.ms"));
+    shell.run_with_input("topic produce t --input json", lines);
     shell
 }
 
 #[test]
 fn windows_files_give_the_same_records() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     for file in windows_files("k:grün 🦀\nk:a\rb\n") {
-        succeeded(shell.run_with_input("topic produce t -K :", file));
+        shell.run_with_input("topic produce t -K :", file);
     }
-    assert_eq!(shell.out("topic consume t -e -f %k=%s;"), "k=grün 🦀;k=a\rb;".repeat(3));
+    assert_eq!(shell.run("topic consume t -e -f %k=%s;"), "k=grün 🦀;k=a\rb;".repeat(3));
 }
 
 #[test]
 fn raw_input_and_an_explicit_delimiter_keep_every_byte() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     for option in ["--input raw", "-D \\n"] {
-        succeeded(shell.run_with_input(&format!("topic produce t {option}"), b"\xff\xfea\r\n"));
+        shell.run_with_input(&format!("topic produce t {option}"), b"\xff\xfea\r\n");
     }
-    assert_eq!(shell.run("topic consume t -e").stdout, b"\xff\xfea\r\n".repeat(2));
+    assert_eq!(shell.output("topic consume t -e").stdout, b"\xff\xfea\r\n".repeat(2));
 }
 
 #[test]
 fn json_copies_records_without_loss() {
-    let shell = Shell::start();
-    shell.out("topic create source copy -p 3 -c retention.ms=-1");
+    let shell = Shell::with_topic("source copy -p 3 -c retention.ms=-1");
     let binary = json!({ "base64": "/wAK" });
     let records = [
         json!({ "key": binary, "payload": binary, "headers": ["h", binary, "h", null, "", ""] }),
@@ -61,35 +65,34 @@ fn json_copies_records_without_loss() {
         record["topic"] = json!("copy");
         expected.push(record.to_string() + "\n");
     }
-    succeeded(shell.run_with_input("topic produce source --input json", expected.concat()));
-    let consumed = shell.out("topic consume source -e --json");
-    succeeded(shell.run_with_input("topic produce copy --input json", consumed));
-    let copied = shell.out("topic consume copy -e --json");
+    shell.run_with_input("topic produce source --input json", expected.concat());
+    let consumed = shell.run("topic consume source -e --json");
+    shell.run_with_input("topic produce copy --input json", consumed);
+    let copied = shell.run("topic consume copy -e --json");
     assert!(copied == expected.concat(), "{copied:.1000}");
 }
 
 #[test]
 fn invalid_json_lines_are_reported_and_the_others_are_written() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     let lines = "oops\n{\"value\":\"a\"}\n\n{\"payload\":{\"age\":1}}\n{\"payload\":\"b\"}\n";
-    let output = shell.run_with_input("topic produce t --input json", lines);
-    assert_failed(&output, 1, &["record 1:", "record 2:", "record 4:", "1 written, 3 rejected"]);
-    assert_failed(&output, 1, &["write one on each line"]);
+    let output = shell.output_with_input("topic produce t --input json", lines);
+    assert_exit(&output, 1, &["record 1:", "record 2:", "record 4:", "1 written, 3 rejected"]);
+    assert_exit(&output, 1, &["write one on each line"]);
     let elsewhere = r#"{"payload":"c","partition":7}"#;
-    let output = shell.run_with_input("topic produce t --input json", elsewhere);
-    assert_failed(&output, 1, &["--repartition"]);
-    succeeded(shell.run_with_input("topic produce t --input json --repartition", elsewhere));
-    assert_eq!(shell.out("topic consume t -e"), "b\nc\n");
+    let output = shell.output_with_input("topic produce t --input json", elsewhere);
+    assert_exit(&output, 1, &["--repartition"]);
+    shell.run_with_input("topic produce t --input json --repartition", elsewhere);
+    assert_eq!(shell.run("topic consume t -e"), "b\nc\n");
 }
 
 #[test]
 fn consumed_json_without_its_input_format_gets_a_warning() {
     let shell = three_records();
-    let consumed = shell.out("topic consume t -e --json");
-    let output = shell.run_with_input("topic produce t --json", &consumed);
-    assert_failed(&output, 0, &["use --input json"]);
-    assert_eq!(shell.out("topic consume t -e -o 3"), consumed);
+    let consumed = shell.run("topic consume t -e --json");
+    let output = shell.output_with_input("topic produce t --json", &consumed);
+    assert_exit(&output, 0, &["use --input json"]);
+    assert_eq!(shell.run("topic consume t -e -o 3"), consumed);
 }
 
 #[test]
@@ -104,55 +107,53 @@ fn consume_filters_by_key_and_header() {
         ("-H via -H new", "b"),
         ("-k ann -H via=app", ""),
     ] {
-        assert_eq!(shell.out(&format!("topic consume t -e -f %s {filter}")), expected, "{filter}");
+        assert_eq!(shell.run(&format!("topic consume t -e -f %s {filter}")), expected, "{filter}");
     }
-    assert_failed(&shell.run("topic consume t -e -k ann -g readers"), 2, &["cannot be used"]);
+    assert_exit(&shell.output("topic consume t -e -k ann -g readers"), 2, &["cannot be used"]);
 }
 
 #[test]
 fn commands_take_iso_times_and_durations() {
     let shell = three_records();
     let between = "-o s@2100-01-02 -o e@2100-01-03T01:00:00+01:00";
-    assert_eq!(shell.out(&format!("topic consume t -f %s {between}")), "b");
-    assert_eq!(shell.out("topic consume t -e -f %s -o s@2h --timeout 1m"), "abc");
-    assert!(shell.out("group seek g --topic t --to 2100-01-03 --json").contains("\"offset\": 2"));
-    shell.out("topic trim t --before-time 2100-01-02T00:00:00Z");
-    assert_eq!(shell.out("topic consume t -e -f %s"), "bc");
+    assert_eq!(shell.run(&format!("topic consume t -f %s {between}")), "b");
+    assert_eq!(shell.run("topic consume t -e -f %s -o s@2h --timeout 1m"), "abc");
+    assert!(shell.run("group seek g --topic t --to 2100-01-03 --json").contains("\"offset\": 2"));
+    shell.run("topic trim t --before-time 2100-01-02T00:00:00Z");
+    assert_eq!(shell.run("topic consume t -e -f %s"), "bc");
 }
 
 #[test]
 fn the_group_list_shows_lag_only_for_permitted_topics() {
     let shell = three_records();
-    shell.out("group seek early --topic t --to 1");
-    shell.out("group seek late --topic t --to end");
+    shell.run("group seek early --topic t --to 1");
+    shell.run("group seek late --topic t --to end");
     let lags = |text: String| -> Value {
         let groups: Vec<Value> = serde_json::from_str(&text).unwrap();
         groups.iter().map(|group| group["lag"].clone()).collect()
     };
-    assert_eq!(lags(shell.out("group list --json")), json!([2, 0]));
-    shell.out("acl add bob describe --group early");
+    assert_eq!(lags(shell.run("group list --json")), json!([2, 0]));
+    shell.run("acl add bob describe --group early");
     until("bob sees the group without its lag", || {
-        lags(succeeded(shell.run_as_bob("group list --json"))) == json!([null])
+        lags(succeeded(shell.output_as("bob", "group list --json"))) == json!([null])
     });
 }
 
 #[test]
 fn consume_filters_by_json_fields() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     let lines = "{\"total\":300,\"items\":[{\"sku\":\"A7\"}]}\ntext\n{\"total\":5}\n";
-    succeeded(shell.run_with_input("topic produce t", lines));
-    let offsets = |filter: &str| shell.out(&format!("topic consume t -e -f %o --where {filter}"));
+    shell.run_with_input("topic produce t", lines);
+    let offsets = |filter: &str| shell.run(&format!("topic consume t -e -f %o --where {filter}"));
     assert_eq!(offsets("$.total>299&&items[0].sku='A7'"), "0");
     assert_eq!(offsets("total<9 -c 1"), "2");
-    assert_failed(&shell.run("topic consume t -e --where total=>5"), 2, &["at character 6"]);
+    assert_exit(&shell.output("topic consume t -e --where total=>5"), 2, &["at character 6"]);
 }
 
 #[test]
 fn a_negative_offset_counts_records() {
-    let shell = Shell::start();
-    shell.out("topic create t");
-    succeeded(shell.run_with_input("topic produce t", "a\nb\nc\n"));
+    let shell = Shell::with_topic("t");
+    shell.run_with_input("topic produce t", "a\nb\nc\n");
     let mut connection = shell.node.connect();
     for id in ["first", "second"] {
         write_in_open_transaction(&mut connection, id, "t", now_ms());
@@ -167,24 +168,18 @@ fn a_negative_offset_counts_records() {
         ("-o -1 --committed", "2"),
         ("-o -2 --committed", "12"),
     ] {
-        assert_eq!(
-            shell.out(&format!("topic consume t -e -f %o {options}")),
-            expected,
-            "{options}"
-        );
+        let offsets = shell.run(&format!("topic consume t -e -f %o {options}"));
+        assert_eq!(offsets, expected, "{options}");
     }
 }
 
 #[test]
 fn keys_are_hashed_as_other_clients_do_on_request() {
-    let shell = Shell::start();
-    shell.out("topic create t -p 12");
+    let shell = Shell::with_topic("t -p 12");
     for hash in ["murmur2", "crc32", "fnv1a"] {
-        succeeded(
-            shell.run_with_input(&format!("topic produce t -k ann --partitioner {hash}"), hash),
-        );
+        shell.run_with_input(&format!("topic produce t -k ann --partitioner {hash}"), hash);
     }
-    let consumed = shell.out("topic consume t -e -f %s=%p;");
+    let consumed = shell.run("topic consume t -e -f %s=%p;");
     for expected in ["murmur2=2;", "crc32=3;", "fnv1a=8;"] {
         assert!(consumed.contains(expected), "{consumed}");
     }
@@ -192,54 +187,47 @@ fn keys_are_hashed_as_other_clients_do_on_request() {
 
 #[test]
 fn a_line_that_the_topic_rejects_does_not_cost_the_others() {
-    let shell = Shell::start();
-    shell.out("topic create t -c cleanup.policy=compact");
+    let shell = Shell::with_topic("t -c cleanup.policy=compact");
     let line = |number| if number == 100 { "no key\n".to_owned() } else { format!("{number}:v\n") };
     let output =
-        shell.run_with_input("topic produce t -K :", String::from_iter((1..=200).map(line)));
-    assert_failed(&output, 1, &["record 100:", "199 written, 1 rejected"]);
+        shell.output_with_input("topic produce t -K :", String::from_iter((1..=200).map(line)));
+    assert_exit(&output, 1, &["record 100:", "199 written, 1 rejected"]);
     let keys = (1..=200).filter(|number| *number != 100).map(|number| format!("{number},"));
-    assert_eq!(shell.out("topic consume t -e -f %k,"), String::from_iter(keys));
+    assert_eq!(shell.run("topic consume t -e -f %k,"), String::from_iter(keys));
 
     let lines = r#"{"key":"a","payload":"v"}
         {"key":"b","payload":"v","ts":4102444800000}
         {"key":"c","payload":"v"}"#;
-    let output = shell.run_with_input("topic produce t --input json", lines);
-    assert_failed(&output, 1, &["record 2:", "2 written, 1 rejected"]);
+    let output = shell.output_with_input("topic produce t --input json", lines);
+    assert_exit(&output, 1, &["record 2:", "2 written, 1 rejected"]);
 }
 
 #[test]
 fn the_topic_decides_how_large_a_record_may_be() {
-    let shell = Shell::start();
-    shell.out("topic create t -c max.message.bytes=3000000");
+    let shell = Shell::with_topic("t -c max.message.bytes=3000000");
     let lines = format!("a\n{}\n{}\nbb\n", "x".repeat(2_000_000), "x".repeat(4_000_000));
-    let output = shell.run_with_input("topic produce t", lines);
-    assert_failed(&output, 1, &["record 3:", "3 written, 1 rejected"]);
-    assert_eq!(shell.out("topic consume t -e -f %S,"), "1,2000000,2,");
+    let output = shell.output_with_input("topic produce t", lines);
+    assert_exit(&output, 1, &["record 3:", "3 written, 1 rejected"]);
+    assert_eq!(shell.run("topic consume t -e -f %S,"), "1,2000000,2,");
 }
 
 #[test]
 fn carriage_returns_and_unmarked_utf16_give_the_same_records() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     let [_, little, big] = windows_files("k:grün 🦀\nk:b\n");
     for file in ["k:grün 🦀\rk:b\r".as_bytes(), &little[2..], &big[2..]] {
-        succeeded(shell.run_with_input("topic produce t -K :", file));
+        shell.run_with_input("topic produce t -K :", file);
     }
-    assert_eq!(shell.out("topic consume t -e -f %k=%s;"), "k=grün 🦀;k=b;".repeat(3));
+    assert_eq!(shell.run("topic consume t -e -f %k=%s;"), "k=grün 🦀;k=b;".repeat(3));
     let [_, unclear, _] = windows_files("日本語の文\n");
-    assert_failed(&shell.run_with_input("topic produce t", &unclear[2..]), 1, &["UTF-16"]);
-    succeeded(shell.run_with_input("topic produce t -K \\x00", "k1\0\n"));
+    assert_exit(&shell.output_with_input("topic produce t", &unclear[2..]), 1, &["UTF-16"]);
+    shell.run_with_input("topic produce t -K \\x00", "k1\0\n");
 }
 
 /// Writes each value to topic `t` in a transaction of its own, which ends as the value says.
 fn write_transactions(shell: &Shell, values: &[&'static str]) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let client = Client::connect(ClientOptions::new(&shell.node.address)).await.unwrap();
-        let options = ProducerOptions { transactional_id: Some("id".into()), ..Default::default() };
-        let producer = Producer::new(client, options);
-        producer.init_transactions().await.unwrap();
+    block_on(async {
+        let producer = transactional_producer(&connect(&shell.node.address).await, "id").await;
         for value in values {
             producer.begin_transaction().unwrap();
             producer.send(NewRecord::new("t").value(*value)).await.unwrap().wait().await.unwrap();
@@ -251,42 +239,39 @@ fn write_transactions(shell: &Shell, values: &[&'static str]) {
     });
     until("the last marker is written", || {
         let offsets = format!("{} between first and end", 2 * values.len());
-        shell.out("topic describe t").contains(&offsets)
+        shell.run("topic describe t").contains(&offsets)
     });
 }
 
 #[test]
 fn consume_marks_uncommitted_records_and_a_copy_omits_the_aborted_ones() {
-    let shell = Shell::start();
-    shell.out("topic create t copy");
+    let shell = Shell::with_topic("t copy");
     write_transactions(&shell, &["committed", "aborted", "committed"]);
     write_in_open_transaction(&mut shell.node.connect(), "open", "t", now_ms());
-    succeeded(shell.run_with_input("topic produce t", "plain\n"));
+    shell.run_with_input("topic produce t", "plain\n");
     for options in ["", " --group readers"] {
-        let lines = shell.out(&format!("topic consume t -e --json{options}"));
+        let lines = shell.run(&format!("topic consume t -e --json{options}"));
         let mark = |line| serde_json::from_str::<Value>(line).unwrap()["transaction"].clone();
         let marks: Value = lines.lines().map(mark).collect();
         assert_eq!(marks, json!([null, "aborted", null, "pending", null]), "{options}");
     }
-    let text = shell.run("topic consume t -e -f %o");
-    assert_failed(&text, 0, &["aborted transactions, first at offset 2 of t-0", "offset 6 of t-0"]);
+    let text = shell.output("topic consume t -e -f %o");
+    assert_exit(&text, 0, &["aborted transactions, first at offset 2 of t-0", "offset 6 of t-0"]);
     assert_eq!(text.stdout, b"02467");
-    let committed = shell.run("topic consume t -e -f %o --committed");
+    let committed = shell.output("topic consume t -e -f %o --committed");
     assert_eq!((committed.stdout, committed.stderr), (b"04".to_vec(), Vec::new()));
-    let consumed = shell.out("topic consume t -e --json");
-    let copied = shell.run_with_input("topic produce copy --input json", consumed);
-    assert_failed(&copied, 0, &["1 record of aborted transactions skipped", "4 records written"]);
+    let consumed = shell.run("topic consume t -e --json");
+    let copied = shell.output_with_input("topic produce copy --input json", consumed);
+    assert_exit(&copied, 0, &["1 record of aborted transactions skipped", "4 records written"]);
 }
 
 #[test]
 fn a_member_that_has_read_everything_commits_the_end_of_the_log() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     write_transactions(&shell, &["committed", "committed", "aborted"]);
     let next = |options: &str| {
-        shell.out(&format!("topic consume t --group g --committed {options}"));
-        let offsets = shell.out("group seek g --topic t --by 0 --dry-run --json");
-        serde_json::from_str::<Value>(&offsets).unwrap()[0]["offset"].clone()
+        shell.run(&format!("topic consume t --group g --committed {options}"));
+        shell.json("group seek g --topic t --by 0 --dry-run")[0]["offset"].clone()
     };
     assert_eq!(next("-c 1"), 1, "the second record is not printed");
     assert_eq!(next("-e"), 6);
@@ -294,7 +279,7 @@ fn a_member_that_has_read_everything_commits_the_end_of_the_log() {
 
 /// Returns the partition of each tombstone in topic `t`, as `KEY@PARTITION`.
 fn tombstones(shell: &Shell) -> Vec<String> {
-    let records = shell.out("topic consume t -e -Z -f %k@%p=%s;");
+    let records = shell.run("topic consume t -e -Z -f %k@%p=%s;");
     let found = records.split(';').filter_map(|record| record.strip_suffix("=NULL"));
     let mut found: Vec<String> = found.map(str::to_owned).collect();
     found.sort();
@@ -303,14 +288,13 @@ fn tombstones(shell: &Shell) -> Vec<String> {
 
 #[test]
 fn a_tombstone_goes_to_the_partitions_that_hold_its_key() {
-    let shell = Shell::start();
-    shell.out("topic create t -p 12 -c cleanup.policy=compact");
+    let shell = Shell::with_topic("t -p 12 -c cleanup.policy=compact");
     // Java clients put `ann` in 2, and librdkafka in 3.
-    succeeded(shell.run_with_input("topic produce t -K : --partitioner crc32", "ann:a\n"));
-    succeeded(shell.run_with_input("topic produce t -K : -p 7", "bob:b\n"));
+    shell.run_with_input("topic produce t -K : --partitioner crc32", "ann:a\n");
+    shell.run_with_input("topic produce t -K : -p 7", "bob:b\n");
     let produce = |options: &str, lines: &str| {
         let line = format!("topic produce t -K : -Z --timeout 60{options}");
-        succeeded(shell.run_with_input(&line, lines));
+        shell.run_with_input(&line, lines);
     };
     produce("", "bob:\nann:\n");
     assert_eq!(tombstones(&shell), ["ann@3", "bob@7"]);
@@ -322,43 +306,36 @@ fn a_tombstone_goes_to_the_partitions_that_hold_its_key() {
 
 #[test]
 fn a_tombstone_of_a_user_who_may_not_read_is_written_with_a_warning() {
-    let shell = Shell::start();
-    shell.out("topic create t -p 12 -c cleanup.policy=compact");
-    succeeded(shell.run_with_input("topic produce t -K : --partitioner crc32", "ann:a\n"));
-    shell.out("acl add bob --producer --topic t");
-    until("bob may write", || shell.run_as_bob("topic produce t -k other").status.success());
+    let shell = Shell::with_topic("t -p 12 -c cleanup.policy=compact");
+    shell.run_with_input("topic produce t -K : --partitioner crc32", "ann:a\n");
+    shell.run("acl add bob --producer --topic t");
+    until("bob may write", || shell.output_as("bob", "topic produce t -k other").status.success());
     // Bob's input is `from bob`, which is then an empty value.
-    let output = shell.run_as_bob("topic produce t -k ann -Z -D from\\x20bob\\n");
-    assert_failed(&output, 0, &["tombstones may miss their keys", "--partitioner"]);
+    let output = shell.output_as("bob", "topic produce t -k ann -Z -D from\\x20bob\\n");
+    assert_exit(&output, 0, &["tombstones may miss their keys", "--partitioner"]);
     assert_eq!(tombstones(&shell), ["ann@2"]);
 }
 
 #[test]
 fn a_filter_in_the_syntax_of_another_tool_is_rejected() {
-    let shell = Shell::start();
-    shell.out("topic create t");
-    succeeded(shell.run_with_input("topic produce t", r#"{"s":"A*","a:b":1}"#));
+    let shell = Shell::with_topic("t");
+    shell.run_with_input("topic produce t", r#"{"s":"A*","a:b":1}"#);
     let consume = |filter: &str| {
-        let mut command = std::process::Command::new(milena_harness::milena());
-        command.args(["topic", "consume", "t", "-e", "-f", "%o", "-b", &shell.node.address]);
-        command.args(["--where", filter]).output().unwrap()
+        shell.command("topic consume t -e -f %o").args(["--where", filter]).output().unwrap()
     };
     for filter in ["s:A", "s=A*", "s~%A%", "s=A;", "s=A | B", "s=A LIMIT 5", "s=A order by s"] {
-        assert_failed(&consume(filter), 2, &["the filter is invalid"]);
+        assert_exit(&consume(filter), 2, &["the filter is invalid"]);
     }
     assert_eq!(succeeded(consume("s = 'A*' and s ~ * and a:b = 1 and 'a:b'")), "0");
 }
 
 #[test]
 fn a_dump_prints_each_record_from_the_batch_of_an_offset() {
-    let shell = Shell::start();
-    shell.out("topic create t");
+    let shell = Shell::with_topic("t");
     for lines in ["a\n", "b\nc\n"] {
-        succeeded(shell.run_with_input("topic produce t", lines));
+        shell.run_with_input("topic produce t", lines);
     }
     let segment = shell.write("input", "").with_file_name("data/t-0/00000000000000000000.log");
-    let mut command = std::process::Command::new(milena_harness::milena());
-    command.args(["log", "dump", "--records", "--from", "1"]).arg(segment);
-    let dump = succeeded(command.output().unwrap());
+    let dump = stdout_of(milena_line("log dump --records --from 1").arg(segment));
     assert_eq!(["value a", "value b", "value c"].map(|it| dump.contains(it)), [false, true, true]);
 }

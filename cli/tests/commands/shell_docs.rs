@@ -3,9 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use milena_harness::command::{stdout_of, succeeded};
 use milena_harness::milena;
-
-use crate::shell::succeeded;
 
 #[test]
 fn bash_completes_commands_and_options() {
@@ -22,7 +21,7 @@ fn bash_completes_commands_and_options() {
 fn each_command_has_a_man_page_with_options_and_examples() {
     let directory = tempfile::tempdir().unwrap();
     let pages = directory.path().join("man1");
-    succeeded(Command::new(milena()).arg("man").arg(&pages).output().unwrap());
+    stdout_of(Command::new(milena()).arg("man").arg(&pages));
     let page = fs::read_to_string(pages.join("milena-topic-consume.1")).unwrap();
     assert!(page.contains("\\-\\-header"), "{page}");
     assert!(page.contains("\n\\&  milena topic consume orders \\-\\-exit\n"), "{page}");

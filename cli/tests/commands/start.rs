@@ -5,6 +5,8 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
 
+use milena_harness::command::{assert_contains, stderr, stdout};
+use milena_harness::files::{copy_directory, files_ending};
 use milena_harness::milena;
 use milena_harness::process::broker::{Broker, batch};
 use milena_harness::process::{NodeProcess, Process, add_serve_arguments, serve};
@@ -14,9 +16,9 @@ use milena_harness::untested::report_untested;
 fn rejection_reason(mut command: Command, directory: &Path, settings: &[&str]) -> String {
     add_serve_arguments(&mut command, directory, settings);
     let output = command.args(["--log-level", "error"]).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
+    let said = stderr(&output);
     assert!(!output.status.success(), "it started; {said}");
-    assert!(output.stdout.is_empty(), "{}", String::from_utf8_lossy(&output.stdout));
+    assert!(output.stdout.is_empty(), "{}", stdout(&output));
     assert_eq!(said.trim_end().lines().count(), 1, "{said}");
     said
 }
@@ -25,19 +27,13 @@ fn rejected(directory: &Path, settings: &[&str]) -> String {
     rejection_reason(Command::new(milena()), directory, settings)
 }
 
-fn assert_says(said: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(said.contains(part), "{part:?} is missing: {said}");
-    }
-}
-
 /// Two processes must not write to the same directory.
 #[test]
 fn a_directory_in_use_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let _first = Process::start(directory.path(), &[]);
     let said = rejected(directory.path(), &[]);
-    assert_says(&said, &["in use", directory.path().to_str().unwrap(), "log.dirs"]);
+    assert_contains(&said, &["in use", directory.path().to_str().unwrap(), "log.dirs"]);
 }
 
 #[test]
@@ -46,9 +42,9 @@ fn a_port_that_is_taken_is_named() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
     let said = rejected(directory.path(), &[&format!("listeners=PLAINTEXT://{address}")]);
-    assert_says(&said, &["already in use", &address.to_string(), "listeners"]);
+    assert_contains(&said, &["already in use", &address.to_string(), "listeners"]);
     let said = rejected(directory.path(), &[&format!("http.listeners=http://{address}")]);
-    assert_says(&said, &["already in use", &address.to_string(), "http.listeners"]);
+    assert_contains(&said, &["already in use", &address.to_string(), "http.listeners"]);
     // A node that cannot listen does not touch its data.
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
 }
@@ -61,9 +57,9 @@ fn a_directory_of_others_is_rejected() {
     let before = std::fs::read_to_string(directory.path().join("meta.properties")).unwrap();
     let path = directory.path().to_str().unwrap();
     let said = rejected(directory.path(), &["cluster.id=AAAAAAAAAAAAAAAAAAAAAQ"]);
-    assert_says(&said, &["cluster", "AAAAAAAAAAAAAAAAAAAAAQ", path]);
+    assert_contains(&said, &["cluster", "AAAAAAAAAAAAAAAAAAAAAQ", path]);
     let said = rejected(directory.path(), &["node.id=4"]);
-    assert_says(&said, &["node.id", "3", "4", path]);
+    assert_contains(&said, &["node.id", "3", "4", path]);
     let after = std::fs::read_to_string(directory.path().join("meta.properties")).unwrap();
     assert_eq!(before, after);
     drop(Process::start(directory.path(), &[]));
@@ -91,9 +87,9 @@ fn a_directory_that_cannot_be_written_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("file");
     std::fs::write(&file, "not a directory").unwrap();
-    assert_says(&rejected(&file, &[]), &["data directory", file.to_str().unwrap()]);
+    assert_contains(&rejected(&file, &[]), &["data directory", file.to_str().unwrap()]);
     let below = file.join("below");
-    assert_says(&rejected(&below, &[]), &["data directory", below.to_str().unwrap()]);
+    assert_contains(&rejected(&below, &[]), &["data directory", below.to_str().unwrap()]);
     // In a user namespace, the process has no privileges for this directory.
     if !Command::new("unshare").args(["--user", "true"]).status().is_ok_and(|s| s.success()) {
         report_untested("no user namespace can be made here");
@@ -106,10 +102,9 @@ fn a_directory_that_cannot_be_written_is_named() {
     let mut unprivileged = Command::new("unshare");
     unprivileged.args(["--user", milena()]);
     let said = rejection_reason(unprivileged, &closed, &[]);
-    assert_says(&said, &["data directory", closed.to_str().unwrap(), "ermission"]);
+    assert_contains(&said, &["data directory", closed.to_str().unwrap(), "ermission"]);
 }
 
-/// A mistyped setting is not ignored, and its error lists the valid values.
 #[test]
 fn an_invalid_value_is_named_with_the_valid_ones() {
     let directory = tempfile::tempdir().unwrap();
@@ -122,7 +117,7 @@ fn an_invalid_value_is_named_with_the_valid_ones() {
         ("listeners=PLAINTEXT//nowhere", &["listeners", "PLAINTEXT//nowhere"]),
     ];
     for (setting, parts) in cases {
-        assert_says(&rejected(directory.path(), &[setting]), parts);
+        assert_contains(&rejected(directory.path(), &[setting]), parts);
     }
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
 }
@@ -134,20 +129,12 @@ fn a_log_without_a_topic_is_put_aside() {
     broker.create("kept", &[]);
     broker.produce("kept", batch(&[1]));
     let root = broker.directory.path();
-    let stray = root.join("stray-0");
-    std::fs::create_dir(&stray).unwrap();
-    for entry in std::fs::read_dir(root.join("kept-0")).unwrap() {
-        let file = entry.unwrap();
-        std::fs::copy(file.path(), stray.join(file.file_name())).unwrap();
-    }
+    copy_directory(&root.join("kept-0"), &root.join("stray-0"));
     let mut broker = broker.restart(&[]);
     assert_eq!(broker.list("kept", -1).offset.0, 1);
-    let names = |ending: &str| {
-        let entries = std::fs::read_dir(broker.directory.path()).unwrap();
-        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        names.filter(|name| name.starts_with("stray-0") && name.ends_with(ending)).count()
-    };
-    assert_eq!((names(""), names("-stray")), (1, 1));
+    let mut strays = files_ending(broker.directory.path(), "");
+    strays.retain(|path| path.file_name().unwrap().to_string_lossy().starts_with("stray-0"));
+    assert!(strays.len() == 1 && strays[0].to_string_lossy().ends_with("-stray"), "{strays:?}");
 }
 
 /// After a power failure, offsets may be assigned again. Consumers can only detect this through a
@@ -188,6 +175,5 @@ fn the_screen_names_a_listener_for_clients_first() {
     // It holds the pipe open.
     drop(command);
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(screen)).map_while(Result::ok);
-    let kafka = lines.find(|line| line.contains("  kafka ")).unwrap();
-    assert!(kafka.contains("OUTSIDE://"), "{kafka}");
+    assert_contains(&lines.find(|line| line.contains("  kafka ")).unwrap(), &["OUTSIDE://"]);
 }

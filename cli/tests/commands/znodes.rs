@@ -4,36 +4,37 @@ use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
+use milena_harness::background::Background;
+use milena_harness::command::{CommandLine, assert_exit, succeeded};
 use serde_json::Value;
 
-use crate::shell::{assert_failed, succeeded};
-use crate::zookeeper_node::{Background, ZooKeeperNode};
+use crate::zookeeper_node::ZooKeeperNode;
 
 fn stat(node: &ZooKeeperNode, path: &str) -> Value {
-    serde_json::from_str(&node.out(&format!("milena zk get {path} --json"))).unwrap()
+    node.json(&format!("milena zk get {path}"))
 }
 
 #[test]
 fn binary_data_is_stored_unchanged_up_to_the_limit() {
     let node = ZooKeeperNode::start();
-    let output = node.run(r"printf '\377\000\n' | milena zk set /a/b && milena zk get /a/b");
+    let output = node.output(r"printf '\377\000\n' | milena zk set /a/b && milena zk get /a/b");
     assert_eq!(output.stdout, b"\xff\0\n");
     assert_eq!(stat(&node, "/a/b")["data_base64"], "/wAK");
-    node.out("head -c 1048000 /dev/zero | milena zk set /large");
-    assert_failed(&node.run("milena zk set /endless < /dev/zero"), 1, &["at most"]);
+    node.run("head -c 1048000 /dev/zero | milena zk set /large");
+    assert_exit(&node.output("milena zk set /endless < /dev/zero"), 1, &["at most"]);
 }
 
 #[test]
 fn errors_name_the_znode_or_the_next_step() {
     let node = ZooKeeperNode::start();
-    node.out("milena zk set /a/b x");
-    assert_failed(&node.run("milena zk get /missing"), 1, &["/missing", "does not exist"]);
-    assert_failed(&node.run("milena zk set /missing x --if-version 0"), 1, &["does not exist"]);
-    assert_failed(&node.run("milena zk delete /a"), 1, &["/a", "has children"]);
-    assert_failed(&node.run("milena zk delete /a/b --if-version 7"), 3, &["different version"]);
-    assert_failed(&node.run("milena zk get a/"), 2, &["starts with /"]);
-    let kafka_port = node.run("milena zk list --timeout 1 --server $MILENA_BOOTSTRAP");
-    assert_failed(&kafka_port, 1, &["milena.zookeeper.listeners"]);
+    node.run("milena zk set /a/b x");
+    assert_exit(&node.output("milena zk get /missing"), 1, &["/missing", "does not exist"]);
+    assert_exit(&node.output("milena zk set /missing x --if-version 0"), 1, &["does not exist"]);
+    assert_exit(&node.output("milena zk delete /a"), 1, &["/a", "has children"]);
+    assert_exit(&node.output("milena zk delete /a/b --if-version 7"), 3, &["different version"]);
+    assert_exit(&node.output("milena zk get a/"), 2, &["starts with /"]);
+    let kafka_port = node.output("milena zk list --timeout 1 --server $MILENA_BOOTSTRAP");
+    assert_exit(&kafka_port, 1, &["milena.zookeeper.listeners"]);
 }
 
 #[test]
@@ -47,20 +48,20 @@ fn a_plaintext_connection_to_a_tls_listener_names_the_setting() {
         }
     });
     let list = format!("milena zk list --timeout 1 --server {address}");
-    assert_failed(&ZooKeeperNode::start().run(&list), 1, &["security.protocol=SSL"]);
+    assert_exit(&ZooKeeperNode::start().output(&list), 1, &["security.protocol=SSL"]);
 }
 
 #[test]
 fn a_watch_reports_changes_and_a_reconnect() {
     let mut node = ZooKeeperNode::start();
     let mut watch = node.command("exec milena zk watch /a --recursive --count 5 >events 2>log");
-    let mut watch = Background(watch.stdin(Stdio::null()).spawn().unwrap());
+    let mut watch = Background::spawn(watch.stdin(Stdio::null()));
     node.until_file_has("log", "watching /a");
-    node.out("milena zk set /a/b 1 && milena zk set /a/b 2");
+    node.run("milena zk set /a/b 1 && milena zk set /a/b 2");
     node.until_file_has("events", "changed");
     node.restart();
     node.until_file_has("events", "reconnected");
-    node.out("milena zk delete /a/b");
+    node.run("milena zk delete /a/b");
     assert_eq!(watch.exit_code(), Some(0));
     let events = "created /a\ncreated /a/b\nchanged /a/b\nreconnected /a\ndeleted /a/b\n";
     assert_eq!(node.read("events"), events);
@@ -69,26 +70,26 @@ fn a_watch_reports_changes_and_a_reconnect() {
 #[test]
 fn an_import_keeps_metadata_and_counters_but_not_ephemeral_znodes() {
     let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
-    source.out("milena zk set /app/a/b 1 && milena zk set /app/a/b 2 && milena zk set /other x");
+    source.run("milena zk set /app/a/b 1 && milena zk set /app/a/b 2 && milena zk set /other x");
     let _holder = source.hold("/app/a", "echo $MILENA_LOCK_TOKEN > token; exec sleep 600");
     source.until_file_has("token", "\n");
 
     let import = format!("milena zk import /app --from {}", source.address);
-    assert_failed(&target.run(&import), 1, &["superuser"]);
-    target.out("echo zookeeper.digest=super:test > super.properties");
+    assert_exit(&target.output(&import), 1, &["superuser"]);
+    target.run("echo zookeeper.digest=super:test > super.properties");
     let import = format!("{import} --command-config super.properties");
-    succeeded(target.run(&import));
-    assert_eq!(target.out("milena zk list /app -r"), "/app/a\n/app/a/b\n");
-    assert_failed(&target.run("milena zk get /other"), 1, &["does not exist"]);
+    succeeded(target.output(&import));
+    assert_eq!(target.run("milena zk list /app -r"), "/app/a\n/app/a/b\n");
+    assert_exit(&target.output("milena zk get /other"), 1, &["does not exist"]);
     assert_eq!(stat(&target, "/app/a/b"), stat(&source, "/app/a/b"));
 
     let held =
-        target.out("milena lock /app/a -- sh -c 'echo $MILENA_LOCK_TOKEN $MILENA_LOCK_ZNODE'");
+        target.run("milena lock /app/a -- sh -c 'echo $MILENA_LOCK_TOKEN $MILENA_LOCK_ZNODE'");
     let (token, znode) = held.trim().split_once(' ').unwrap();
     assert!(token.parse::<i64>().unwrap() > source.read("token").trim().parse().unwrap());
     assert!(znode.ends_with("-lock-0000000002"), "{znode}");
-    assert_failed(&target.run(&import), 1, &["--overwrite"]);
-    target.out(&format!("{import} --overwrite"));
+    assert_exit(&target.output(&import), 1, &["--overwrite"]);
+    target.run(&format!("{import} --overwrite"));
 }
 
 /// Leaves everyone only READ and ADMIN on a znode.
@@ -115,31 +116,32 @@ fn import_command(source: &ZooKeeperNode, target: &ZooKeeperNode, path: &str) ->
 #[test]
 fn an_import_protects_a_subtree_with_the_acls_of_its_ancestors() {
     let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
-    source.out("milena zk set /prod/config secret && milena zk set /prod/other x");
+    source.run("milena zk set /prod/config secret && milena zk set /prod/other x");
     protect(&source, "/prod");
-    assert_failed(&source.run("milena zk delete /prod/config"), 1, &[]);
-    assert_failed(&target.run(&import_command(&source, &target, "/prod/typo")), 1, &["/prod/typo"]);
-    assert!(!target.out("milena zk list").contains("prod"));
-    target.out(&import_command(&source, &target, "/prod/config"));
-    assert_failed(&target.run("milena zk delete /prod/config"), 1, &[]);
-    assert_eq!(target.out("milena zk list /prod"), "/prod/config\n");
+    assert_exit(&source.output("milena zk delete /prod/config"), 1, &[]);
+    let output = target.output(&import_command(&source, &target, "/prod/typo"));
+    assert_exit(&output, 1, &["/prod/typo"]);
+    assert!(!target.run("milena zk list").contains("prod"));
+    target.run(&import_command(&source, &target, "/prod/config"));
+    assert_exit(&target.output("milena zk delete /prod/config"), 1, &[]);
+    assert_eq!(target.run("milena zk list /prod"), "/prod/config\n");
 }
 
 #[test]
 fn an_import_does_not_overwrite_a_single_znode_by_default() {
     let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
-    source.out("milena zk set /a old");
-    target.out("milena zk set /a new");
-    assert_failed(&target.run(&import_command(&source, &target, "/a")), 1, &["--overwrite"]);
+    source.run("milena zk set /a old");
+    target.run("milena zk set /a new");
+    assert_exit(&target.output(&import_command(&source, &target, "/a")), 1, &["--overwrite"]);
 }
 
 #[test]
 fn an_import_that_overwrites_deletes_no_znode() {
     let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
-    source.out("milena zk set /a/imported x");
-    target.out("milena zk set /a/own y");
-    target.out(&format!("{} --overwrite", import_command(&source, &target, "/a")));
-    assert_eq!(target.out("milena zk list /a"), "/a/imported\n/a/own\n");
+    source.run("milena zk set /a/imported x");
+    target.run("milena zk set /a/own y");
+    target.run(&format!("{} --overwrite", import_command(&source, &target, "/a")));
+    assert_eq!(target.run("milena zk list /a"), "/a/imported\n/a/own\n");
 }
 
 #[test]
@@ -147,11 +149,11 @@ fn the_largest_znodes_are_imported_with_their_version() {
     let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
     // The first is the largest that fits into one request with its metadata.
     for (path, bytes) in [("/a", 1_048_462), ("/b", 1_048_463), ("/c", 1_048_500)] {
-        source.out(&format!("head -c {bytes} /dev/zero | tr '\\0' x | milena zk set {path}"));
-        target.out(&import_command(&source, &target, path));
+        source.run(&format!("head -c {bytes} /dev/zero | tr '\\0' x | milena zk set {path}"));
+        target.run(&import_command(&source, &target, path));
         let (original, copy) = (stat(&source, path), stat(&target, path));
         assert_eq!(copy["version"], original["version"]);
         let get = format!("milena zk get {path}");
-        assert!(target.out(&get) == source.out(&get), "{path}");
+        assert!(target.run(&get) == source.run(&get), "{path}");
     }
 }

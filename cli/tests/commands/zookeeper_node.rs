@@ -1,15 +1,13 @@
 //! A node with a ZooKeeper listener, and shell scripts that use it.
 
 use std::fs;
-use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
-use milena_harness::milena;
+use milena_harness::background::Background;
+use milena_harness::command::{CommandLine, search_path};
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::free_ports;
-
-use crate::shell::succeeded;
 
 pub struct ZooKeeperNode {
     process: Option<Process>,
@@ -24,7 +22,7 @@ impl ZooKeeperNode {
         let address = format!("127.0.0.1:{}", free_ports(1)[0]);
         let mut node = Self { process: None, address, directory: tempfile::tempdir().unwrap() };
         node.restart();
-        until("the listener serves", || node.run("milena zk list").status.success());
+        until("the listener serves", || node.succeeds("milena zk list"));
         node
     }
 
@@ -44,31 +42,10 @@ impl ZooKeeperNode {
         self.process.as_ref().unwrap()
     }
 
-    /// Prepares a shell script whose `milena` commands use this node.
-    pub fn command(&self, script: &str) -> Command {
-        let binaries = Path::new(milena()).parent().unwrap();
-        let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
-        let mut command = Command::new("sh");
-        command.args(["-c", script]).env("PATH", path).current_dir(self.directory.path());
-        command.env("MILENA_ZOOKEEPER", &self.address);
-        command.env("MILENA_BOOTSTRAP", &self.process().address);
-        command
-    }
-
-    pub fn run(&self, script: &str) -> Output {
-        self.command(script).output().unwrap()
-    }
-
-    /// Runs a script that must succeed, and returns its standard output.
-    pub fn out(&self, script: &str) -> String {
-        succeeded(self.run(script))
-    }
-
     /// Starts `milena lock` with a script. Its standard error is appended to the file `log`.
     pub fn hold(&self, arguments: &str, script: &str) -> Background {
         let line = format!("exec milena lock {arguments} -- sh -c \"$SCRIPT\" 2>>log");
-        let mut command = self.command(&line);
-        Background(command.env("SCRIPT", script).stdin(Stdio::null()).spawn().unwrap())
+        Background::spawn(self.command(&line).env("SCRIPT", script).stdin(Stdio::null()))
     }
 
     /// Reads a file of the scripts. A missing one is empty.
@@ -85,19 +62,13 @@ impl ZooKeeperNode {
     }
 }
 
-/// A process that is killed on drop.
-pub struct Background(pub Child);
-
-impl Background {
-    pub fn exit_code(&mut self) -> Option<i32> {
-        until("the process exits", || self.0.try_wait().unwrap().is_some());
-        self.0.wait().unwrap().code()
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+/// A line is a shell script, whose `milena` commands use this node.
+impl CommandLine for ZooKeeperNode {
+    fn command(&self, script: &str) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).env("PATH", search_path()).current_dir(self.directory.path());
+        command.env("MILENA_ZOOKEEPER", &self.address);
+        command.env("MILENA_BOOTSTRAP", &self.process().address);
+        command
     }
 }

@@ -1,12 +1,18 @@
 //! A cluster, or one deleted topic, restored from a bucket in a directory.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use milena_harness::command::{
+    CommandLine, assert_contains, failed, joining, milena_line, outcome, stderr, stdout, stdout_of,
+    succeeded,
+};
+use milena_harness::files::{copy_directory, files_ending, flip, unpack};
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::{Process, cluster};
+use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
 use serde_json::Value;
 
 pub struct Site {
@@ -16,8 +22,11 @@ pub struct Site {
 
 impl Site {
     pub fn new() -> Self {
-        let root = tempfile::tempdir().unwrap();
-        fs::create_dir(root.path().join("bucket")).unwrap();
+        Self::in_directory(tempfile::tempdir().unwrap())
+    }
+
+    fn in_directory(root: tempfile::TempDir) -> Self {
+        fs::create_dir_all(root.path().join("bucket")).unwrap();
         Self { url: format!("file://{}/bucket", root.path().display()), root }
     }
 
@@ -25,10 +34,18 @@ impl Site {
         self.root.path().join(name)
     }
 
+    /// Starts a new cluster whose topic `orders` is in the bucket.
+    fn filled(name: &str, more: &[&str]) -> (Self, Process) {
+        let site = Self::new();
+        let node = site.start_cluster(name, more);
+        site.fill(&node);
+        (site, node)
+    }
+
     /// Starts a new cluster at the feature level of tiered storage.
     fn start_cluster(&self, name: &str, more: &[&str]) -> Process {
         let node = self.start(name, more);
-        self.out(&node, "cluster features upgrade milena.version=3");
+        node.run("cluster features upgrade milena.version=3");
         node
     }
 
@@ -37,9 +54,7 @@ impl Site {
     }
 
     pub fn join(&self, name: &str, first: &Process) -> Process {
-        let mut command = Command::new(milena());
-        command.env("MILENA_JOIN", &first.address);
-        self.launch(command, name, &[])
+        self.launch(joining(&first.address), name, &[])
     }
 
     fn launch(&self, command: Command, name: &str, more: &[&str]) -> Process {
@@ -49,28 +64,16 @@ impl Site {
             url.as_str(),
             "milena.tier.upload.interval.ms=200",
             "offsets.topic.num.partitions=2",
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "super.users=User:ANONYMOUS",
+            AUTHORIZER,
+            ANONYMOUS_ADMIN,
         ];
         Process::launch(command, &self.path(name), &[&settings[..], more].concat())
     }
 
-    pub fn run(&self, node: Option<&Process>, line: &str, input: &str) -> Output {
-        fs::write(self.path("input"), input).unwrap();
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).stdin(File::open(self.path("input")).unwrap());
-        command.envs(node.map(|node| ("MILENA_BOOTSTRAP", &node.address))).output().unwrap()
-    }
-
-    #[track_caller]
-    pub fn out(&self, node: &Process, line: &str) -> String {
-        succeeded(self.run(Some(node), line, ""))
-    }
-
     /// Creates the tiered topic `orders`, and waits until its three records are in the bucket.
     fn fill(&self, node: &Process) {
-        self.out(node, "topic create orders --partitions 1 --config remote.storage.enable=true");
-        succeeded(self.run(Some(node), "topic produce orders", "a\nb\nc\n"));
+        node.run("topic create orders --partitions 1 --config remote.storage.enable=true");
+        node.run_with_input("topic produce orders", "a\nb\nc\n");
         let is_uploaded = |topic: &Value| topic["offsets"] == 3;
         until("the records are uploaded", || {
             self.saved()["topics"].as_array().is_some_and(|topics| topics.iter().any(is_uploaded))
@@ -79,58 +82,60 @@ impl Site {
 
     /// What a restore would find.
     pub fn saved(&self) -> Value {
-        let output = self.run(None, &format!("restore {} --dry-run --json", self.url), "");
+        let output =
+            milena_line(&format!("restore {} --dry-run --json", self.url)).output().unwrap();
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
     pub fn restore(&self, name: &str) -> Value {
         let directory = self.path(name).display().to_string();
         let line = format!("restore {} --log-dir {directory} --fence-old-cluster --json", self.url);
-        serde_json::from_str(&succeeded(self.run(None, &line, ""))).unwrap()
+        serde_json::from_str(&stdout_of(&mut milena_line(&line))).unwrap()
     }
 
-    fn records(&self, node: &Process) -> String {
-        self.out(node, "topic consume orders --offset beginning --exit --format %o=%s,")
+    pub fn verify(&self) -> Output {
+        milena_line(&format!("tier verify {}", self.url)).output().unwrap()
     }
 
-    /// The standard error of `milena tier status`, which lists what is failing.
-    pub fn problems(&self, node: &Process) -> String {
-        String::from_utf8(self.run(Some(node), "tier status", "").stderr).unwrap()
+    /// The folder of the only topic in the bucket.
+    fn topic_folder(&self) -> PathBuf {
+        files_ending(&self.path("bucket/topics"), "").remove(0)
     }
 }
 
-#[track_caller]
-fn succeeded(output: Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+fn records(node: &Process) -> String {
+    node.run("topic consume orders --offset beginning --exit --format %o=%s,")
+}
+
+/// The standard error of `milena tier status`, which lists what is failing.
+pub fn problems(node: &Process) -> String {
+    stderr(&node.output("tier status"))
 }
 
 #[test]
 fn a_cluster_is_restored_with_records_settings_access_and_group_offsets() {
-    let site = Site::new();
-    let old = site.start_cluster("old", &[]);
-    site.fill(&old);
-    site.out(&old, "topic create plain --config max.message.bytes=4711");
-    site.out(&old, "topic consume orders --group billing --offset beginning --count 2");
-    site.out(&old, "acl add alice --consumer --topic orders --group billing");
-    site.out(&old, "quota set producer_byte_rate=1000 --user alice");
-    succeeded(site.run(Some(&old), "user add alice --password-file -", "a long password\n"));
+    let (site, old) = Site::filled("old", &[]);
+    old.run("topic create plain --config max.message.bytes=4711");
+    old.run("topic consume orders --group billing --offset beginning --count 2");
+    old.run("acl add alice --consumer --topic orders --group billing");
+    old.run("quota set producer_byte_rate=1000 --user alice");
+    old.run_with_input("user add alice --password-file -", "a long password\n");
     // Each mechanism of a user is a change of its own, so the last change must be another.
-    site.out(&old, "topic create unused");
+    old.run("topic create unused");
     until("everything is saved", || {
         let saved = site.saved();
         saved["topics"].to_string().contains("unused") && saved["groups"] == 1
     });
-    let state = |node: &Process| ["export", "user list"].map(|line| site.out(node, line));
+    let state = |node: &Process| ["export", "user list"].map(|line| node.run(line));
     let before = state(&old);
     old.kill();
     let report = site.restore("new");
     assert!(report["missing"].to_string().contains("the records of plain, which is not tiered"));
     let new = site.start("new", &[]);
     assert_eq!(state(&new), before);
-    succeeded(site.run(Some(&new), "topic produce orders", "d\n"));
-    assert_eq!(site.records(&new), "0=a,1=b,2=c,3=d,");
-    assert_eq!(site.out(&new, "topic consume orders --group billing --count 1"), "c\n");
+    new.run_with_input("topic produce orders", "d\n");
+    assert_eq!(records(&new), "0=a,1=b,2=c,3=d,");
+    assert_eq!(new.run("topic consume orders --group billing --count 1"), "c\n");
 }
 
 #[test]
@@ -139,25 +144,23 @@ fn a_share_group_continues_at_its_position_after_a_restore() {
     let settings = ["share.coordinator.state.topic.num.partitions=2"];
     let old = site.start_cluster("old", &settings);
     site.fill(&old);
-    site.out(&old, "group seek workers --share --topic orders --to 0");
-    assert_eq!(site.out(&old, "topic consume orders --share workers --count 2"), "a\nb\n");
-    site.out(&old, "tier flush");
+    old.run("group seek workers --share --topic orders --to 0");
+    assert_eq!(old.run("topic consume orders --share workers --count 2"), "a\nb\n");
+    old.run("tier flush");
     old.kill();
     site.restore("new");
     let new = site.start("new", &settings);
-    assert_eq!(site.out(&new, "topic consume orders --share workers --exit"), "c\n");
+    assert_eq!(new.run("topic consume orders --share workers --exit"), "c\n");
 }
 
 #[test]
 fn the_old_cluster_writes_nothing_after_a_restore() {
-    let site = Site::new();
-    let old = site.start_cluster("old", &[]);
-    site.fill(&old);
+    let (site, old) = Site::filled("old", &[]);
     site.restore("new");
-    succeeded(site.run(Some(&old), "topic produce orders", "late\n"));
-    site.out(&old, "topic create late");
+    old.run_with_input("topic produce orders", "late\n");
+    old.run("topic create late");
     until("the old cluster has tried both", || {
-        let problems = site.problems(&old);
+        let problems = problems(&old);
         problems.contains("belongs to another cluster") && problems.contains("orders-0")
     });
     let saved = site.saved();
@@ -169,7 +172,7 @@ fn a_restored_topic_regains_its_replicas_as_nodes_join() {
     let site = Site::new();
     let old = site.start_cluster("old", &[]);
     let second = site.join("old-2", &old);
-    site.out(&old, "topic create copied --partitions 1 --replication-factor 2");
+    old.run("topic create copied --partitions 1 --replication-factor 2");
     site.fill(&old);
     drop((old, second));
     site.restore("new");
@@ -183,14 +186,11 @@ fn a_restored_topic_regains_its_replicas_as_nodes_join() {
 /// Otherwise the default of seven days would delete what the old cluster had kept for ever.
 #[test]
 fn a_restored_topic_keeps_the_retention_that_it_had_inherited() {
-    let site = Site::new();
-    site.fill(&site.start_cluster("old", &["log.retention.ms=-1"]));
+    let site = Site::filled("old", &["log.retention.ms=-1"]).0;
     site.restore("new");
-    let exported = site.out(&site.start("new", &[]), "export --only topics");
-    assert!(
-        exported.lines().any(|it| it.contains("retention.ms") && it.contains("-1")),
-        "{exported}"
-    );
+    let exported = site.start("new", &[]).run("export --only topics");
+    let is_unlimited = |it: &str| it.contains("retention.ms") && it.contains("-1");
+    assert!(exported.lines().any(is_unlimited), "{exported}");
 }
 
 #[test]
@@ -199,79 +199,59 @@ fn a_new_cluster_with_the_same_id_does_not_replace_the_backup() {
     let id = ["cluster.id=MkU3OEVBNTcwNTJENDM2Qg"];
     site.fill(&site.start_cluster("old", &id));
     let empty = site.start_cluster("empty", &id);
-    until("it is rejected", || site.problems(&empty).contains("belongs to another cluster"));
-    let health = site.run(Some(&empty), "cluster health", "");
-    assert!(!health.status.success());
-    assert!(String::from_utf8_lossy(&health.stdout).contains("belongs to another cluster"));
+    until("it is rejected", || problems(&empty).contains("belongs to another cluster"));
+    let (is_healthy, report) = outcome(empty.output("cluster health"));
+    assert!(!is_healthy && report.contains("belongs to another cluster"), "{report}");
     assert_eq!(site.saved()["topics"][0]["name"], "orders");
 }
 
 #[test]
 fn a_deleted_topic_is_restored_within_its_grace_period() {
-    let site = Site::new();
-    let node = site.start_cluster("node", &[]);
-    site.fill(&node);
-    site.out(&node, "topic delete orders");
-    assert!(site.out(&node, "tier status").contains("DELETED TOPIC"));
-    assert_eq!(site.out(&node, "topic restore orders"), "orders restored: 1 partition\n");
-    let again = String::from_utf8(site.run(Some(&node), "topic restore orders", "").stderr);
-    assert!(again.unwrap().contains("delete it to restore the old one"));
-    succeeded(site.run(Some(&node), "topic produce orders", "d\n"));
-    assert_eq!(site.records(&node), "0=a,1=b,2=c,3=d,");
+    let (_site, node) = Site::filled("node", &[]);
+    node.run("topic delete orders");
+    assert!(node.run("tier status").contains("DELETED TOPIC"));
+    assert_eq!(node.run("topic restore orders"), "orders restored: 1 partition\n");
+    node.assert_fails("topic restore orders", &["delete it to restore the old one"]);
+    node.run_with_input("topic produce orders", "d\n");
+    assert_eq!(records(&node), "0=a,1=b,2=c,3=d,");
 }
 
 #[test]
 fn a_deletion_is_completed_after_a_crash() {
-    let site = Site::new();
-    let node = site.start_cluster("node", &[]);
-    site.fill(&node);
-    site.out(&node, "topic delete orders");
+    let (site, node) = Site::filled("node", &[]);
+    node.run("topic delete orders");
     node.kill();
     let node = site.start("node", &["milena.tier.deleted.topic.retention.ms=0"]);
     until("the objects are gone", || !site.path("bucket/topics").exists());
-    let error =
-        String::from_utf8(site.run(Some(&node), "topic restore orders", "").stderr).unwrap();
-    assert!(error.contains("No such deleted topic 'orders'"), "{error}");
+    node.assert_fails("topic restore orders", &["No such deleted topic 'orders'"]);
 }
 
 #[test]
 fn verify_names_an_object_with_a_flipped_bit() {
-    let site = Site::new();
-    site.fill(&site.start_cluster("node", &[]));
-    let verify = || site.run(None, &format!("tier verify {}", site.url), "");
-    assert!(succeeded(verify()).ends_with("no damage found\n"));
-    let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap().path();
+    let site = Site::filled("node", &[]).0;
+    assert!(succeeded(site.verify()).ends_with("no damage found\n"));
+    let topic = site.topic_folder();
     let mut names = fs::read_dir(topic.join("0")).unwrap().map(|it| it.unwrap().file_name());
     let name = names.find(|name| name.to_string_lossy().starts_with('0')).unwrap();
-    let path = topic.join("0").join(&name);
-    let mut bytes = fs::read(&path).unwrap();
-    bytes[5] ^= 1;
-    fs::write(&path, bytes).unwrap();
-    let output = verify();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && error.contains(name.to_str().unwrap()), "{error}");
+    flip(&topic.join("0").join(&name), 5, 1);
+    assert_contains(&failed(site.verify()), &[name.to_str().unwrap()]);
 }
 
 #[test]
 fn the_old_cluster_uploads_no_new_topic_after_a_restore() {
-    let site = Site::new();
-    let old = site.start_cluster("old", &[]);
-    site.fill(&old);
+    let (site, old) = Site::filled("old", &[]);
     site.restore("new");
-    site.out(&old, "topic create late --partitions 1 --config remote.storage.enable=true");
-    until("it is rejected", || site.problems(&old).contains("late-0: the bucket belongs to"));
+    old.run("topic create late --partitions 1 --config remote.storage.enable=true");
+    until("it is rejected", || problems(&old).contains("late-0: the bucket belongs to"));
     assert_eq!(fs::read_dir(site.path("bucket/topics")).unwrap().count(), 1);
 }
 
 #[test]
 fn a_topic_that_has_vanished_from_the_bucket_is_reported() {
-    let site = Site::new();
-    site.fill(&site.start_cluster("old", &[]));
+    let site = Site::filled("old", &[]).0;
     fs::remove_dir_all(site.path("bucket/topics")).unwrap();
-    let verified = site.run(None, &format!("tier verify {}", site.url), "");
-    assert!(!verified.status.success());
     for report in [
-        String::from_utf8(verified.stderr).unwrap(),
+        failed(site.verify()),
         site.saved()["missing"].to_string(),
         site.restore("new")["missing"].to_string(),
     ] {
@@ -281,13 +261,9 @@ fn a_topic_that_has_vanished_from_the_bucket_is_reported() {
 
 #[test]
 fn an_idle_cluster_saves_lost_or_damaged_metadata_again() {
-    let site = Site::new();
-    let node = site.start_cluster("node", &[]);
-    site.fill(&node);
+    let (site, _node) = Site::filled("node", &[]);
     let path = site.path("bucket/cluster/metadata");
-    let mut bytes = fs::read(&path).unwrap();
-    bytes[60] ^= 1;
-    fs::write(&path, bytes).unwrap();
+    flip(&path, 60, 1);
     until("it is repaired", || site.saved()["topics"][0]["name"] == "orders");
     fs::remove_file(&path).unwrap();
     until("it is saved again", || site.saved()["topics"][0]["name"] == "orders");
@@ -295,40 +271,37 @@ fn an_idle_cluster_saves_lost_or_damaged_metadata_again() {
 
 #[test]
 fn a_partition_is_restored_although_its_newest_object_is_missing() {
-    let site = Site::new();
-    site.fill(&site.start_cluster("old", &[]));
-    let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap().path();
+    let site = Site::filled("old", &[]).0;
+    let topic = site.topic_folder();
     let entries = fs::read_dir(topic.join("0")).unwrap().map(Result::unwrap);
     for object in entries.filter(|it| it.file_name().to_string_lossy().starts_with('0')) {
         fs::remove_file(object.path()).unwrap();
     }
     site.restore("new");
     let new = site.start("new", &[]);
-    succeeded(site.run(Some(&new), "topic produce orders", "d\n"));
-    assert_eq!(site.out(&new, "topic consume orders --offset 3 --exit --format %o=%s"), "3=d");
-    assert!(site.problems(&new).contains("the object does not exist"));
+    new.run_with_input("topic produce orders", "d\n");
+    assert_eq!(new.run("topic consume orders --offset 3 --exit --format %o=%s"), "3=d");
+    assert!(problems(&new).contains("the object does not exist"));
 }
 
 #[test]
 fn a_restore_warns_that_acls_need_security_settings() {
     let site = Site::new();
     let old = site.start_cluster("old", &[]);
-    site.out(&old, "acl add alice --consumer --topic orders --group billing");
+    old.run("acl add alice --consumer --topic orders --group billing");
     until("it is saved", || site.saved()["acls"].as_u64() > Some(0));
     let directory = site.path("new").display().to_string();
     let line = format!("restore {} --log-dir {directory} --fence-old-cluster", site.url);
-    let printed = succeeded(site.run(None, &line, ""));
+    let printed = stdout_of(&mut milena_line(&line));
     assert!(printed.contains("Add --secure") && printed.contains("share groups"), "{printed}");
 }
 
 #[test]
 fn a_node_without_the_url_reports_its_tiered_partitions() {
-    let site = Site::new();
-    site.fill(&site.start_cluster("node", &[]));
+    let site = Site::filled("node", &[]).0;
     let node = Process::start(&site.path("node"), &[]);
     until("a warning", || {
-        let health = site.run(Some(&node), "cluster health", "").stdout;
-        String::from_utf8(health).unwrap().contains("set milena.tier.url on this node")
+        stdout(&node.output("cluster health")).contains("set milena.tier.url on this node")
     });
 }
 
@@ -339,36 +312,32 @@ fn remote_storage_is_ignored_with_a_warning_until_the_cluster_has_a_bucket() {
     fs::create_dir(site.path("node")).unwrap();
     let node = Process::start(&site.path("node"), &["remote.log.storage.system.enable=true"]);
     let settings = "--config remote.storage.enable=true --config local.retention.bytes=0";
-    site.out(&node, &format!("topic create orders --partitions 1 {settings}"));
-    site.out(&node, "cluster features upgrade milena.version=3");
-    site.out(&node, &format!("topic create other --partitions 1 {settings}"));
-    site.out(&node, "topic alter other --set remote.storage.enable=false");
-    succeeded(site.run(Some(&node), "topic produce orders", "a\nb\nc\n"));
-    let health = site.out(&node, "cluster health");
-    assert!(health.contains("1 topic has remote.storage.enable=true, but is not"), "{health}");
-    assert_eq!(site.records(&node), "0=a,1=b,2=c,");
+    node.run(&format!("topic create orders --partitions 1 {settings}"));
+    node.run("cluster features upgrade milena.version=3");
+    node.run(&format!("topic create other --partitions 1 {settings}"));
+    node.run("topic alter other --set remote.storage.enable=false");
+    node.run_with_input("topic produce orders", "a\nb\nc\n");
+    node.assert_prints("cluster health", &["1 topic has remote.storage.enable=true, but is not"]);
+    assert_eq!(records(&node), "0=a,1=b,2=c,");
     node.stop();
     let node = site.start("node", &[]);
     until("the records are uploaded", || site.saved()["topics"][0]["offsets"] == 3);
-    assert_eq!(site.records(&node), "0=a,1=b,2=c,");
+    assert_eq!(records(&node), "0=a,1=b,2=c,");
 }
 
 #[test]
 fn a_controller_without_the_url_reports_that_it_saves_nothing() {
-    let site = Site::new();
-    site.fill(&site.start_cluster("controller", &[]));
+    let site = Site::filled("controller", &[]).0;
     let controller = Process::start(&site.path("controller"), &[]);
     let broker = site.join("broker", &controller);
-    until("a report", || site.problems(&broker).contains("cannot save the cluster's metadata"));
+    until("a report", || problems(&broker).contains("cannot save the cluster's metadata"));
 }
 
 #[test]
 fn a_write_that_takes_effect_after_the_purge_leaves_no_orphan() {
-    let site = Site::new();
-    let node = site.start_cluster("node", &["milena.tier.deleted.topic.retention.ms=0"]);
-    site.fill(&node);
-    let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap().path();
-    site.out(&node, "topic delete orders");
+    let (site, node) = Site::filled("node", &["milena.tier.deleted.topic.retention.ms=0"]);
+    let topic = site.topic_folder();
+    node.run("topic delete orders");
     until("the topic is purged and forgotten", || {
         let is_purged = !site.path("bucket/topics").exists();
         let saved = fs::read(site.path("bucket/cluster/metadata")).unwrap();
@@ -383,18 +352,15 @@ fn a_write_that_takes_effect_after_the_purge_leaves_no_orphan() {
 #[test]
 fn an_old_manifest_deletes_no_record_of_a_topic_that_was_restored_without_tiering() {
     for is_cleared in [true, false] {
-        let site = Site::new();
-        let old = site.start_cluster("old", &FREQUENT_TASKS);
-        site.fill(&old);
-        site.out(&old, "topic trim orders --before 3");
+        let (site, old) = Site::filled("old", &FREQUENT_TASKS);
+        old.run("topic trim orders --before 3");
         until("the expiry", || site.saved()["topics"][0]["offsets"] == 0);
-        let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap();
-        let manifest = topic.path().join("0/manifest");
+        let manifest = site.topic_folder().join("0/manifest");
         let trimmed = fs::read(&manifest).unwrap();
         let off = "--set remote.storage.enable=false --set remote.log.delete.on.disable=true";
-        site.out(&old, &format!("topic alter orders {off}"));
+        old.run(&format!("topic alter orders {off}"));
         if !is_cleared {
-            site.out(&old, "topic alter orders --set remote.log.delete.on.disable=false");
+            old.run("topic alter orders --set remote.log.delete.on.disable=false");
         }
         until("the change is saved", || site.saved()["topics"][0]["tiered"] == false);
         old.kill();
@@ -403,10 +369,10 @@ fn an_old_manifest_deletes_no_record_of_a_topic_that_was_restored_without_tierin
         }
         site.restore("new");
         let new = site.start("new", &[]);
-        succeeded(site.run(Some(&new), "topic produce orders", "d\ne\n"));
-        site.out(&new, "topic alter orders --set remote.storage.enable=true");
+        new.run_with_input("topic produce orders", "d\ne\n");
+        new.run("topic alter orders --set remote.storage.enable=true");
         until("the upload", || {
-            assert_eq!(site.records(&new), "0=d,1=e,");
+            assert_eq!(records(&new), "0=d,1=e,");
             site.saved()["topics"][0]["offsets"] == 2
         });
     }
@@ -415,31 +381,29 @@ fn an_old_manifest_deletes_no_record_of_a_topic_that_was_restored_without_tierin
 const FREQUENT_TASKS: [&str; 1] = ["remote.log.manager.task.interval.ms=100"];
 
 pub fn copy(site: &Site, from: &str, to: &str) {
-    let paths = [from, to].map(|name| site.path(name));
-    assert!(Command::new("cp").arg("-a").args(paths).status().unwrap().success());
+    copy_directory(&site.path(from), &site.path(to));
 }
 
 #[test]
 fn a_drill_on_a_copy_changes_nothing_for_an_original_that_is_down() {
-    let site = Site::new();
-    site.fill(&site.start_cluster("original", &[]));
+    let site = Site::filled("original", &[]).0;
     copy(&site, "original", "copy");
     let drill = site.start("copy", &FREQUENT_TASKS);
-    succeeded(site.run(Some(&drill), "topic produce orders", "drill\n"));
-    site.out(&drill, "topic trim orders --before 2");
+    drill.run_with_input("topic produce orders", "drill\n");
+    drill.run("topic trim orders --before 2");
     until("an upload or its rejection", || {
-        let is_rejected = site.problems(&drill).contains("orders-0: the data directory is a copy");
+        let is_rejected = problems(&drill).contains("orders-0: the data directory is a copy");
         is_rejected || site.saved()["topics"][0]["offsets"] == 2
     });
     drill.stop();
     let original = site.start("original", &[]);
-    site.out(&original, "tier flush");
-    assert_eq!(site.records(&original), "0=a,1=b,2=c,");
+    original.run("tier flush");
+    assert_eq!(records(&original), "0=a,1=b,2=c,");
 
     copy(&site, "bucket", "other");
     let url = format!("milena.tier.url=file://{}", site.path("other").display());
     original.stop();
-    site.out(&site.start("copy", &[&url]), "tier flush");
+    site.start("copy", &[&url]).run("tier flush");
 }
 
 /// Starts a copy of a running node that cannot know that it is one, as from a snapshot on another
@@ -449,7 +413,7 @@ fn start_copy(site: &Site, original: &Process) -> Process {
     copy(site, "original", "copy");
     fs::remove_file(site.path("copy/bucket-writer")).unwrap();
     let copy = site.start("copy", &FREQUENT_TASKS);
-    succeeded(site.run(Some(&copy), "topic produce orders", "drill\n"));
+    copy.run_with_input("topic produce orders", "drill\n");
     until("the copy's upload", || site.saved()["topics"][0]["offsets"] == 4);
     original.resume();
     copy
@@ -457,32 +421,28 @@ fn start_copy(site: &Site, original: &Process) -> Process {
 
 #[test]
 fn an_idle_leader_notices_a_copy_and_does_not_adopt_its_records() {
-    let site = Site::new();
-    site.fill(&site.start_cluster("original", &[]));
+    let site = Site::filled("original", &[]).0;
     let original = site.start("original", &[]);
     // It returns once the leader has compared its log with the bucket.
-    site.out(&original, "tier flush");
+    original.run("tier flush");
     drop(start_copy(&site, &original));
-    until("a report", || site.problems(&original).contains("orders-0: "));
-    site.out(&original, "cluster config set milena.tier.overwrite.bucket=true");
+    until("a report", || problems(&original).contains("orders-0: "));
+    original.run("cluster config set milena.tier.overwrite.bucket=true");
     until("the original's records", || site.saved()["topics"][0]["offsets"] == 3);
-    assert_eq!(site.records(&original), "0=a,1=b,2=c,");
+    assert_eq!(records(&original), "0=a,1=b,2=c,");
 }
 
 #[test]
 fn a_copy_of_a_node_replaces_no_record_of_the_original() {
-    let site = Site::new();
-    let original = site.start_cluster("original", &FREQUENT_TASKS);
-    site.fill(&original);
-    site.out(&original, "topic alter orders --set local.retention.bytes=0");
+    let (site, original) = Site::filled("original", &FREQUENT_TASKS);
+    original.run("topic alter orders --set local.retention.bytes=0");
     let copy = start_copy(&site, &original);
-    succeeded(site.run(Some(&original), "topic produce orders", "real\n"));
-    let until_reported = |node: &Process, records: &str| {
+    original.run_with_input("topic produce orders", "real\n");
+    let until_reported = |node: &Process, expected: &str| {
         until("a failing health check", || {
-            assert_eq!(site.records(node), records);
-            let health = site.run(Some(node), "cluster health", "");
-            !health.status.success()
-                && String::from_utf8_lossy(&health.stdout).contains("second writer")
+            assert_eq!(records(node), expected);
+            let health = node.output("cluster health");
+            !health.status.success() && stdout(&health).contains("second writer")
         });
     };
     let real = "0=a,1=b,2=c,3=real,";
@@ -492,19 +452,17 @@ fn a_copy_of_a_node_replaces_no_record_of_the_original() {
     // The epochs and offsets match now, and only the records differ.
     let original = site.start("original", &FREQUENT_TASKS);
     until_reported(&original, real);
-    site.out(&original, "cluster config set milena.tier.overwrite.bucket=true");
-    site.out(&original, "tier flush");
+    original.run("cluster config set milena.tier.overwrite.bucket=true");
+    original.run("tier flush");
     original.kill();
     site.restore("new");
-    assert_eq!(site.records(&site.start("new", &[])), real);
+    assert_eq!(records(&site.start("new", &[])), real);
 }
 
 #[test]
 fn damaged_group_offsets_fail_verify_and_are_saved_again() {
-    let site = Site::new();
-    let node = site.start_cluster("node", &[]);
-    site.fill(&node);
-    site.out(&node, "topic consume orders --group billing --offset beginning --count 2");
+    let (site, node) = Site::filled("node", &[]);
+    node.run("topic consume orders --group billing --offset beginning --count 2");
     until("the offsets are saved", || site.saved()["groups"] == 1);
     node.pause();
     let first = |folder: PathBuf| {
@@ -512,7 +470,7 @@ fn damaged_group_offsets_fail_verify_and_are_saved_again() {
         entries.find(|it| !it.file_name().to_string_lossy().starts_with('.')).unwrap().path()
     };
     fs::write(first(first(site.path("bucket/cluster/offsets"))), "damaged").unwrap();
-    let is_intact = || site.run(None, &format!("tier verify {}", site.url), "").status.success();
+    let is_intact = || site.verify().status.success();
     assert!(!is_intact());
     node.resume();
     until("they are saved again", is_intact);
@@ -521,21 +479,18 @@ fn damaged_group_offsets_fail_verify_and_are_saved_again() {
 /// `make_bucket.py` has written the fixture. Most of its records are only in the bucket.
 #[test]
 fn a_bucket_of_format_3_is_read_and_restored_whole() {
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/bucket-3.tar.gz");
     let lines = |from| -> String { (from..30).map(|it| format!("{it}={it},")).collect() };
     for directory in ["data", "restored"] {
-        let site = Site::new();
-        let mut tar = Command::new("tar");
-        assert!(tar.args(["-xzf", archive, "-C"]).arg(site.path("")).status().unwrap().success());
+        let site = Site::in_directory(unpack("bucket-3"));
         if directory == "restored" {
             site.restore(directory);
         }
         let node = site.start(directory, &[]);
-        assert_eq!(site.records(&node), lines(5), "{directory}");
-        let prices = site.out(&node, "topic consume prices --offset beginning -e --format %o=%s,");
+        assert_eq!(records(&node), lines(5), "{directory}");
+        let prices = node.run("topic consume prices --offset beginning -e --format %o=%s,");
         assert_eq!(prices, lines(0), "{directory}");
-        assert_eq!(site.out(&node, "topic consume orders --group billing --count 1"), "12\n");
-        site.out(&node, "tier flush");
-        site.out(&node, &format!("tier verify {}", site.url));
+        assert_eq!(node.run("topic consume orders --group billing --count 1"), "12\n");
+        node.run("tier flush");
+        node.run(&format!("tier verify {}", site.url));
     }
 }

@@ -5,20 +5,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_harness::process::broker::{
-    Broker, batch, create, fetch_request, idempotent, list, produce, produce_request, records_of,
-    until,
+    Broker, batch, create, create_request, delete_topic, delete_topics_request, fetch,
+    fetch_request, idempotent, list, new_topic, produce, produce_request, records_of, unkeyed,
+    until, until_some,
 };
 use milena_harness::process::{Connection, Process, moment};
-use milena_protocol::api::create_topics::{
-    CreateTopicsConfig, CreateTopicsRequest, CreateTopicsTopic,
-};
+use milena_protocol::api::create_topics::CreateTopicsRequest;
 use milena_protocol::api::delete_topics::DeleteTopicsRequest;
 use milena_protocol::api::produce::ProduceRequest;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::run::Batches;
-use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_seeds::Rng;
 
 /// Files are deleted at once, so that a kill can come between any two of them.
@@ -37,12 +35,7 @@ fn kill_9_loses_nothing_that_was_acknowledged() {
             assert!(create(&mut connection, "gone", 1, &[]).is_none());
         }
         if round == 1 {
-            let request = DeleteTopicsRequest {
-                topic_names: vec!["gone".into()],
-                timeout_ms: 10_000,
-                ..Default::default()
-            };
-            assert!(connection.ask(&request, 4).responses[0].error_code.is_none());
+            assert!(delete_topic(&mut connection, "gone").is_none());
         }
         assert_eq!(list(&mut connection, "kept", -1, 11).offset, Offset(expected));
         for _ in 0..20 {
@@ -69,13 +62,9 @@ fn many_logs_are_opened_while_the_broker_serves() {
     assert_eq!(broker.produce("one", batch(&[1])).error_code, ErrorCode::NONE);
     let mut broker = broker.restart(SETTINGS);
     assert_eq!(broker.delete_topic("many"), ErrorCode::NONE);
-    let mut response = broker.produce("one", batch(&[2]));
-    until("the log is open", || {
-        let is_closed = response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER;
-        if is_closed {
-            response = broker.produce("one", batch(&[2]));
-        }
-        !is_closed
+    let response = until_some("the log is open", || {
+        let response = broker.produce("one", batch(&[2]));
+        (response.error_code != ErrorCode::NOT_LEADER_OR_FOLLOWER).then_some(response)
     });
     assert_eq!((response.error_code, response.base_offset), (ErrorCode::NONE, Offset(1)));
     until("the deleted logs are gone", || {
@@ -132,14 +121,12 @@ impl CrashHistory {
             ClientAction::Create(name) => {
                 let known = TopicHistory { acknowledged: 0, sent: 0, is_in_doubt: true };
                 self.topics.insert(name, known);
-                connection.send(&create_request(name), 7);
+                let configs = [("segment.bytes", "1048576"), ("retention.ms", "-1")];
+                connection.send(&create_request([new_topic(name, 1, 1, &configs)]), 7);
             }
             ClientAction::Delete(name) => {
                 self.known(name).is_in_doubt = true;
-                let topic_names = vec![name.into()];
-                let request =
-                    DeleteTopicsRequest { topic_names, timeout_ms: 10_000, ..Default::default() };
-                connection.send(&request, 4);
+                connection.send(&delete_topics_request(&[name]), 4);
             }
             ClientAction::Produce(name) => {
                 let known = self.known(name);
@@ -198,39 +185,18 @@ impl CrashHistory {
     }
 }
 
-fn create_request(name: &str) -> CreateTopicsRequest {
-    let config = |name: &str, value: &str| CreateTopicsConfig {
-        name: name.into(),
-        value: Some(value.into()),
-    };
-    CreateTopicsRequest {
-        topics: vec![CreateTopicsTopic {
-            name: name.into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            configs: vec![config("segment.bytes", "1048576"), config("retention.ms", "-1")],
-            ..Default::default()
-        }],
-        timeout_ms: 10_000,
-        validate_only: false,
-    }
-}
-
 /// Builds a batch of one large record that contains its own offset.
 fn numbered(offset: i64) -> Bytes {
     let mut value = vec![offset as u8; VALUE_BYTES];
     value[..8].copy_from_slice(&offset.to_be_bytes());
-    let mut builder = BatchBuilder::new(BatchOptions::default());
-    builder.append(Timestamp(offset), None, Some(&value), &[]);
-    builder.build().unwrap()
+    unkeyed(offset, &value)
 }
 
 /// Checks that every record below `end` is complete and at its offset.
 fn assert_holds(connection: &mut Connection, name: &str, end: i64) {
     let mut next = 0;
     while next < end {
-        let response = connection.ask(&fetch_request(name, next, 0), 12);
-        let response = &response.responses[0].partitions[0];
+        let response = &fetch(connection, &fetch_request(name, next, 0));
         assert!(response.error_code.is_none(), "{name} at {next}: {}", response.error_code);
         let before = next;
         for batch in Batches::new(&records_of(response)) {

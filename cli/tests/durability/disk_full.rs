@@ -1,24 +1,23 @@
 //! Full disks: produce requests are rejected, everything else works, and no record is lost. Also
 //! disks that do not report their free space.
 
-use std::io::Write;
-use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use milena_harness::command::CommandLine;
 use milena_harness::milena;
-use milena_harness::process;
 use milena_harness::process::broker::{
-    Broker, TOPIC, batch, create, large, list, produce, records_of, until,
+    Broker, TOPIC, batch, create, fetch, fetch_request, large, list, produce, records_of, until,
 };
 use milena_harness::process::small_disk::SmallDisk;
 use milena_harness::process::{Connection, Process};
-use milena_harness::rest_client::Reply;
+use milena_harness::rest_client::http_get;
+use milena_harness::settings::HTTP;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use serde_json::Value;
 
 const SETTINGS: &[&str] = &[
-    "http.listeners=http://127.0.0.1:0",
+    HTTP,
     "log.retention.check.interval.ms=50",
     "log.segment.delete.delay.ms=0",
     // The records have timestamps of 1970.
@@ -50,17 +49,13 @@ fn fill(connection: &mut Connection, topic: &str) -> i64 {
 /// Returns whether `milena cluster health` and the node itself report the full disk. They must
 /// agree.
 fn is_reported_full(process: &Process) -> bool {
-    let command = ["cluster", "health", "--json", "-b", &process.address];
-    let output = std::process::Command::new(milena()).args(command).output().unwrap();
+    let output = process.output("cluster health --json");
     let is_full = |reported: &Value| {
         let findings = reported["findings"].as_array().expect("a list");
         findings.iter().any(|finding| finding["kind"] == "full disks")
     };
     let by_command = is_full(&serde_json::from_slice(&output.stdout).unwrap());
-    let address = process.http.as_deref().unwrap();
-    let mut stream = TcpStream::connect(address).unwrap();
-    write!(stream, "GET /readyz HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
-    let response = Reply::read(stream);
+    let response = http_get(process, "/readyz");
     assert_eq!(response.status, 200, "{}", response.body);
     assert_eq!(is_full(&response.json()), by_command);
     by_command
@@ -71,8 +66,7 @@ fn read(connection: &mut Connection, topic: &str) -> i64 {
     let mut next = list(connection, topic, -2, 11).offset.0;
     let (start, end) = (next, list(connection, topic, -1, 11).offset.0);
     while next < end {
-        let request = process::broker::fetch_request(topic, next, 0);
-        let response = connection.ask(&request, 12).responses[0].partitions[0].clone();
+        let response = fetch(connection, &fetch_request(topic, next, 0));
         assert!(response.error_code.is_none(), "{}", response.error_code);
         let records = records_of(&response);
         let batches = milena_protocol::record::run::Batches::new(&records);
@@ -86,7 +80,6 @@ fn broker(disk: &SmallDisk) -> Broker {
     Broker { directory: tempfile::tempdir().unwrap(), process, connection }
 }
 
-/// The broker loses no records, keeps running, and recovers without manual help.
 #[test]
 fn a_broker_that_filled_its_disk_goes_on_by_itself() {
     let Some(disk) = SmallDisk::make(48) else { return };
@@ -94,10 +87,7 @@ fn a_broker_that_filled_its_disk_goes_on_by_itself() {
     let segments = [("segment.bytes", "1048576")];
     for topic in ["kept", "trimmed", "dropped"] {
         assert!(create(&mut broker.connection, topic, 1, &segments).is_none());
-        for _ in 0..50 {
-            let response = produce(&mut broker.connection, topic, large(BATCH_BYTES), -1);
-            assert!(response.error_code.is_none());
-        }
+        assert!((0..50).all(|_| broker.produce(topic, large(BATCH_BYTES)).error_code.is_none()));
     }
     let mut kept = 50;
     for _ in 0..2 {
@@ -125,24 +115,20 @@ fn a_broker_that_filled_its_disk_goes_on_by_itself() {
     assert_eq!(read(&mut broker.connection, "kept"), kept + more + 1);
 }
 
-/// The operator's remedies for a full disk must be accepted and free space within seconds.
 #[test]
 fn every_remedy_frees_space_within_seconds() {
     let Some(disk) = SmallDisk::make(48) else { return };
     let directory = disk.path().join("data");
     // With the defaults of most brokers: deleted files stay for a minute, and retention runs every
     // five minutes.
-    let settings = ["http.listeners=http://127.0.0.1:0"];
+    let settings = [HTTP];
     let process = Process::launch(disk.command(milena()), &directory, &settings);
     let connection = process.connect();
     let mut broker = Broker { directory: tempfile::tempdir().unwrap(), process, connection };
     // The records have timestamps of 1970, and each topic has a single, active segment.
     for topic in ["kept", "trimmed", "shortened", "dropped"] {
         assert!(create(&mut broker.connection, topic, 1, &[("retention.ms", "-1")]).is_none());
-        for _ in 0..40 {
-            let response = produce(&mut broker.connection, topic, large(BATCH_BYTES), -1);
-            assert!(response.error_code.is_none());
-        }
+        assert!((0..40).all(|_| broker.produce(topic, large(BATCH_BYTES)).error_code.is_none()));
     }
     let remedies: [fn(&mut Broker) -> ErrorCode; 3] = [
         |broker| broker.delete_records("trimmed", -1).error_code,
@@ -157,11 +143,8 @@ fn every_remedy_frees_space_within_seconds() {
         until("room for thirty batches", || {
             (0..30).all(|_| broker.produce("kept", large(BATCH_BYTES)).error_code.is_none())
         });
-        assert!(
-            began.elapsed() < Duration::from_secs(10),
-            "remedy {number}: {:?}",
-            began.elapsed()
-        );
+        let took = began.elapsed();
+        assert!(took < Duration::from_secs(10), "remedy {number}: {took:?}");
     }
 }
 

@@ -2,27 +2,24 @@
 //! systems on loop devices are tested by `testing/disks/run.py`.
 
 use std::fs::{self, File, Permissions};
-use std::io::Write as _;
-use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
+use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::milena;
 use milena_harness::process::broker::{
-    TOPIC, alter, batch, create, create_replicated, fetch_request, large, produce, records_of,
-    until,
+    TOPIC, alter, batch, create, fetch, fetch_request, large, produce, records_of, until,
 };
-use milena_harness::process::cluster::{Cluster, describe, topic};
+use milena_harness::process::cluster::{Cluster, describe};
 use milena_harness::process::small_disk::SmallDisk;
 use milena_harness::process::{Connection, Process};
-use milena_harness::rest_client::Reply;
+use milena_harness::rest_client::http_get;
+use milena_harness::settings::HTTP;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::run::Batches;
 use rustix::fs::FallocateFlags;
 use serde_json::Value;
-
-pub const HTTP: &str = "http.listeners=http://127.0.0.1:0";
 
 /// Builds a command for the binary without root's exemption from file permissions. Its log goes to
 /// a file.
@@ -30,11 +27,8 @@ pub fn unprivileged(log: &Path) -> Command {
     let mut command = Command::new(milena());
     if rustix::process::geteuid().is_root() {
         command = Command::new("setpriv");
-        command.args([
-            "--inh-caps=-all",
-            "--bounding-set=-dac_override,-dac_read_search",
-            milena(),
-        ]);
+        command.args(["--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"]);
+        command.arg(milena());
     }
     command.stderr(File::create(log).unwrap());
     command
@@ -58,19 +52,11 @@ fn produce_one(connection: &mut Connection, topic: &str) -> ErrorCode {
 
 /// Verifies and counts the batches in the first megabyte of a topic.
 fn fetch_count(connection: &mut Connection, topic: &str) -> Result<usize, ErrorCode> {
-    let response = connection.ask(&fetch_request(topic, 0, 0), 12);
-    let partition = &response.responses[0].partitions[0];
+    let partition = &fetch(connection, &fetch_request(topic, 0, 0));
     if !partition.error_code.is_none() {
         return Err(partition.error_code);
     }
     Ok(Batches::new(&records_of(partition)).inspect(|it| it.verify_crc().unwrap()).count())
-}
-
-pub fn get(process: &Process, path: &str) -> Reply {
-    let address = process.http.as_deref().unwrap();
-    let mut stream = TcpStream::connect(address).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
-    Reply::read(stream)
 }
 
 /// Waits until `milena cluster health` and HTTP both report one item of this kind with all `words`.
@@ -82,12 +68,11 @@ pub fn until_health_names(process: &Process, kind: &str, words: &[&str]) {
         health["healthy"] == false && which.is_some_and(|it| words.iter().all(|w| it.contains(w)))
     };
     until("`cluster health` names it", || {
-        let arguments = ["cluster", "health", "--json", "-b", &process.address];
-        let output = Command::new(milena()).args(arguments).output().unwrap();
+        let output = process.output("cluster health --json");
         is_named(serde_json::from_slice(&output.stdout).unwrap_or_default())
     });
     let path = format!("/v3/clusters/{}/health", describe(&mut process.connect()).cluster_id);
-    until("HTTP names it", || is_named(get(process, &path).json()));
+    until("HTTP names it", || is_named(http_get(process, &path).json()));
 }
 
 fn assert_one_error_line(log: &Path, words: &[&str]) {
@@ -122,17 +107,16 @@ fn a_truncated_segment_takes_only_its_log_offline() {
     until_health_names(&process, "offline logs", &["node 1", path, "truncated"]);
     assert_one_error_line(&log, &[path, "access a segment", "truncated", "restart"]);
     let metric = format!("milena_log_directory_offline_logs{{path=\"{}\"}} 1", data.display());
-    assert!(get(&process, "/metrics").body.contains(&metric));
+    assert!(http_get(&process, "/metrics").body.contains(&metric));
 }
 
 #[test]
 fn a_truncated_leader_hands_over_and_catches_up_without_a_restart() {
-    let mut cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
-    assert_eq!(create_replicated(&mut cluster.connect(), "orders", 1, 3, &[]), ErrorCode::NONE);
+    let mut cluster = Cluster::live(3, &[]);
+    cluster.create("orders", 1, 3, &[]);
     let state = |cluster: &Cluster| {
-        let partition = topic(&mut cluster.connect(), "orders").partitions.pop();
-        partition.map_or((-1, 0), |it| (it.leader_id.0, it.isr_nodes.len()))
+        let partition = cluster.partition("orders");
+        (partition.leader_id.0, partition.isr_nodes.len())
     };
     until("all replicas are in sync", || state(&cluster).1 == 3);
     let old = state(&cluster).0;
@@ -250,20 +234,17 @@ fn a_node_whose_metadata_log_fails_exits_with_the_path_the_cause_and_the_next_st
     let mut process = Process::launch(unprivileged(&log), &data, &[]);
     truncate(&segment(&data, "__cluster_metadata"));
     // It fails, because the node exits.
-    let arguments = ["topic", "create", "orders", "-b", &process.address];
-    let mut client = Command::new(milena()).args(arguments).stderr(Stdio::null()).spawn().unwrap();
-    until("the node exits", || process.ended().is_some());
-    client.kill().and_then(|()| client.wait()).unwrap();
+    let _client = process.spawn("topic create orders");
+    process.until_exit();
     let (text, path) = (fs::read_to_string(log).unwrap(), data.join("__cluster_metadata-0"));
     let words = ["exits", path.to_str().unwrap(), "truncated", "restart the node"];
     assert!(text.lines().any(|line| words.iter().all(|word| line.contains(word))), "{text}");
 }
 
 fn assert_start_fails(command: Command, log: &Path, data: &Path, words: &[&str]) {
-    let mut process = Process::attempt(command, data, &[]);
-    until("the start fails", || process.ended().is_some());
+    Process::attempt(command, data, &[]).until_exit();
     let text = fs::read_to_string(log).unwrap();
-    assert!(words.iter().all(|word| text.contains(word)), "{words:?}: {text}");
+    assert_contains(&text, words);
     assert!(!text.contains("cannot join"), "{text}");
 }
 
@@ -371,7 +352,7 @@ impl TwoDisks {
         if kind == "offline data directories" {
             let second = self.path("second");
             let metric = format!("milena_log_directory_offline{{path=\"{}\"}} 1", second.display());
-            assert!(get(&process, "/metrics").body.contains(&metric));
+            assert!(http_get(&process, "/metrics").body.contains(&metric));
         }
         process.kill();
 

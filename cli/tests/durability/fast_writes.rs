@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use milena_harness::process::broker::{
-    create, fetch_partition, fetch_request, now_ms, produce_request, records_of, until,
+    create, delete_topic, fetch_partition, fetch_request, now_ms, produce_request, records_of,
+    unkeyed, until,
 };
 use milena_harness::process::{Connection, Process};
-use milena_protocol::api::delete_topics::DeleteTopicsRequest;
-use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, Timestamp};
+use milena_harness::rest_client::http_get;
+use milena_harness::settings::HTTP;
+use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::run::Batches;
-use milena_protocol::record::{BatchBuilder, BatchOptions};
 
-use crate::failed_disks::{HTTP, get, set_mode, unprivileged, until_health_names};
+use crate::failed_disks::{set_mode, unprivileged, until_health_names};
 
 const TOPIC: &str = "orders";
 /// The smallest buffer for each of the two directories.
@@ -67,10 +67,7 @@ impl Node {
         }
         let node = Self { root, load, count: 0 };
         let Load { partitions, configs, .. } = node.load;
-        assert_eq!(
-            create(&mut node.start().connect(), TOPIC, partitions, configs),
-            ErrorCode::NONE
-        );
+        assert!(create(&mut node.start().connect(), TOPIC, partitions, configs).is_none());
         Some(node)
     }
 
@@ -109,9 +106,7 @@ impl Node {
     }
 
     fn batch(&self, number: usize) -> Bytes {
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        builder.append(Timestamp(now_ms()), None, Some(&self.value(number)), &[]);
-        builder.build().unwrap()
+        unkeyed(now_ms(), &self.value(number))
     }
 
     /// Appends the next record to every partition.
@@ -135,7 +130,7 @@ impl Node {
             let holder = format!("{}{{path=\"{}\"}} ", self.load.metric, holder.display());
             until("fast writes are in use", || {
                 (0..10).for_each(|_| self.produce(connection));
-                let metrics = get(&process, "/metrics").body;
+                let metrics = http_get(&process, "/metrics").body;
                 let value = metrics.lines().find_map(|line| line.strip_prefix(&holder));
                 self.count >= self.load.min_records && value.is_some_and(|value| value != "0")
             });
@@ -171,9 +166,8 @@ impl Node {
                 for batch in Batches::new(&records) {
                     batch.verify_crc().unwrap();
                     let record = batch.records_bytes().strip_suffix(&[0]).unwrap();
-                    assert!(
-                        batch.base_offset().0 == next as i64 && record.ends_with(&self.value(next))
-                    );
+                    assert_eq!(batch.base_offset().0, next as i64);
+                    assert!(record.ends_with(&self.value(next)));
                     next += 1;
                 }
                 assert!(next > before, "offset {next} of partition {partition} is not served");
@@ -291,9 +285,7 @@ fn an_unreadable_segment_keeps_only_its_partition_offline() {
 fn undelivered_records_are_deleted_with_their_topic() {
     let Some(node) = Node::killed_with_buffer() else { return };
     let (process, _) = start_without_permission(&node);
-    let topic_names = vec![TOPIC.into()];
-    let request = DeleteTopicsRequest { topic_names, timeout_ms: 10_000, ..Default::default() };
-    assert!(process.connect().ask(&request, 4).responses[0].error_code.is_none());
+    assert!(delete_topic(&mut process.connect(), TOPIC).is_none());
     until("the records are deleted", || !node.has_undelivered_records());
     process.kill();
     // The deleted log's directory is still unreadable.

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use milena_harness::process::Process;
-use milena_harness::process::broker::{Broker, batch, until};
+use milena_harness::command::assert_contains;
+use milena_harness::files::METADATA_LOG;
+use milena_harness::process::broker::{Broker, batch};
+use milena_harness::process::{Process, failed_start};
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
 use milena_protocol::ids::Offset;
-
-const METADATA_LOG: &str = "__cluster_metadata-0";
 
 fn setting(metadata: &Path) -> String {
     format!("metadata.log.dir={}", metadata.display())
@@ -19,15 +19,6 @@ fn start_with_record(settings: &[&str]) -> Broker {
     assert!(broker.create("orders", &[]).is_none());
     assert!(broker.produce("orders", batch(&[1])).error_code.is_none());
     broker
-}
-
-/// Returns the error message of a start that must fail.
-fn failed_start(data: &Path, settings: &[&str]) -> String {
-    let output = tempfile::NamedTempFile::new().unwrap();
-    let mut node = Process::attempted(data, settings, output.reopen().unwrap());
-    until("the node exits", || node.try_wait().unwrap().is_some());
-    assert!(!node.wait().unwrap().success());
-    fs::read_to_string(output.path()).unwrap()
 }
 
 #[test]
@@ -70,8 +61,7 @@ fn a_node_does_not_choose_between_two_metadata_logs() {
     let Broker { directory, process, .. } = start_with_record(&settings);
     process.kill();
     fs::create_dir_all(directory.path().join(METADATA_LOG)).unwrap();
-    let error = failed_start(directory.path(), &settings);
-    assert!(error.contains("hold a metadata log"), "{error}");
+    assert_contains(&failed_start(directory.path(), &settings), &["hold a metadata log"]);
 }
 
 #[test]
@@ -79,8 +69,7 @@ fn a_node_that_is_started_without_the_setting_begins_no_new_metadata_log() {
     let metadata = tempfile::tempdir().unwrap();
     let Broker { directory, process, .. } = start_with_record(&[&setting(metadata.path())]);
     process.kill();
-    let error = failed_start(directory.path(), &[]);
-    assert!(error.contains("set metadata.log.dir"), "{error}");
+    assert_contains(&failed_start(directory.path(), &[]), &["set metadata.log.dir"]);
     assert!(directory.path().join("orders-0").exists());
 }
 
@@ -90,8 +79,7 @@ fn the_only_voter_starts_once_its_damaged_quorum_state_is_removed() {
     process.kill();
     let state = directory.path().join(METADATA_LOG).join("quorum-state");
     fs::write(&state, "damage").unwrap();
-    let error = failed_start(directory.path(), &[]);
-    assert!(error.contains("quorum-state"), "{error}");
+    assert_contains(&failed_start(directory.path(), &[]), &["quorum-state"]);
     fs::remove_file(state).unwrap();
     let process = Process::start(directory.path(), &[]);
     let mut broker = Broker { directory, connection: process.connect(), process };

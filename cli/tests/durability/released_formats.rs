@@ -3,8 +3,8 @@
 //! `fixtures/make_data_directory.py` and `fixtures/make_fast_writes.py` made the archives, each
 //! with the release that first had its format.
 
-use std::process::Command;
-
+use milena_harness::command::CommandLine;
+use milena_harness::files::unpack;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use serde_json::{Value, json};
@@ -56,17 +56,8 @@ fn format_3_opens_whole() {
     }
 }
 
-fn unpack(name: &str) -> tempfile::TempDir {
-    let directory = tempfile::tempdir().unwrap();
-    let archive = format!("{}/tests/fixtures/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-    let unpacked =
-        Command::new("tar").args(["-xzf", &archive, "-C"]).arg(directory.path()).status();
-    assert!(unpacked.unwrap().success());
-    directory
-}
-
 fn check_topics(broker: &Process) {
-    let topics = ask_json(broker, "topic list");
+    let topics = broker.json("topic list");
     let names: Vec<&Value> = topics.as_array().unwrap().iter().map(|it| &it["name"]).collect();
     assert_eq!(json!(names), json!(["orders", "payments", "prices", "trimmed"]));
     let records = CODECS.iter().flat_map(|codec| (0..20).map(move |number| (codec, number)));
@@ -86,7 +77,7 @@ fn check_topics(broker: &Process) {
 
 fn check_groups(broker: &Process) {
     for (offset, group) in (1..).zip(GROUPS) {
-        let described = ask_json(broker, &format!("group describe {group}"));
+        let described = broker.json(&format!("group describe {group}"));
         assert_eq!(described["partitions"][0]["committed"], offset, "{described}");
     }
 }
@@ -96,8 +87,4 @@ fn check_transactions(broker: &Process) {
     let read = || broker.run("topic consume payments -e --committed");
     until("the open transaction has ended", || read() != "committed\n");
     assert_eq!(read(), "committed\nbehind\n");
-}
-
-fn ask_json(broker: &Process, line: &str) -> Value {
-    serde_json::from_str(&broker.run(&format!("{line} --json"))).unwrap()
 }

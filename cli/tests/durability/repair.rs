@@ -1,15 +1,15 @@
 //! Real nodes find damaged segments, serve none of their bytes, and repair them.
 
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
 
+use milena_harness::command::{CommandLine, assert_contains, milena_line, stdout};
+use milena_harness::files::{batch_position, files_ending, flip};
 use milena_harness::group_client::write_in_open_transaction;
-use milena_harness::milena;
 use milena_harness::process::broker::{
-    create_replicated, fetch_request, large, now_ms, produce, records_of, until,
+    fetch_committed, fetch_request, large, now_ms, produce, records_of, until,
 };
-use milena_harness::process::cluster::{Cluster, Node, topic};
+use milena_harness::process::cluster::{Cluster, Node};
+use milena_harness::settings::{AUTHORIZER, FAST_SCRUBBER};
 use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -20,23 +20,18 @@ const TOPIC: &str = "orders";
 /// Enough batches of one record for three sealed segments.
 const RECORDS: i64 = 35;
 const VALUE_BYTES: usize = 100_000;
+const SKIP: &str = "topic skip-damaged orders --partition 0";
+const CONFIRMED_SKIP: &str = "topic skip-damaged orders -p 0 --i-accept-that-records-are-lost";
 const NO_SCRUBBER: &str = "milena.log.scrub.bytes.per.second=0";
-const FAST_SCRUBBER: [&str; 2] =
-    ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];
 
 /// Starts a cluster whose nodes all have the topic's records, and returns the leader's id too.
 fn filled(nodes: usize, settings: &[&str]) -> (Cluster, i32) {
-    let mut cluster = Cluster::start(nodes, settings);
-    cluster.until_live(&(1..=nodes as i32).collect::<Vec<_>>());
+    let cluster = Cluster::live(nodes, settings);
     let configs = [("segment.bytes", "1048576"), ("retention.ms", "-1")];
-    let created = create_replicated(&mut cluster.connect(), TOPIC, 1, nodes as i16, &configs);
-    assert_eq!(created, ErrorCode::NONE);
-    let leader = leader(&cluster);
-    let mut connection = cluster.node(leader).connect();
+    cluster.create(TOPIC, 1, nodes as i16, &configs);
+    let leader = cluster.leader(TOPIC).id;
     for _ in 0..RECORDS {
-        until("a write", || {
-            produce(&mut connection, TOPIC, large(VALUE_BYTES), -1).error_code.is_none()
-        });
+        cluster.write(TOPIC, large(VALUE_BYTES));
     }
     for node in cluster.up() {
         // The producer snapshot of a roll is written once the sealed segment has its final form.
@@ -48,34 +43,13 @@ fn filled(nodes: usize, settings: &[&str]) -> (Cluster, i32) {
     (cluster, leader)
 }
 
-fn leader(cluster: &Cluster) -> i32 {
-    let mut leader = -1;
-    until("a leader", || {
-        let topic = topic(&mut cluster.connect(), TOPIC);
-        leader = topic.partitions.first().map_or(-1, |partition| partition.leader_id.0);
-        cluster.up().any(|node| node.id == leader)
-    });
-    leader
-}
-
-fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
-    let mut files: Vec<_> =
-        std::fs::read_dir(directory).unwrap().map(|it| it.unwrap().path()).collect();
-    files.retain(|path| path.extension().is_some_and(|it| it == extension));
-    files.sort();
-    files
-}
-
 fn segments(node: &Node) -> Vec<PathBuf> {
-    files(&node.directory().join("orders-0"), "log")
+    files_ending(&node.directory().join("orders-0"), ".log")
 }
 
 /// Flips a bit in a byte of a file's n-th batch, in place.
-fn flip(path: &Path, n: usize, byte: usize) {
-    let bytes = std::fs::read(path).unwrap();
-    let position = Batches::new(&bytes).take(n).map(|it| it.total_bytes()).sum::<usize>() + byte;
-    let file = std::fs::File::options().write(true).open(path).unwrap();
-    file.write_all_at(&[bytes[position] ^ 0x40], position as u64).unwrap();
+fn damage(path: &Path, n: usize, byte: usize) {
+    flip(path, batch_position(path, n) + byte, 0x40);
 }
 
 /// Fetches the offsets of the records from `next` on, until the end or a retriable error.
@@ -107,30 +81,16 @@ fn consume(node: &Node) -> Vec<i64> {
     offsets
 }
 
-fn all_offsets() -> Vec<i64> {
-    (0..RECORDS).collect()
-}
-
-fn run_milena(cluster: &Cluster, arguments: &[&str]) -> Output {
-    let address = &cluster.up().next().unwrap().process().address;
-    Command::new(milena()).args(arguments).env("MILENA_BOOTSTRAP", address).output().unwrap()
-}
-
 /// Waits until health fails with this text.
 fn until_reported(cluster: &Cluster, text: &str) {
     until(text, || {
-        let health = run_milena(cluster, &["cluster", "health"]);
-        !health.status.success() && String::from_utf8_lossy(&health.stdout).contains(text)
+        let health = cluster.output("cluster health");
+        !health.status.success() && stdout(&health).contains(text)
     });
 }
 
-fn until_healthy(cluster: &Cluster) {
-    until("a healthy cluster", || run_milena(cluster, &["cluster", "health"]).status.success());
-}
-
 fn verify(directory: &Path) -> (Option<i32>, Value) {
-    let mut command = Command::new(milena());
-    let output = command.args(["log", "verify", "--json"]).arg(directory).output().unwrap();
+    let output = milena_line("log verify --json").arg(directory).output().unwrap();
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap())
 }
 
@@ -139,11 +99,11 @@ fn a_consumer_gets_every_record_from_a_leader_with_flipped_bits() {
     let (mut cluster, leader) = filled(3, &[NO_SCRUBBER]);
     let files = segments(cluster.node(leader));
     let intact: Vec<_> = files[..3].iter().map(|path| std::fs::read(path).unwrap()).collect();
-    flip(&files[0], 3, 5_000);
+    damage(&files[0], 3, 5_000);
     // The base offset, which the checksum does not cover.
-    flip(&files[1], 2, 7);
-    assert_eq!(consume(cluster.node(leader)), all_offsets());
-    until_healthy(&cluster);
+    damage(&files[1], 2, 7);
+    assert_eq!(consume(cluster.node(leader)), Vec::from_iter(0..RECORDS));
+    cluster.until_healthy();
     assert!(files.iter().zip(&intact).all(|(path, bytes)| std::fs::read(path).unwrap() == *bytes));
 }
 
@@ -152,14 +112,14 @@ fn emptied_and_missing_segments_are_fetched_again_after_a_restart() {
     let (mut cluster, leader) = filled(3, &[NO_SCRUBBER]);
     let other = leader % 3 + 1;
     let (emptied, missing) = (segments(cluster.node(leader)), segments(cluster.node(other)));
-    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.kill_all();
     std::fs::write(&emptied[1], b"").unwrap();
     std::fs::remove_file(&missing[2]).unwrap();
     cluster.start_all();
     for node in cluster.up() {
-        assert_eq!(consume(node), all_offsets(), "node {}", node.id);
+        assert_eq!(consume(node), Vec::from_iter(0..RECORDS), "node {}", node.id);
     }
-    until_healthy(&cluster);
+    cluster.until_healthy();
 }
 
 #[test]
@@ -167,13 +127,13 @@ fn the_scrubber_repairs_different_damage_on_every_replica_without_a_reader() {
     let (cluster, _) = filled(3, &FAST_SCRUBBER);
     let intact = std::fs::read(&segments(&cluster.nodes[0])[0]).unwrap();
     for node in cluster.up() {
-        flip(&segments(node)[0], 2 * node.id as usize, 900);
+        damage(&segments(node)[0], 2 * node.id as usize, 900);
     }
     for node in cluster.up() {
         until("the repair", || std::fs::read(&segments(node)[0]).unwrap() == intact);
-        assert_eq!(files(&node.directory().join("orders-0"), "quarantined").len(), 1);
+        assert_eq!(files_ending(&node.directory().join("orders-0"), ".quarantined").len(), 1);
     }
-    until_healthy(&cluster);
+    cluster.until_healthy();
 }
 
 #[test]
@@ -181,19 +141,15 @@ fn a_repair_waits_for_the_replica_that_has_a_copy() {
     let (mut cluster, leader) = filled(3, &FAST_SCRUBBER);
     let absent = leader % 3 + 1;
     cluster.node(absent).stop();
+    cluster.up().for_each(|node| node.process().pause());
     for node in cluster.up() {
-        node.process().pause();
+        damage(&segments(node)[0], 4, 900);
     }
-    for node in cluster.up() {
-        flip(&segments(node)[0], 4, 900);
-    }
-    for node in cluster.up() {
-        node.process().resume();
-    }
+    cluster.up().for_each(|node| node.process().resume());
     until_reported(&cluster, &format!("broker {absent} is unavailable"));
     cluster.node(absent).start();
-    assert_eq!(consume(cluster.node(leader)), all_offsets());
-    until_healthy(&cluster);
+    assert_eq!(consume(cluster.node(leader)), Vec::from_iter(0..RECORDS));
+    cluster.until_healthy();
 }
 
 #[test]
@@ -202,56 +158,47 @@ fn one_command_skips_offsets_that_no_replica_has() {
     let (first, second) = (segments(cluster.node(1)), segments(cluster.node(2)));
     // The first replica loses more than the second, which can return the rest.
     for n in 3..7 {
-        flip(&first[0], n, 900);
+        damage(&first[0], n, 900);
     }
-    flip(&second[0], 4, 900);
+    damage(&second[0], 4, 900);
     for node in cluster.up() {
         assert_eq!(fetch(node, &mut 0, &mut Vec::new()), ErrorCode::KAFKA_STORAGE_ERROR);
     }
     until_reported(&cluster, "2 damaged ranges have no intact replica");
     until_reported(&cluster, "orders-0 offset 4 on node 2 (checksum mismatch): milena topic skip-");
-    let skip = ["topic", "skip-damaged", TOPIC, "--partition", "0"];
-    assert_eq!(run_milena(&cluster, &skip).status.code(), Some(1), "it needs a confirmation");
-    let shown = run_milena(&cluster, &[&skip[..], &["--dry-run"]].concat());
-    assert!(shown.status.success() && String::from_utf8_lossy(&shown.stdout).contains('4'));
+    assert_eq!(cluster.output(SKIP).status.code(), Some(1), "it needs a confirmation");
+    cluster.assert_prints(&format!("{SKIP} --dry-run"), &["4"]);
     for node in cluster.up() {
         assert_eq!(fetch(node, &mut 4, &mut Vec::new()), ErrorCode::KAFKA_STORAGE_ERROR);
     }
-    let confirmed = [&skip[..], &["--i-accept-that-records-are-lost", "--json"]].concat();
-    let skipped = run_milena(&cluster, &confirmed);
-    assert!(skipped.status.success(), "{}", String::from_utf8_lossy(&skipped.stderr));
-    let skipped: Value = serde_json::from_slice(&skipped.stdout).unwrap();
+    let skipped = cluster.json(CONFIRMED_SKIP);
     assert_eq!(skipped["lost"], serde_json::json!([{ "first_offset": 4, "last_offset": 4 }]));
     let rest: Vec<i64> = (0..RECORDS).filter(|offset| *offset != 4).collect();
     for node in cluster.up() {
         assert_eq!(consume(node), rest, "node {}", node.id);
     }
-    until_healthy(&cluster);
+    cluster.until_healthy();
 }
 
 #[test]
 fn a_transaction_whose_outcome_is_lost_is_shown_before_it_is_aborted() {
     let mut cluster = Cluster::start(1, &FAST_SCRUBBER);
-    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 1, 1, &[]), ErrorCode::NONE);
+    cluster.create(TOPIC, 1, 1, &[]);
     write_in_open_transaction(&mut cluster.connect(), "writer", TOPIC, now_ms());
-    assert!(run_milena(&cluster, &["txn", "abort", "writer", "--yes"]).status.success());
+    cluster.run("txn abort writer --yes");
     assert_eq!(produce(&mut cluster.connect(), TOPIC, large(100), -1).base_offset.0, 2);
     let node = cluster.node(1);
     node.stop();
     let segment = segments(node).remove(0);
-    (17..78).for_each(|byte| flip(&segment, 1, byte));
+    (17..78).for_each(|byte| damage(&segment, 1, byte));
     std::fs::remove_file(segment.with_extension("txnindex")).unwrap();
     node.start();
     until_reported(&cluster, "1 damaged range has no intact replica");
-    let skip = ["topic", "skip-damaged", TOPIC, "--partition", "0"];
-    let shown = String::from_utf8(run_milena(&cluster, &skip).stdout).unwrap();
-    assert!(shown.contains("Skipping aborts them"), "{shown}");
-    let confirmed = [&skip[..], &["--i-accept-that-records-are-lost", "--json"]].concat();
-    let skipped: Value = serde_json::from_slice(&run_milena(&cluster, &confirmed).stdout).unwrap();
+    assert_contains(&stdout(&cluster.output(SKIP)), &["Skipping aborts them"]);
+    let skipped = cluster.json(CONFIRMED_SKIP);
     assert_eq!(skipped["undecided_transactions"][0]["last_offset"], 0);
-    let request = FetchRequest { isolation_level: 1, ..fetch_request(TOPIC, 0, 0) };
     until("the abort", || {
-        let read = cluster.connect().ask(&request, 12).responses.remove(0).partitions.remove(0);
+        let read = fetch_committed(&mut cluster.connect(), TOPIC, 0);
         read.last_stable_offset.0 == 3 && read.aborted_transactions.iter().flatten().count() == 1
     });
 }
@@ -260,16 +207,15 @@ fn a_transaction_whose_outcome_is_lost_is_shown_before_it_is_aborted() {
 fn a_new_snapshot_replaces_a_damaged_metadata_log_and_a_damaged_snapshot() {
     let (mut cluster, _) = filled(1, &FAST_SCRUBBER);
     let directory = cluster.node(1).directory().join("__cluster_metadata-0");
-    for extension in ["log", "checkpoint"] {
-        let path = files(&directory, extension).remove(0);
-        flip(&path, 1, 70);
+    for extension in [".log", ".checkpoint"] {
+        let path = files_ending(&directory, extension).remove(0);
+        damage(&path, 1, 70);
         let is_intact = |bytes: &[u8]| Batches::new(bytes).all(|it| it.verify_crc().is_ok());
         until("the replacement", || std::fs::read(&path).map_or(true, |bytes| is_intact(&bytes)));
-        until_healthy(&cluster);
+        cluster.until_healthy();
     }
-    cluster.node(1).kill();
-    cluster.node(1).start();
-    assert_eq!(consume(cluster.node(1)), all_offsets());
+    cluster.node(1).restart();
+    assert_eq!(consume(cluster.node(1)), Vec::from_iter(0..RECORDS));
 }
 
 #[test]
@@ -280,10 +226,10 @@ fn a_voter_starts_with_a_damaged_metadata_log_and_fetches_it_again() {
     let tail_marks = || std::fs::read_to_string(directory.join("milena-tail-checkpoint"));
     until("a tail mark", || tail_marks().is_ok_and(|marks| marks.contains("__cluster_metadata")));
     cluster.node(3).kill();
-    flip(&files(&directory.join("__cluster_metadata-0"), "log")[0], 2, 65);
+    damage(&files_ending(&directory.join("__cluster_metadata-0"), ".log")[0], 2, 65);
     cluster.node(3).start();
-    assert_eq!(consume(cluster.node(3)), all_offsets());
-    until_healthy(&cluster);
+    assert_eq!(consume(cluster.node(3)), Vec::from_iter(0..RECORDS));
+    cluster.until_healthy();
 }
 
 #[test]
@@ -294,7 +240,7 @@ fn log_verify_names_the_damaged_offsets_of_a_stopped_node() {
     let (status, report) = verify(node.directory());
     assert_eq!((status, &report["intact"]), (Some(0), &Value::Bool(true)), "{report}");
     let files = segments(node);
-    flip(&files[0], 3, 900);
+    damage(&files[0], 3, 900);
     std::fs::write(&files[1], b"").unwrap();
     let (status, report) = verify(&node.directory().join("orders-0"));
     let offsets = |it: &Value| (it["first_offset"].as_i64(), it["last_offset"].as_i64());
@@ -303,16 +249,11 @@ fn log_verify_names_the_damaged_offsets_of_a_stopped_node() {
     assert_eq!((status, damage), (Some(1), vec![(Some(3), Some(3)), (Some(10), Some(19))]));
 }
 
-const ACLS: [&str; 2] = [
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "allow.everyone.if.no.acl.found=true",
-];
+const ACLS: [&str; 2] = [AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
 
 /// Lets everyone describe the topic, and do nothing else with it.
 fn restrict_topic(cluster: &Cluster) {
-    assert!(
-        run_milena(cluster, &["acl", "add", "*", "describe", "--topic", TOPIC]).status.success()
-    );
+    cluster.run("acl add * describe --topic orders");
     for node in cluster.up() {
         let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         until("the ACL", || fetch(node, &mut 0, &mut Vec::new()) == denied);
@@ -327,7 +268,7 @@ fn a_node_reads_for_a_repair_without_a_permission_on_the_topic() {
     let error = || cluster.connect().ask(&request, 12).responses[0].partitions[0].error_code;
     assert_eq!(error(), ErrorCode::NONE);
     // With an entry for the cluster, the client is no longer allowed to act as a node.
-    assert!(run_milena(&cluster, &["acl", "add", "*", "describe", "--cluster"]).status.success());
+    cluster.run("acl add * describe --cluster");
     until("the ACL", || error() == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
 }
 
@@ -335,18 +276,16 @@ fn a_node_reads_for_a_repair_without_a_permission_on_the_topic() {
 fn a_skip_needs_the_permission_to_delete_records() {
     let (cluster, _) = filled(1, &[FAST_SCRUBBER, ACLS].concat());
     restrict_topic(&cluster);
-    flip(&segments(&cluster.nodes[0])[1], 1, 900);
+    damage(&segments(&cluster.nodes[0])[1], 1, 900);
     until_reported(&cluster, "1 damaged range has no intact replica");
-    let skip = ["topic", "skip-damaged", TOPIC, "-p", "0", "--i-accept-that-records-are-lost"];
-    let error = String::from_utf8(run_milena(&cluster, &skip).stderr).unwrap();
-    assert!(error.contains("you are not authorized to delete records of orders"), "{error}");
+    cluster.assert_fails(CONFIRMED_SKIP, &["you are not authorized to delete records of orders"]);
 }
 
 /// Starts a cluster on logs from which Apache Kafka has compacted offset 3 away. On node 1, the
 /// batch at offset 2 has moved there.
 fn adopted_with_moved_batch(nodes: usize) -> Cluster {
     let (mut cluster, _) = filled(nodes, &[]);
-    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.kill_all();
     for node in &cluster.nodes {
         let (root, path) = (node.directory(), segments(node).remove(0));
         let bytes = std::fs::read(&path).unwrap();
@@ -372,7 +311,7 @@ fn a_batch_that_has_moved_before_its_adoption_returns_to_where_the_others_have_i
     });
     let expected: Vec<_> = (0..RECORDS).filter(|offset| *offset != 3).collect();
     (1..=3).for_each(|id| assert_eq!(consume(cluster.node(id)), expected, "node {id}"));
-    until_healthy(&cluster);
+    cluster.until_healthy();
 }
 
 #[test]

@@ -1,29 +1,25 @@
 //! Deleted and aborted records never come back, on real broker processes.
 
 use std::collections::HashSet;
-use std::io::{Read, Write};
-use std::path::Path;
+use std::fs;
 
 use bytes::Bytes;
+use milena_harness::files::files_ending;
 use milena_harness::process::broker::{
-    Broker, create_replicated, fetch_request, now_ms, produce, produce_request, records_of, until,
+    Broker, delete_records, fetch_committed, fetch_request, now_ms, produce,
+    produce_in_transaction, records_of, transactional_options, until, until_some,
+    write_abort_marker,
 };
-use milena_harness::process::cluster::{Cluster, topic};
+use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::process::{Connection, Process};
+use milena_harness::rest_client::{http_get, metric};
+use milena_harness::settings::HTTP;
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
 };
-use milena_protocol::api::delete_records::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-};
-use milena_protocol::api::write_txn_markers::{
-    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
-};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{
-    NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
-};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId, Timestamp};
 use milena_protocol::record::compression::decompress;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
@@ -39,7 +35,8 @@ const COMPACTED: [(&str, &str); 5] = [
     ("max.compaction.lag.ms", "100"),
     ("min.insync.replicas", "1"),
 ];
-const PRODUCER: ProducerId = ProducerId(77);
+const PRODUCER: i64 = 77;
+const RETAINED: &str = "milena_compaction_retained_tombstones";
 
 fn record(options: BatchOptions, key: &str, value: Option<&str>) -> Bytes {
     let mut builder = BatchBuilder::new(options);
@@ -49,41 +46,19 @@ fn record(options: BatchOptions, key: &str, value: Option<&str>) -> Bytes {
 
 /// Writes a record, once the broker leads the partition. Returns its offset.
 fn put(leader: &mut Connection, key: &str, value: Option<&str>) -> Offset {
-    let mut offset = Offset::NONE;
-    until("the leader accepts a record", || {
+    until_some("the leader accepts a record", || {
         let response = produce(leader, TOPIC, record(BatchOptions::default(), key, value), -1);
-        offset = response.base_offset;
-        response.error_code.is_none()
-    });
-    offset
+        response.error_code.is_none().then_some(response.base_offset)
+    })
 }
 
 fn begin_transaction(leader: &mut Connection, key: &str) {
-    let options = BatchOptions {
-        producer_id: PRODUCER,
-        producer_epoch: ProducerEpoch(0),
-        base_sequence: Sequence(0),
-        is_transactional: true,
-        ..Default::default()
-    };
-    let mut request = produce_request(TOPIC, record(options, key, Some("v")), -1);
-    request.transactional_id = Some("txn".into());
-    let response = leader.ask(&request, 11);
-    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+    let batch = record(transactional_options(PRODUCER, 0, 0), key, Some("v"));
+    assert_eq!(produce_in_transaction(leader, ("txn", TOPIC), batch, 11), ErrorCode::NONE);
 }
 
 fn abort_transaction(leader: &mut Connection) {
-    let topic =
-        WriteTxnMarkersTopic { name: TOPIC.into(), partition_indexes: vec![PartitionIndex(0)] };
-    let marker = WriteTxnMarkersMarker {
-        producer_id: PRODUCER,
-        producer_epoch: ProducerEpoch(1),
-        transaction_result: false,
-        topics: vec![topic],
-        ..Default::default()
-    };
-    let response = leader.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
-    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
+    assert_eq!(write_abort_marker(leader, TOPIC, PRODUCER, 1), ErrorCode::NONE);
 }
 
 /// What a `read_committed` consumer gets from one replica.
@@ -99,9 +74,7 @@ impl Contents {
     fn read(replica: &mut Connection) -> Self {
         let mut contents = Self::default();
         loop {
-            let mut request = fetch_request(TOPIC, contents.end.0, 0);
-            request.isolation_level = 1;
-            let response = replica.ask(&request, 12).responses[0].partitions[0].clone();
+            let response = fetch_committed(replica, TOPIC, contents.end.0);
             let bytes = records_of(&response);
             if bytes.is_empty() {
                 return contents;
@@ -143,37 +116,6 @@ fn compact_once(leader: &mut Connection, replicas: &mut [Connection]) {
     }
 }
 
-fn retained_tombstones(process: &Process) -> u64 {
-    let mut socket = std::net::TcpStream::connect(process.http.as_ref().unwrap()).unwrap();
-    let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    socket.write_all(request.as_bytes()).unwrap();
-    let mut page = String::new();
-    socket.read_to_string(&mut page).unwrap();
-    let value =
-        page.lines().find_map(|it| it.strip_prefix("milena_compaction_retained_tombstones "));
-    value.unwrap().parse().unwrap()
-}
-
-fn leader_of(cluster: &Cluster) -> i32 {
-    let mut leader = -1;
-    until("a running leader", || {
-        let partitions = topic(&mut cluster.connect(), TOPIC).partitions;
-        leader = partitions.first().map_or(-1, |partition| partition.leader_id.0);
-        cluster.up().any(|node| node.id == leader)
-    });
-    leader
-}
-
-fn until_in_sync(cluster: &Cluster, count: usize) {
-    for node in cluster.up() {
-        let mut connection = node.connect();
-        until("the size of the ISR", || {
-            let partitions = topic(&mut connection, TOPIC).partitions;
-            partitions.first().is_some_and(|partition| partition.isr_nodes.len() == count)
-        });
-    }
-}
-
 fn connect_all(cluster: &Cluster) -> Vec<Connection> {
     cluster.up().map(|node| node.connect()).collect()
 }
@@ -196,11 +138,10 @@ fn reassign(cluster: &Cluster, replicas: &[i32]) {
 
 /// Starts three nodes with the topic on all of them.
 fn start_cluster() -> Cluster {
-    let settings = [&SETTINGS[..], &["http.listeners=http://127.0.0.1:0"]].concat();
-    let cluster = Cluster::start(3, &settings);
-    cluster.until_live(&[1, 2, 3]);
-    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 1, 3, &COMPACTED), ErrorCode::NONE);
-    until_in_sync(&cluster, 3);
+    let settings = [&SETTINGS[..], &[HTTP]].concat();
+    let cluster = Cluster::live(3, &settings);
+    cluster.create(TOPIC, 1, 3, &COMPACTED);
+    cluster.until_in_sync(TOPIC, 3);
     cluster
 }
 
@@ -226,31 +167,30 @@ fn a_key_that_is_deleted_from_a_large_batch_stays_deleted() {
 #[test]
 fn a_follower_that_was_away_serves_no_deleted_or_aborted_record() {
     let mut cluster = start_cluster();
-    let first_leader = leader_of(&cluster);
+    let first_leader = cluster.leader(TOPIC).id;
     let away = first_leader % 3 + 1;
     let mut leader = cluster.node(first_leader).connect();
     put(&mut leader, "deleted", Some("v"));
     begin_transaction(&mut leader, "aborted");
     cluster.node(away).stop();
-    until_in_sync(&cluster, 2);
+    cluster.until_in_sync(TOPIC, 2);
     put(&mut leader, "deleted", None);
     abort_transaction(&mut leader);
     for _ in 0..3 {
         compact_once(&mut leader, &mut connect_all(&cluster));
     }
     // The follower that stayed leads from now on, and the first leader has restarted.
-    cluster.node(first_leader).kill();
-    cluster.node(first_leader).start();
-    until_in_sync(&cluster, 2);
-    let mut leader = cluster.node(leader_of(&cluster)).connect();
+    cluster.node(first_leader).restart();
+    cluster.until_in_sync(TOPIC, 2);
+    let mut leader = cluster.leader(TOPIC).connect();
     compact_once(&mut leader, &mut connect_all(&cluster));
     for node in cluster.up() {
         let contents = Contents::read(&mut node.connect());
         assert_eq!((contents.history("deleted"), contents.markers), (vec![false], 1));
-        until("the metric counts both", || retained_tombstones(node.process()) == 2);
+        until("the metric counts both", || metric(node.process(), RETAINED) as u64 == 2);
     }
     cluster.node(away).start();
-    until_in_sync(&cluster, 3);
+    cluster.until_in_sync(TOPIC, 3);
     let mut replicas = connect_all(&cluster);
     until("all replicas remove the tombstone and the marker", || {
         compact_once(&mut leader, &mut replicas);
@@ -260,13 +200,15 @@ fn a_follower_that_was_away_serves_no_deleted_or_aborted_record() {
             contents.history("deleted").is_empty() && contents.markers == 0
         })
     });
-    until("the metric is zero", || cluster.up().all(|it| retained_tombstones(it.process()) == 0));
+    let zero = format!("{RETAINED} 0\n");
+    let is_zero = |node: &Node| http_get(node.process(), "/metrics").body.contains(&zero);
+    until("the metric is zero", || cluster.up().all(is_zero));
 }
 
 #[test]
 fn a_replica_that_is_removed_and_added_while_away_is_rebuilt() {
     let mut cluster = start_cluster();
-    let leader_id = leader_of(&cluster);
+    let leader_id = cluster.leader(TOPIC).id;
     let (away, other) = (leader_id % 3 + 1, (leader_id + 1) % 3 + 1);
     let mut leader = cluster.node(leader_id).connect();
     put(&mut leader, "kept", Some("v"));
@@ -280,7 +222,7 @@ fn a_replica_that_is_removed_and_added_while_away_is_rebuilt() {
     });
     reassign(&cluster, &[leader_id, other, away]);
     cluster.node(away).start();
-    until_in_sync(&cluster, 3);
+    cluster.until_in_sync(TOPIC, 3);
     compact_once(&mut leader, &mut connect_all(&cluster));
     let contents = Contents::read(&mut cluster.node(away).connect());
     assert_eq!((contents.history("deleted"), contents.history("kept")), (vec![], vec![true]));
@@ -288,20 +230,16 @@ fn a_replica_that_is_removed_and_added_while_away_is_rebuilt() {
 
 #[test]
 fn a_replica_that_missed_delete_records_has_applied_it_when_it_is_in_sync() {
-    let mut cluster = Cluster::start(3, &SETTINGS);
-    cluster.until_live(&[1, 2, 3]);
-    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 1, 3, &[]), ErrorCode::NONE);
-    until_in_sync(&cluster, 3);
-    let leader_id = leader_of(&cluster);
+    let mut cluster = Cluster::live(3, &SETTINGS);
+    cluster.create(TOPIC, 1, 3, &[]);
+    cluster.until_in_sync(TOPIC, 3);
+    let leader_id = cluster.leader(TOPIC).id;
     let (away, mut leader) = (leader_id % 3 + 1, cluster.node(leader_id).connect());
     put(&mut leader, "deleted", Some("v"));
     let offset = put(&mut leader, "kept", Some("v"));
     cluster.node(away).stop();
-    until_in_sync(&cluster, 2);
-    let partition = DeleteRecordsPartition { partition_index: PartitionIndex(0), offset };
-    let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions: vec![partition] }];
-    let response = leader.ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
-    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
+    cluster.until_in_sync(TOPIC, 2);
+    assert_eq!(delete_records(&mut leader, TOPIC, offset.0).error_code, ErrorCode::NONE);
     cluster.node(away).start();
     let mut replica = cluster.node(away).connect();
     until("the replica is in sync", || {
@@ -309,14 +247,6 @@ fn a_replica_that_missed_delete_records_has_applied_it_when_it_is_in_sync() {
     });
     let response = replica.ask(&fetch_request(TOPIC, offset.0, 0), 12);
     assert_eq!(response.responses[0].partitions[0].log_start_offset, offset);
-}
-
-fn delete_index_files(partition: &Path) {
-    for path in std::fs::read_dir(partition).unwrap().map(|entry| entry.unwrap().path()) {
-        if path.to_str().unwrap().ends_with("index") {
-            std::fs::remove_file(path).unwrap();
-        }
-    }
 }
 
 #[test]
@@ -340,7 +270,7 @@ fn aborted_records_stay_hidden_after_the_index_files_are_deleted() {
     });
     let Broker { directory, process, .. } = broker;
     process.stop();
-    delete_index_files(&partition);
+    files_ending(&partition, "index").iter().for_each(|path| fs::remove_file(path).unwrap());
     let process = Process::start(directory.path(), &SETTINGS);
     let contents = Contents::read(&mut process.connect());
     assert_eq!((contents.history("aborted"), contents.history("large").len()), (vec![], 3));

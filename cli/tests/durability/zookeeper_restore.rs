@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::PathBuf;
 
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{now_ms, until};
 use milena_harness::process::{Process, cluster};
 use milena_harness::zookeeper_client::{LISTENER, ZooKeeperConnection};
 use milena_zookeeper::wire::{Acl, CreateMode, ErrorCode, Request, Response};
 use serde_json::Value;
 
-use crate::bucket_restore::{Site, copy};
+use crate::bucket_restore::{Site, copy, problems};
 
 const LOG: &str = "__milena_zookeeper";
 /// Only a flush saves a change.
@@ -43,7 +44,7 @@ fn restorable_as_of(site: &Site, node: &Process) -> [i64; 3] {
     let url = &site.url;
     ["tier status".to_owned(), format!("tier verify {url}"), format!("restore {url} --dry-run")]
         .map(|line| {
-            let output = site.run(Some(node), &format!("{line} --json"), "");
+            let output = node.output(&format!("{line} --json"));
             let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
             report["restorable_as_of_ms"].as_i64().unwrap_or(0)
         })
@@ -54,7 +55,7 @@ fn a_flushed_tree_returns_with_its_acls_and_without_its_sessions() {
     let site = Site::new();
     let old = site.start("old", &[LISTENER, RARE_SAVES]);
     let mut client = ZooKeeperConnection::open(&old);
-    site.out(&old, "tier flush");
+    old.run("tier flush");
     let data = vec![7; 900_000];
     for path in ["/a", "/a/b", "/a/b/c"] {
         client.create(path, &data, CreateMode::Persistent).unwrap();
@@ -63,7 +64,7 @@ fn a_flushed_tree_returns_with_its_acls_and_without_its_sessions() {
     client.call(&Request::SetAcl { path: "/a/b/c", acl, version: -1 }).unwrap();
     let stat = client.exists("/a/b/c", false).unwrap();
     client.create("/a/lock", b"", CreateMode::Ephemeral).unwrap();
-    site.out(&old, "tier flush");
+    old.run("tier flush");
     old.kill();
     let report = site.restore("new");
     assert_eq!((&report["znodes"], report["missing"].to_string()), (&7.into(), "[]".to_owned()));
@@ -86,13 +87,13 @@ fn a_stopping_node_saves_the_tree_and_one_without_a_listener_passes_it_on() {
     let site = Site::new();
     let old = site.start("old", &[LISTENER, RARE_SAVES]);
     create(&old, "/first");
-    site.out(&old, "tier flush");
+    old.run("tier flush");
     create(&old, "/last");
     old.stop();
     site.restore("never-started");
     site.restore("second");
     let second = site.start("second", &[]);
-    site.out(&second, "tier flush");
+    second.run("tier flush");
     second.kill();
     site.restore("third");
     assert!(exists(&site.start("third", &[LISTENER]), "/last"));
@@ -104,7 +105,7 @@ fn tokens_grow_although_the_bucket_is_older_than_the_last_leader() {
     let site = Site::new();
     let old = site.start("old", &[LISTENER]);
     create(&old, "/saved");
-    site.out(&old, "tier flush");
+    old.run("tier flush");
     old.stop();
     copy(&site, "bucket", "earlier");
     let mut token = next_token(&site.start("old", &[LISTENER]));
@@ -141,20 +142,19 @@ fn a_lost_tree_fails_verify_is_listed_by_restore_and_is_saved_again() {
     let site = Site::new();
     let node = site.start("node", &[LISTENER]);
     create(&node, "/saved");
-    site.out(&node, "tier flush");
-    let verify = || site.run(None, &format!("tier verify {}", site.url), "");
+    node.run("tier flush");
     for is_deleted in [false, true] {
         node.pause();
         let object = tree_object(&site);
         if is_deleted { fs::remove_file(object) } else { fs::write(object, "damaged") }.unwrap();
-        let (verified, saved) = (verify(), site.saved());
+        let (verified, saved) = (site.verify(), site.saved());
         assert!(!verified.status.success());
         for report in [String::from_utf8(verified.stderr).unwrap(), saved["missing"].to_string()] {
             assert!(report.contains("the ZooKeeper tree"), "{report}");
         }
         assert_eq!(saved["restorable_as_of_ms"], Value::Null);
         node.resume();
-        until("it is saved again", || verify().status.success());
+        until("it is saved again", || site.verify().status.success());
     }
 }
 
@@ -173,8 +173,8 @@ fn the_restorable_time_follows_an_idle_tree_and_stops_before_an_unsaved_change()
     node.resume();
     create(&node, "/unsaved");
     let written_at = now_ms();
-    until("a report", || site.problems(&node).contains("cannot save the ZooKeeper tree"));
-    assert!(!site.run(Some(&node), "tier flush --timeout 1", "").status.success());
+    until("a report", || problems(&node).contains("cannot save the ZooKeeper tree"));
+    assert!(!node.output("tier flush --timeout 1").status.success());
     assert!(restorable_as_of(&site, &node).iter().all(|at| *at <= written_at));
     fs::remove_dir_all(object).unwrap();
     until("a later time", || restorable_as_of(&site, &node).iter().all(|at| *at > written_at));
@@ -191,10 +191,10 @@ fn the_next_leader_saves_the_tree_although_it_has_no_listener() {
         until("both replicas are in sync", || partition().isr_nodes.len() == 2);
         let before = partition();
         let other = before.replica_nodes.iter().find(|id| **id != before.leader_id).unwrap();
-        site.out(&first, &format!("cluster leaders move {LOG} --partition 0 --to {other}"));
+        first.run(&format!("cluster leaders move {LOG} --partition 0 --to {other}"));
         until("the other broker leads", || partition().leader_id == *other);
         create(&first, &format!("/led-by-{other}"));
-        site.out(&second, "tier flush");
+        second.run("tier flush");
     }
     assert_eq!(site.saved()["znodes"], 7);
 }

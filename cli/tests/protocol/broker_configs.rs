@@ -5,63 +5,40 @@ use std::process::Command;
 use std::time::Duration;
 
 use milena_cluster::configs;
-use milena_harness::group_client;
-use milena_harness::milena;
-use milena_harness::process;
+use milena_harness::group_client::{committed_offset, first_heartbeat};
 use milena_harness::process::Process;
 use milena_harness::process::broker::{
-    BROKER, Broker, TOPIC, batch, batch_with, large, now_ms, produce_request, until,
+    BROKER, BROKER_LOGGER, Broker, GROUP, TOPIC, alter, alter_request, batch, batch_with,
+    describe_configs, large, now_ms, produce_in_transaction, records_of, transactional_options,
+    until,
 };
 use milena_harness::process::cluster::{Cluster, Node};
-use milena_protocol::api::api_versions::ApiVersionsRequest;
-use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use milena_harness::{group_client, milena};
 use milena_protocol::api::describe_configs::{
     DescribeConfigsConfig, DescribeConfigsRequest, DescribeConfigsResource,
 };
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
-};
-use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, Sequence};
-use milena_protocol::record::BatchOptions;
-
-/// The resource type of a broker's loggers.
-const BROKER_LOGGER: i8 = 8;
-/// The resource type of a group.
-const GROUP: i8 = 32;
+use milena_protocol::ids::Offset;
+use milena_protocol::record::{Batch, Compression};
 
 fn unset(broker: &mut Broker, kind: i8, name: &str, key: &str) -> ErrorCode {
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![IncrementalAlterConfigsResource {
-            resource_type: kind,
-            resource_name: name.into(),
-            configs: vec![IncrementalAlterConfigsConfig {
-                name: key.into(),
-                config_operation: 1,
-                value: None,
-            }],
-        }],
-        validate_only: false,
-    };
+    let mut request = alter_request(kind, name, &[(key, "")]);
+    let config = &mut request.resources[0].configs[0];
+    (config.config_operation, config.value) = (1, None);
     broker.connection.ask(&request, 1).responses[0].error_code
 }
 
 /// Returns the log levels of the named loggers, or of all loggers if none is named.
 fn loggers(broker: &mut Broker, wanted: &[&str]) -> Vec<(String, String)> {
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: BROKER_LOGGER,
-            resource_name: "1".into(),
-            configuration_keys: Some(wanted.iter().map(|name| (*name).into()).collect()),
-        }],
-        ..Default::default()
-    };
-    let configs = broker.connection.ask(&request, 4).results.remove(0).configs;
+    let configs = describe_configs(&mut broker.connection, BROKER_LOGGER, "1", wanted);
     let displayed =
         |it: DescribeConfigsConfig| (it.name.to_string(), it.value.unwrap().to_string());
     configs.into_iter().map(displayed).collect()
+}
+
+fn stored_codec(broker: &mut Broker, topic: &str, offset: i64) -> Option<Compression> {
+    Batch::parse(&records_of(&broker.fetch(topic, offset))).unwrap().0.attributes().codec()
 }
 
 /// A restart to get more detailed logs would destroy the state being investigated.
@@ -103,35 +80,13 @@ fn log_levels_can_be_changed_while_the_broker_runs() {
 #[test]
 fn every_broker_knows_a_group_setting_once_it_is_acknowledged() {
     let key = "share.auto.offset.reset";
-    let cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
+    let cluster = Cluster::live(3, &[]);
     let mut connections: Vec<_> = cluster.nodes.iter().map(Node::connect).collect();
     for round in 0..60 {
         let value = ["earliest", "latest"][round % 2];
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![IncrementalAlterConfigsResource {
-                resource_type: GROUP,
-                resource_name: "g".into(),
-                configs: vec![IncrementalAlterConfigsConfig {
-                    name: key.into(),
-                    config_operation: 0,
-                    value: Some(value.into()),
-                }],
-            }],
-            validate_only: false,
-        };
-        let response = connections[round % 3].ask(&request, 1);
-        assert_eq!(response.responses[0].error_code, ErrorCode::NONE);
+        assert!(alter(&mut connections[round % 3], GROUP, "g", &[(key, value)]).is_none());
         for (connection, node) in connections.iter_mut().zip(&cluster.nodes) {
-            let request = DescribeConfigsRequest {
-                resources: vec![DescribeConfigsResource {
-                    resource_type: GROUP,
-                    resource_name: "g".into(),
-                    configuration_keys: Some(vec![key.into()]),
-                }],
-                ..Default::default()
-            };
-            let displayed = connection.ask(&request, 4).results.remove(0).configs.remove(0).value;
+            let displayed = describe_configs(connection, GROUP, "g", &[key]).remove(0).value;
             assert_eq!(displayed.as_deref(), Some(value), "round {round}, node {}", node.id);
         }
     }
@@ -145,14 +100,7 @@ fn the_consumer_protocol_can_be_switched_off() {
     {
         let mut broker = Broker::start(settings);
         group_client::find(&mut broker.connection, "g", 0);
-        let request = ConsumerGroupHeartbeatRequest {
-            group_id: "g".into(),
-            member_id: "m".into(),
-            rebalance_timeout_ms: 30_000,
-            subscribed_topic_names: Some(Vec::new()),
-            topic_partitions: Some(Vec::new()),
-            ..Default::default()
-        };
+        let request = first_heartbeat("g", "m", &[]);
         assert_eq!(broker.connection.ask(&request, 1).error_code, expected, "{settings:?}");
     }
 }
@@ -164,27 +112,15 @@ fn offsets_are_stored_in_the_codec_that_is_set() {
     let mut broker = Broker::start(&settings);
     broker.create("t", &[]);
     group_client::commit_without_membership(&mut broker.connection, "g", ("t", 0, 7));
-    let records = process::broker::records_of(&broker.fetch("__consumer_offsets", 0));
-    let (stored, _) = milena_protocol::record::Batch::parse(&records).unwrap();
-    let zstd = milena_protocol::record::Compression::Zstd;
-    assert_eq!(stored.attributes().codec(), Some(zstd));
+    assert_eq!(stored_codec(&mut broker, "__consumer_offsets", 0), Some(Compression::Zstd));
     let mut broker = broker.restart(&settings);
-    let topic =
-        OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![PartitionIndex(0)] };
-    let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![topic]),
-        ..Default::default()
-    };
-    let found = broker.connection.ask(&request, 7).topics;
-    assert_eq!(found[0].partitions[0].committed_offset, Offset(7));
+    assert_eq!(committed_offset(&mut broker.connection, "g", "t"), Some(7));
 }
 
 /// Some clients send an empty list to request all keys.
 #[test]
 fn no_key_means_every_key() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     for (kind, name) in [(TOPIC, "t"), (BROKER, "1"), (GROUP, "g")] {
         let mut requested = |configuration_keys| {
             let resource_name = name.into();
@@ -204,16 +140,7 @@ fn no_key_means_every_key() {
 #[test]
 fn a_generated_node_id_is_displayed() {
     let mut broker = Broker::start(&[]);
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: BROKER,
-            resource_name: "1".into(),
-            configuration_keys: Some(vec!["node.id".into()]),
-        }],
-        ..Default::default()
-    };
-    let response = broker.connection.ask(&request, 4);
-    let displayed = &response.results[0].configs[0];
+    let displayed = &describe_configs(&mut broker.connection, BROKER, "1", &["node.id"])[0];
     // The source is the broker's static configuration.
     assert_eq!((displayed.value.as_deref(), displayed.config_source), (Some("1"), 4));
 }
@@ -221,8 +148,7 @@ fn a_generated_node_id_is_displayed() {
 /// The limit takes effect without a restart and survives one.
 #[test]
 fn the_largest_batch_follows_topic_broker_and_cluster() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let batch = large(5000);
     let is_taken = |broker: &mut Broker| broker.produce("t", batch.clone()).error_code.is_none();
     assert!(is_taken(&mut broker));
@@ -256,16 +182,12 @@ fn retention_follows_the_broker() {
 /// Timestamp, compression and size settings can be set for all topics at once.
 #[test]
 fn topics_inherit_what_the_broker_is_given() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let set = [("log.message.timestamp.type", "LogAppendTime"), ("compression.type", "gzip")];
     assert!(broker.alter(BROKER, "", &set).is_none());
     let began = now_ms();
     assert!(broker.produce("t", batch(&[1])).log_append_time_ms.0 >= began);
-    let records = process::broker::records_of(&broker.fetch("t", 0));
-    let (stored, _) = milena_protocol::record::Batch::parse(&records).unwrap();
-    let gzip = milena_protocol::record::Compression::Gzip;
-    assert_eq!(stored.attributes().codec(), Some(gzip));
+    assert_eq!(stored_codec(&mut broker, "t", 0), Some(Compression::Gzip));
 }
 
 /// A space or a capital letter must not make a setting ineffective.
@@ -284,13 +206,9 @@ fn settings_mean_what_people_write() {
     assert!(is_stamped(&mut broker, "own"));
     assert!(broker.alter(BROKER, "", &[("compression.type", "zstd ")]).is_none());
     broker.produce("own", batch(&[1]));
-    let records = process::broker::records_of(&broker.fetch("own", 2));
-    let (stored, _) = milena_protocol::record::Batch::parse(&records).unwrap();
-    let zstd = milena_protocol::record::Compression::Zstd;
-    assert_eq!(stored.attributes().codec(), Some(zstd));
+    assert_eq!(stored_codec(&mut broker, "own", 2), Some(Compression::Zstd));
 }
 
-/// Only supported settings with valid values are accepted.
 #[test]
 fn what_is_wrong_or_fixed_at_start_is_rejected() {
     let mut broker = Broker::start(&[]);
@@ -327,13 +245,13 @@ fn the_limit_of_connections_follows_the_broker() {
     second.work_for(Duration::from_millis(100));
     // The third connection replaces the one that has been idle longest.
     let mut third = broker.process.connect();
-    assert!(third.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(third.is_served());
     assert_eq!(broker.connection.frame(), None);
     broker.connection = third;
     assert!(broker.alter(BROKER, "", &[("max.connections", "10")]).is_none());
     let mut others: Vec<_> = (0..8).map(|_| broker.process.connect()).collect();
     for connection in others.iter_mut().chain([&mut second, &mut broker.connection]) {
-        assert!(connection.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+        assert!(connection.is_served());
     }
 }
 
@@ -342,11 +260,11 @@ fn the_limit_of_connections_follows_the_broker() {
 fn the_limit_of_one_address_follows_the_broker() {
     let mut broker = Broker::start(&["max.connections.per.ip=2"]);
     let mut second = broker.process.connect();
-    assert!(second.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(second.is_served());
     assert_eq!(broker.process.connect().frame(), None);
     assert!(broker.alter(BROKER, "", &[("max.connections.per.ip", "3")]).is_none());
     let mut third = broker.process.connect();
-    assert!(third.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(third.is_served());
     assert_eq!(broker.process.connect().frame(), None);
 }
 
@@ -356,15 +274,11 @@ fn the_limits_of_single_hosts_follow_the_broker() {
     let own = "max.connections.per.ip.overrides";
     let mut broker = Broker::start(&["max.connections.per.ip=1", &format!("{own}=127.0.0.1:2")]);
     let mut second = broker.process.connect();
-    assert!(second.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(second.is_served());
     assert_eq!(broker.process.connect().frame(), None);
     assert!(!broker.alter(BROKER, "", &[(own, "localhost")]).is_none());
     assert!(broker.alter(BROKER, "", &[(own, "localhost:3")]).is_none());
-    until("the name is looked up", || {
-        let mut third = broker.process.connect();
-        third.send(&ApiVersionsRequest::default(), 0);
-        third.frame().is_some()
-    });
+    until("the name is looked up", || broker.process.connect().is_served());
 }
 
 /// A listener's limit applies to its clients only.
@@ -374,29 +288,19 @@ fn the_limit_of_one_listener_follows_the_broker() {
     let own = "listener.name.plaintext.max.connections";
     assert!(broker.alter(BROKER, "1", &[(own, "1")]).is_none());
     let mut next = broker.process.connect();
-    assert!(next.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(next.is_served());
     assert_eq!(broker.connection.frame(), None);
 }
 
 /// Verification can be turned off without a restart for old clients that it breaks.
 #[test]
 fn the_check_of_old_clients_transactions_follows_the_broker() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let (producer_id, producer_epoch) = group_client::init_producer(&mut broker.connection, "id");
-    let options = BatchOptions {
-        producer_id,
-        producer_epoch,
-        base_sequence: Sequence(0),
-        is_transactional: true,
-        ..Default::default()
-    };
-    let mut request = produce_request("t", batch_with(options, &[1]), -1);
-    request.transactional_id = Some("id".into());
+    let mut broker = Broker::with_topic(&[]);
+    let (id, epoch) = group_client::init_producer(&mut broker.connection, "id");
+    let batch = batch_with(transactional_options(id.0, epoch.0, 0), &[1]);
     // The last version that requires AddPartitionsToTxn first, which is missing here.
     let is_taken = |broker: &mut Broker| {
-        let response = broker.connection.ask(&request, 11);
-        response.responses[0].partition_responses[0].error_code.is_none()
+        produce_in_transaction(&mut broker.connection, ("id", "t"), batch.clone(), 11).is_none()
     };
     assert!(!is_taken(&mut broker));
     let off = [("transaction.partition.verification.enable", "false")];

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigChange, NewTopic, OffsetSpec, Resource};
-use milena_client::client::{Client, ClientOptions};
+use milena_client::client::Client;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Reset, Start};
 use milena_client::producer::{Acks, NewRecord, Producer, ProducerOptions};
+use milena_harness::client::{connect, write_each};
 use milena_harness::process::Process;
+use milena_harness::process::broker::Broker;
 use milena_harness::process::cluster::free_ports;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
@@ -17,8 +19,10 @@ use milena_protocol::record::Compression;
 
 const P0: PartitionIndex = PartitionIndex(0);
 
-async fn connect(broker: &Process) -> Client {
-    Client::connect(ClientOptions::new(&broker.address)).await.unwrap()
+async fn start() -> (Broker, Client) {
+    let broker = Broker::start(&[]);
+    let client = connect(&broker.process.address).await;
+    (broker, client)
 }
 
 /// Starts a broker on a fixed port, so that it can be restarted there.
@@ -45,7 +49,7 @@ async fn kill_9_under_a_producer_loses_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let port = free_ports(1)[0];
     let mut broker = start_at(directory.path(), port);
-    let client = connect(&broker).await;
+    let client = connect(&broker.address).await;
     let options =
         ProducerOptions { linger: Duration::ZERO, batch_bytes: 1000, ..ProducerOptions::default() };
     let producer = Producer::new(client.clone(), options);
@@ -77,16 +81,8 @@ async fn kill_9_under_a_producer_loses_nothing() {
 /// Covers compression, headers, nulls and timestamps.
 #[tokio::test]
 async fn records_come_back_as_they_were_sent() {
-    let directory = tempfile::tempdir().unwrap();
-    let broker = Process::start(directory.path(), &[]);
-    let client = connect(&broker).await;
-    let codecs = [
-        Compression::None,
-        Compression::Gzip,
-        Compression::Snappy,
-        Compression::Lz4,
-        Compression::Zstd,
-    ];
+    let (_broker, client) = start().await;
+    let codecs = [0, 1, 2, 3, 4].map(|id| Compression::from_id(id).unwrap());
     for (compression, acks) in codecs.into_iter().zip([Acks::All, Acks::Leader].into_iter().cycle())
     {
         let options = ProducerOptions { compression, acks, ..Default::default() };
@@ -118,9 +114,7 @@ async fn records_come_back_as_they_were_sent() {
 /// With `acks=0`, the producer must send without waiting for a response.
 #[tokio::test]
 async fn unacknowledged_records_arrive() {
-    let directory = tempfile::tempdir().unwrap();
-    let broker = Process::start(directory.path(), &[]);
-    let client = connect(&broker).await;
+    let (_broker, client) = start().await;
     let options = ProducerOptions { acks: Acks::None, ..Default::default() };
     let producer = Producer::new(client.clone(), options);
     let delivered = producer.send(NewRecord::new("t").value("v")).await.unwrap().wait().await;
@@ -131,9 +125,7 @@ async fn unacknowledged_records_arrive() {
 /// A consumer whose position was deleted must not hang or silently continue elsewhere.
 #[tokio::test]
 async fn a_position_that_is_gone_is_reset_or_reported() {
-    let directory = tempfile::tempdir().unwrap();
-    let broker = Process::start(directory.path(), &[]);
-    let client = connect(&broker).await;
+    let (_broker, client) = start().await;
     let admin = Admin::new(client.clone());
     let producer = Producer::new(client.clone(), ProducerOptions::default());
     for number in 0..10 {
@@ -157,9 +149,7 @@ async fn a_position_that_is_gone_is_reset_or_reported() {
 /// Records fetched before a seek are not returned after it, and a pause takes effect.
 #[tokio::test]
 async fn positions_are_the_callers() {
-    let directory = tempfile::tempdir().unwrap();
-    let broker = Process::start(directory.path(), &[]);
-    let client = connect(&broker).await;
+    let (_broker, client) = start().await;
     let producer = Producer::new(client.clone(), ProducerOptions::default());
     for number in 0..100 {
         producer.send(NewRecord::new("t").value(number.to_string())).await.unwrap();
@@ -170,11 +160,7 @@ async fn positions_are_the_callers() {
     consumer.assign("t", P0, Start::Beginning);
     let first = consumer.poll(Duration::from_secs(10)).await.unwrap();
     assert_eq!(first.len(), 10);
-    assert_eq!(
-        consumer.position("t", P0),
-        Some(Offset(10)),
-        "the other 90 records are not returned yet"
-    );
+    assert_eq!(consumer.position("t", P0), Some(Offset(10)), "the others are not returned yet");
     consumer.seek("t", P0, Start::Offset(Offset(50)));
     let next = consumer.poll(Duration::from_secs(10)).await.unwrap();
     assert_eq!(next.first().map(|record| record.offset), Some(Offset(50)));
@@ -186,12 +172,9 @@ async fn positions_are_the_callers() {
     assert_eq!(last.first().map(|record| record.offset), Some(Offset(97)));
 }
 
-/// A batched admin request reports a result for each item.
 #[tokio::test]
 async fn administration_responds_for_each() {
-    let directory = tempfile::tempdir().unwrap();
-    let broker = Process::start(directory.path(), &[]);
-    let client = connect(&broker).await;
+    let (_broker, client) = start().await;
     let admin = Admin::new(client.clone());
     let wanted = [NewTopic::new("a").partitions(2), NewTopic::new("bad name")];
     let made = admin.create_topics(&wanted, false).await.unwrap();
@@ -217,12 +200,9 @@ async fn administration_responds_for_each() {
     assert_eq!(missing.code(), Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
 }
 
-/// A record that can never be written must fail, without blocking those after it.
 #[tokio::test]
 async fn a_rejected_record_does_not_block_others() {
-    let directory = tempfile::tempdir().unwrap();
-    let broker = Process::start(directory.path(), &[]);
-    let client = connect(&broker).await;
+    let (_broker, client) = start().await;
     let admin = Admin::new(client.clone());
     let small = NewTopic::new("t").config("max.message.bytes", "1000");
     admin.create_topics(&[small], false).await.unwrap();
@@ -272,25 +252,22 @@ async fn a_consumer_of_a_recreated_topic_applies_its_reset_policy() {
     let directory = tempfile::tempdir().unwrap();
     let broker = Process::start(directory.path(), &[]);
     let create = async |values: &[&'static str]| {
-        let client = connect(&broker).await;
+        let client = connect(&broker.address).await;
         let created = Admin::new(client.clone()).create_topics(&[NewTopic::new("t")], false).await;
         created.unwrap().remove(0).1.unwrap();
-        let producer = Producer::new(client, ProducerOptions::default());
-        for value in values {
-            let delivery = producer.send(NewRecord::new("t").value(*value)).await.unwrap();
-            delivery.wait().await.unwrap();
-        }
+        write_each(&client, values.iter().map(|value| NewRecord::new("t").value(*value))).await;
     };
     create(&["old"]).await;
     let mut consumers = Vec::new();
     for reset in [Reset::Beginning, Reset::Fail] {
         let options = ConsumerOptions { reset, ..ConsumerOptions::default() };
-        let mut consumer = Consumer::new(&connect(&broker).await, options);
+        let mut consumer = Consumer::new(&connect(&broker.address).await, options);
         consumer.assign("t", P0, Start::Beginning);
         assert_eq!(consumer.poll(Duration::from_secs(20)).await.unwrap().len(), 1);
         consumers.push(consumer);
     }
-    Admin::new(connect(&broker).await).delete_topics(&["t"]).await.unwrap().remove(0).1.unwrap();
+    let admin = Admin::new(connect(&broker.address).await);
+    admin.delete_topics(&["t"]).await.unwrap().remove(0).1.unwrap();
     create(&["first", "second"]).await;
     let records = consumers[0].poll(Duration::from_secs(20)).await.unwrap();
     assert_eq!(records[0].value.as_deref(), Some(b"first".as_slice()));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_client::admin::{Admin, NewTopic};
-use milena_client::client::{Client, ClientOptions};
+use milena_client::client::Client;
 use milena_client::consumer::{ConsumerOptions, Reset};
 use milena_client::error::ClientError;
 use milena_client::group::{
@@ -13,7 +13,9 @@ use milena_client::group::{
     Subscription,
 };
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
-use milena_harness::process::Process;
+use milena_harness::client::connect;
+use milena_harness::group_client::NO_DELAY;
+use milena_harness::process::broker::Broker;
 use milena_harness::process::cluster::free_ports;
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest};
 use milena_protocol::error_code::ErrorCode;
@@ -23,22 +25,20 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(50);
-/// The setting that makes rebalances start immediately.
-const QUICK: &str = "group.initial.rebalance.delay.ms=0";
 
 struct GroupFixture {
-    _directory: tempfile::TempDir,
-    _broker: Process,
+    broker: Broker,
     client: Client,
 }
 
 impl GroupFixture {
     /// Starts a broker with a topic of four partitions with ten records each.
     async fn start() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let broker = Process::start(directory.path(), &[QUICK]);
-        let client = Client::connect(ClientOptions::new(&broker.address)).await.unwrap();
-        let world = Self { _directory: directory, _broker: broker, client };
+        Self::on(Broker::start(&[NO_DELAY])).await
+    }
+
+    async fn on(broker: Broker) -> Self {
+        let world = Self { client: connect(&broker.process.address).await, broker };
         world.topic("t", 4).await;
         world
     }
@@ -124,6 +124,10 @@ async fn until(
     }
 }
 
+fn is_even(readers: &[&mut GroupReader]) -> bool {
+    readers.iter().all(|reader| reader.share() == 2)
+}
+
 /// Returns every group protocol and assignor that the client supports.
 fn kinds() -> [(&'static str, GroupOptions); 3] {
     let with = |name: &'static str, protocol, assignors: &[ClassicAssignor]| {
@@ -153,7 +157,6 @@ async fn members_share_and_take_over() {
         until(&mut [&mut first], name, |all| all[0].values.len() == 40).await;
         assert_eq!(first.share(), 4, "{name}");
         let mut second = world.reader(options.clone());
-        let is_even = |all: &[&mut GroupReader]| all[0].share() == 2 && all[1].share() == 2;
         until(&mut [&mut first, &mut second], name, is_even).await;
         let (one, two) = (first.consumer.assignment(), second.consumer.assignment());
         assert!(one.is_disjoint(two), "{name}: {one:?} {two:?}");
@@ -217,7 +220,6 @@ async fn commits_are_the_callers() {
     }
 }
 
-/// A member that an administrator removed must stop reading, and then rejoin.
 #[tokio::test]
 async fn a_removed_member_is_notified_and_rejoins() {
     let world = GroupFixture::start().await;
@@ -261,7 +263,6 @@ async fn static_members_find_their_partitions_again() {
             ..options.clone()
         };
         let (mut one, mut two) = (world.reader(named("one")), world.reader(named("two")));
-        let is_even = |all: &[&mut GroupReader]| all.iter().all(|reader| reader.share() == 2);
         until(&mut [&mut one, &mut two], name, is_even).await;
         let before = one.consumer.assignment().clone();
         one.consumer.close().await.unwrap();
@@ -304,23 +305,12 @@ async fn expressions_follow_topics() {
 #[tokio::test]
 async fn members_live_through_a_restart_of_the_broker() {
     for (name, options) in kinds() {
-        let directory = tempfile::tempdir().unwrap();
-        let port = free_ports(1)[0];
-        let start = || {
-            let listener = format!("listeners=PLAINTEXT://127.0.0.1:{port}");
-            Process::start(directory.path(), &[QUICK, &listener])
-        };
-        let broker = start();
-        let client = Client::connect(ClientOptions::new(&broker.address)).await.unwrap();
-        let world =
-            GroupFixture { _directory: tempfile::tempdir().unwrap(), _broker: broker, client };
-        world.topic("t", 4).await;
+        let listener = format!("listeners=PLAINTEXT://127.0.0.1:{}", free_ports(1)[0]);
+        let mut world = GroupFixture::on(Broker::start(&[NO_DELAY, &listener])).await;
         let mut reader = world.reader(options);
         until(&mut [&mut reader], name, |all| all[0].values.len() == 40).await;
         reader.consumer.commit().await.unwrap();
-        let GroupFixture { _broker: broker, client, _directory } = world;
-        broker.kill();
-        let world = GroupFixture { _directory, _broker: start(), client };
+        world.broker = world.broker.restart(&[NO_DELAY, &listener]);
         world.write("t", 4).await;
         until(&mut [&mut reader], name, |all| all[0].values.len() == 80).await;
         reader.consumer.commit().await.unwrap();
@@ -346,14 +336,12 @@ async fn a_partition_without_offset_is_reported() {
     assert!(matches!(error, ClientError::NoOffset { .. }), "{error}");
 }
 
-/// The description shows which member reads which partition.
 #[tokio::test]
 async fn groups_are_described_with_their_members() {
     let world = GroupFixture::start().await;
     let admin = Admin::new(world.client.clone());
     for (name, options) in kinds() {
         let (mut one, mut two) = (world.reader(options.clone()), world.reader(options));
-        let is_even = |all: &[&mut GroupReader]| all.iter().all(|reader| reader.share() == 2);
         until(&mut [&mut one, &mut two], name, is_even).await;
         let deadline = Instant::now() + TIMEOUT;
         let described = loop {
@@ -374,11 +362,9 @@ async fn groups_are_described_with_their_members() {
         for reader in [&one, &two] {
             let id = reader.consumer.metadata().member_id;
             let member = described.members.iter().find(|member| member.member_id == id).unwrap();
-            let assigned: BTreeSet<_> = member
-                .assigned
-                .iter()
-                .map(|(topic, partition)| (Arc::from(topic.as_str()), *partition))
-                .collect();
+            let assigned =
+                member.assigned.iter().map(|(topic, index)| (Arc::from(&**topic), *index));
+            let assigned: BTreeSet<_> = assigned.collect();
             assert_eq!(assigned, *reader.consumer.assignment(), "{name}");
             assert_eq!(member.client_id, "milena", "{name}");
             assert!(member.host.contains("127.0.0.1"), "{name}: {}", member.host);
@@ -392,7 +378,6 @@ async fn a_dropped_consumer_leaves_its_group() {
     let world = GroupFixture::start().await;
     for (name, options) in kinds() {
         let (mut one, mut two) = (world.reader(options.clone()), world.reader(options));
-        let is_even = |all: &[&mut GroupReader]| all.iter().all(|reader| reader.share() == 2);
         until(&mut [&mut one, &mut two], name, is_even).await;
         drop(one);
         until(&mut [&mut two], name, |all| all[0].share() == 4).await;

@@ -3,22 +3,15 @@
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-use milena_harness::milena;
-use milena_harness::process;
-use milena_harness::process::broker::until;
+use milena_harness::command::{CommandLine, assert_contains};
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{Broker, CLIENT_METRICS, alter_request, software, until};
 use milena_harness::process::cluster::{Cluster, Node};
-use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::Rest;
-use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::get_telemetry_subscriptions::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
-};
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
 };
 use milena_protocol::api::push_telemetry::PushTelemetryRequest;
 use milena_protocol::error_code::ErrorCode;
@@ -26,26 +19,16 @@ use milena_protocol::ids::Uuid;
 use milena_protocol::record::compression::{Compression, compress};
 use serde_json::Value;
 
-/// The resource type of subscriptions.
-const CLIENT_METRICS: i8 = 16;
 /// The push interval of these subscriptions, which is the minimum.
 const INTERVAL: (&str, &str) = ("interval.ms", "100");
 const LATENCY: &str = "org.apache.kafka.producer.request.latency.avg";
 
 /// Changes a subscription, and returns the error code. An empty value resets a key.
 fn subscribe(connection: &mut Connection, name: &str, configs: &[(&str, &str)]) -> ErrorCode {
-    let config = |(name, value): &(&str, &str)| IncrementalAlterConfigsConfig {
-        name: (*name).into(),
-        config_operation: i8::from(value.is_empty()),
-        value: Some((*value).into()),
-    };
-    let resource = IncrementalAlterConfigsResource {
-        resource_type: CLIENT_METRICS,
-        resource_name: name.into(),
-        configs: configs.iter().map(config).collect(),
-    };
-    let request =
-        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let mut request = alter_request(CLIENT_METRICS, name, configs);
+    for config in &mut request.resources[0].configs {
+        config.config_operation = i8::from(config.value.as_deref() == Some(""));
+    }
     connection.ask(&request, 1).responses[0].error_code
 }
 
@@ -83,27 +66,12 @@ fn gauge(name: &str, value: f64) -> Vec<u8> {
     field(1, &field(2, &field(2, &metric)))
 }
 
-/// Runs the command line against a broker.
-fn run(process: &Process, line: &str) -> String {
-    let mut command = Command::new(milena());
-    command.args(line.split(' ')).env("MILENA_BOOTSTRAP", &process.address);
-    let done = command.output().unwrap();
-    assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
-    // Metrics in a topic are binary.
-    String::from_utf8_lossy(&done.stdout).into_owned()
-}
-
 #[test]
 fn metrics_of_clients_arrive_and_are_displayed() {
     let topic = "client-telemetry-metrics";
     let rest = Rest::start_with(&[&format!("milena.client.metrics.topic={topic}")]);
     let mut connection = rest.process.connect();
-    let software = ApiVersionsRequest {
-        client_software_name: "probe".into(),
-        client_software_version: "1.2".into(),
-        ..Default::default()
-    };
-    let served = connection.ask(&software, 4).api_keys;
+    let served = connection.ask(&software("probe", "1.2"), 4).api_keys;
     assert!([71, 72].iter().all(|key| served.iter().any(|api| api.api_key == *key)));
 
     let first = subscription(&mut connection, Uuid::ZERO);
@@ -130,7 +98,7 @@ fn metrics_of_clients_arrive_and_are_displayed() {
         });
     }
 
-    let listed: Value = serde_json::from_str(&run(&rest.process, "client list --json")).unwrap();
+    let listed = rest.process.json("client list");
     let ours = |list: &Value| {
         let mut list = list.as_array().unwrap().iter();
         list.find(|one| one["client_instance_id"] == client.to_string()).unwrap().clone()
@@ -140,8 +108,7 @@ fn metrics_of_clients_arrive_and_are_displayed() {
     assert_eq!(output["principal"], "User:ANONYMOUS");
     assert_eq!(output["figures"]["produce_latency_ms"], 4.0);
     assert_eq!(ours(&rest.get(&rest.at("/clients")).1["data"])["client_id"], "test");
-    let described = run(&rest.process, "client describe test");
-    assert!(described.contains(LATENCY) && described.contains("probe 1.2"), "{described}");
+    rest.process.assert_prints("client describe test", &[LATENCY, "probe 1.2"]);
     let (status, one) = rest.get(&rest.at(&format!("/clients/{client}")));
     assert_eq!((status, &one["data"][0]["metrics"][0]["name"]), (200, &LATENCY.into()));
     let page = rest.call("GET", "/metrics", "").body;
@@ -149,7 +116,7 @@ fn metrics_of_clients_arrive_and_are_displayed() {
                   principal=\"User:ANONYMOUS\"} 4";
     assert!(page.contains(series), "{page}");
     until("the topic has all of them", || {
-        let records = run(&rest.process, &format!("topic consume {topic} --exit"));
+        let records = rest.process.run(&format!("topic consume {topic} --exit"));
         records.matches(LATENCY).count() == 4 && records.contains("client_software_version")
     });
 }
@@ -159,13 +126,8 @@ fn metrics_of_clients_arrive_and_are_displayed() {
 fn any_broker_takes_the_metrics_of_a_client() {
     let cluster = Cluster::start(2, &[]);
     let mut connections: Vec<Connection> = cluster.brokers().map(Node::connect).collect();
-    let software = ApiVersionsRequest {
-        client_software_name: "probe".into(),
-        client_software_version: "1.2".into(),
-        ..Default::default()
-    };
     for connection in &mut connections {
-        assert!(connection.ask(&software, 4).error_code.is_none());
+        assert!(connection.ask(&software("probe", "1.2"), 4).error_code.is_none());
     }
     let requested = subscription(&mut connections[0], Uuid::ZERO);
     let id = (requested.client_instance_id, requested.subscription_id);
@@ -173,8 +135,7 @@ fn any_broker_takes_the_metrics_of_a_client() {
         let metrics = gauge(LATENCY, 1.0);
         assert_eq!(push(connection, id, Compression::None, metrics), ErrorCode::NONE);
     }
-    let node = cluster.brokers().next().unwrap();
-    let listed: Value = serde_json::from_str(&run(node.process(), "client list --json")).unwrap();
+    let listed = cluster.json("client list");
     let id = requested.client_instance_id.to_string();
     let ours = listed.as_array().unwrap().iter().filter(|one| one["client_instance_id"] == *id);
     let ours: Vec<_> = ours.collect();
@@ -186,7 +147,7 @@ fn any_broker_takes_the_metrics_of_a_client() {
 fn a_collector_gets_what_clients_send() {
     let collector = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("milena.otlp.endpoint=http://{}", collector.local_addr().unwrap());
-    let broker = process::broker::Broker::start(&[&endpoint]);
+    let broker = Broker::start(&[&endpoint]);
     let mut connection = broker.process.connect();
     let requested = subscription(&mut connection, Uuid::ZERO);
     let id = (requested.client_instance_id, requested.subscription_id);
@@ -210,16 +171,13 @@ fn a_collector_gets_what_clients_send() {
             break message;
         }
     };
-    assert!(
-        message.starts_with("POST /v1/metrics ") && message.contains("x-protobuf"),
-        "{message}"
-    );
+    assert!(message.starts_with("POST /v1/metrics "), "{message}");
+    assert_contains(&message, &["x-protobuf"]);
 }
 
-/// An invalid subscription is rejected immediately, and a deleted one stops.
 #[test]
 fn subscriptions_are_checked_and_deleted() {
-    let broker = process::broker::Broker::start(&["milena.client.metrics.interval.ms=0"]);
+    let broker = Broker::start(&["milena.client.metrics.interval.ms=0"]);
     let mut connection = broker.process.connect();
     for (configs, error) in [
         (("match", "client_id=("), ErrorCode::INVALID_CONFIG),
@@ -247,14 +205,9 @@ fn subscriptions_are_checked_and_deleted() {
 /// sending metrics until it is restarted.
 #[test]
 fn metrics_that_grow_are_rejected() {
-    let broker = process::broker::Broker::start(&[]);
+    let broker = Broker::start(&[]);
     let mut connection = broker.process.connect();
-    let used = || {
-        let status = Path::new("/proc").join(broker.process.id().to_string()).join("status");
-        let status = std::fs::read_to_string(status).unwrap_or_default();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<usize>().ok()).unwrap_or(0)
-    };
+    let used = || broker.process.memory_kib("VmHWM");
     let mut ask = |codec, metrics| {
         let requested = subscription(&mut connection, Uuid::ZERO);
         let id = (requested.client_instance_id, requested.subscription_id);

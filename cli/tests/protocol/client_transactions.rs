@@ -1,16 +1,16 @@
 //! Transactions of the client crate against a real broker process.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
 use milena_client::admin::{Admin, HangingTransaction, NewTopic, TransactionFilter};
-use milena_client::client::{Client, ClientOptions};
+use milena_client::client::Client;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::error::ClientError;
 use milena_client::group::{CommittedOffset, GroupMetadata, Offsets};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
-use milena_harness::process::Process;
-use milena_harness::process::broker::POLL_PAUSE;
+use milena_harness::client::{connect, transactional_producer};
+use milena_harness::process::broker::{Broker, POLL_PAUSE};
+use milena_harness::process::cluster::free_ports;
 use milena_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesUpdate};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
@@ -20,8 +20,7 @@ const P0: PartitionIndex = PartitionIndex(0);
 const LEVELS: [i16; 3] = [0, 1, 2];
 
 struct TransactionFixture {
-    /// The broker and its directory. `None` if the test owns them because it kills the broker.
-    _broker: Option<(Process, tempfile::TempDir)>,
+    broker: Broker,
     client: Client,
     admin: Admin,
 }
@@ -29,18 +28,15 @@ struct TransactionFixture {
 impl TransactionFixture {
     /// Starts a broker with a topic of two partitions.
     async fn start() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let broker = Process::start(directory.path(), &[]);
-        let world = Self::on(&broker).await;
-        Self { _broker: Some((broker, directory)), ..world }
+        Self::on(Broker::start(&[])).await
     }
 
-    async fn on(broker: &Process) -> Self {
-        let client = Client::connect(ClientOptions::new(&broker.address)).await.unwrap();
+    async fn on(broker: Broker) -> Self {
+        let client = connect(&broker.process.address).await;
         let admin = Admin::new(client.clone());
         let topic = NewTopic::new("t").partitions(2).config("max.message.bytes", "2000");
         admin.create_topics(&[topic], false).await.unwrap()[0].1.as_ref().unwrap();
-        Self { _broker: None, client, admin }
+        Self { broker, client, admin }
     }
 
     /// Starts such a broker with another level of `transaction.version`.
@@ -62,11 +58,7 @@ impl TransactionFixture {
 
     /// Creates a producer that is ready for its first transaction.
     async fn producer(&self, id: &str) -> Producer {
-        let options =
-            ProducerOptions { transactional_id: Some(id.to_owned()), ..Default::default() };
-        let producer = Producer::new(self.client.clone(), options);
-        producer.init_transactions().await.unwrap();
-        producer
+        transactional_producer(&self.client, id).await
     }
 
     /// Returns the records that a consumer of partition 0 gets.
@@ -90,12 +82,8 @@ async fn write(producer: &Producer, value: &str) {
 }
 
 fn no_member(group: &str) -> GroupMetadata {
-    GroupMetadata {
-        group: group.to_owned(),
-        member_id: String::new(),
-        epoch: -1,
-        instance_id: None,
-    }
+    let (group, member_id) = (group.to_owned(), String::new());
+    GroupMetadata { group, member_id, epoch: -1, instance_id: None }
 }
 
 fn offsets(offset: i64) -> Offsets {
@@ -185,7 +173,6 @@ async fn offsets_are_committed_with_the_records() {
     }
 }
 
-/// The earlier producer can no longer write, and learns that it is fenced.
 #[tokio::test]
 async fn a_later_producer_fences_an_earlier_one() {
     for level in LEVELS {
@@ -255,12 +242,8 @@ async fn calls_in_the_wrong_order_are_rejected() {
 /// No transaction is lost or partly visible after its broker is killed.
 #[tokio::test]
 async fn transactions_live_through_kill_9() {
-    let directory = tempfile::tempdir().unwrap();
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let start =
-        || Process::start(directory.path(), &[&format!("listeners=PLAINTEXT://127.0.0.1:{port}")]);
-    let mut broker = start();
-    let world = TransactionFixture::on(&broker).await;
+    let listener = format!("listeners=PLAINTEXT://127.0.0.1:{}", free_ports(1)[0]);
+    let mut world = TransactionFixture::on(Broker::start(&[&listener])).await;
     let producer = world.producer("id").await;
     let mut expected = Vec::new();
     for round in 0..4 {
@@ -273,8 +256,7 @@ async fn transactions_live_through_kill_9() {
         tokio::pin!(commit);
         // The commit has started when the broker is killed.
         let begun = tokio::time::timeout(Duration::from_millis(round), commit.as_mut()).await;
-        broker.kill();
-        broker = start();
+        world.broker = world.broker.restart(&[&listener]);
         match begun {
             Ok(outcome) => outcome.unwrap(),
             Err(_) => commit.await.unwrap(),

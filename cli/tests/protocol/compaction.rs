@@ -6,9 +6,11 @@ mod refusal;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_harness::process::broker::{Broker, batch, now_ms, records_of, until};
+use milena_harness::process::broker::{
+    Broker, batch, idempotent_options, now_ms, records_of, unkeyed, until,
+};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::record::Records;
@@ -16,6 +18,15 @@ use milena_protocol::record::run::Batches;
 use refusal::{optional_calls_of_a_process, rejected};
 
 const FAST: [&str; 2] = ["log.cleaner.backoff.ms=20", "log.retention.check.interval.ms=20"];
+
+const COMPACTED: [(&str, &str); 6] = [
+    ("cleanup.policy", "compact"),
+    ("min.cleanable.dirty.ratio", "0.01"),
+    ("segment.bytes", "1048576"),
+    ("segment.ms", "100"),
+    ("max.compaction.lag.ms", "100"),
+    ("file.delete.delay.ms", "0"),
+];
 
 fn keyed(pairs: &[(&str, &str)]) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
@@ -72,15 +83,7 @@ fn a_broker_that_is_rejected_calls_keeps_its_records() {
 
 fn write_compact_and_recover() {
     let mut broker = Broker::start(&FAST);
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("min.cleanable.dirty.ratio", "0.01"),
-        ("segment.bytes", "1048576"),
-        ("segment.ms", "100"),
-        ("max.compaction.lag.ms", "100"),
-        ("file.delete.delay.ms", "0"),
-    ];
-    assert!(broker.create("table", &configs).is_none());
+    assert!(broker.create("table", &COMPACTED).is_none());
     let mut last: BTreeMap<String, (i64, String)> = BTreeMap::new();
     for round in 0..20i64 {
         let pairs: Vec<(String, String)> =
@@ -125,23 +128,10 @@ fn consume_by_records(broker: &mut Broker, topic: &str) -> Vec<(i64, String, Str
 #[test]
 fn a_consumer_that_counts_records_gets_through_a_compacted_topic() {
     let mut broker = Broker::start(&FAST);
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("min.cleanable.dirty.ratio", "0.01"),
-        ("segment.bytes", "1048576"),
-        ("segment.ms", "100"),
-        ("max.compaction.lag.ms", "100"),
-    ];
-    assert!(broker.create("table", &configs).is_none());
+    assert!(broker.create("table", &COMPACTED).is_none());
     // Each batch is the last one of a producer, so compaction has to keep it.
     let write = |broker: &mut Broker, producer: i64, records: usize, value: &str| {
-        let options = BatchOptions {
-            producer_id: ProducerId(producer),
-            producer_epoch: ProducerEpoch(0),
-            base_sequence: Sequence(0),
-            ..BatchOptions::default()
-        };
-        let mut builder = BatchBuilder::new(options);
+        let mut builder = BatchBuilder::new(idempotent_options(producer, 0, 0));
         for index in 0..records {
             let key = format!("k{}", index % 10);
             builder.append(Timestamp(now_ms()), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
@@ -165,9 +155,7 @@ fn a_consumer_that_counts_records_gets_through_a_compacted_topic() {
 fn a_compacted_topic_rejects_what_it_cannot_keep() {
     let mut broker = Broker::start(&FAST);
     assert!(broker.create("table", &[("cleanup.policy", "compact")]).is_none());
-    let mut builder = BatchBuilder::new(BatchOptions::default());
-    builder.append(Timestamp(now_ms()), None, Some(b"v"), &[]);
-    let rejected = broker.produce("table", builder.build().unwrap());
+    let rejected = broker.produce("table", unkeyed(now_ms(), b"v"));
     assert_eq!(rejected.error_code, ErrorCode::INVALID_RECORD);
     assert!(broker.produce("table", batch(&[now_ms()])).error_code.is_none());
     assert_eq!(broker.delete_records("table", -1).error_code, ErrorCode::POLICY_VIOLATION);

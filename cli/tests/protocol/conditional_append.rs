@@ -2,16 +2,13 @@
 
 use bytes::Bytes;
 use milena_client::admin::{Admin, NewTopic};
-use milena_client::client::{Client, ClientOptions};
 use milena_client::producer::{
     AppendAtError, NewRecord, OffsetConflict, Producer, ProducerOptions,
 };
+use milena_harness::client::{connect, transactional_producer};
 use milena_harness::process::broker::{
-    Broker, TOPIC, batch, idempotent as unconditional, now_ms, produce_request, until,
-};
-use milena_protocol::api::api_versions::ApiVersionsRequest;
-use milena_protocol::api::write_txn_markers::{
-    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
+    Broker, TOPIC, batch, idempotent as unconditional, now_ms, produce_in_transaction, software,
+    transactional_options, until, write_abort_marker,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{
@@ -26,10 +23,7 @@ const P0: PartitionIndex = PartitionIndex(0);
 
 fn broker_with_topic(mode: &str, settings: &[&str]) -> Broker {
     let mut broker = Broker::start(settings);
-    assert_eq!(
-        broker.create("t", &[(SETTING, mode), ("max.message.bytes", "2000")]),
-        ErrorCode::NONE
-    );
+    assert!(broker.create("t", &[(SETTING, mode), ("max.message.bytes", "2000")]).is_none());
     broker
 }
 
@@ -58,50 +52,29 @@ fn in_epoch(epoch: i16, sequence: i32, offset: i64) -> Bytes {
 
 /// Connects again, as a client with this library.
 fn connect_as(broker: &mut Broker, name: &str, version: &str) {
-    let request = ApiVersionsRequest {
-        client_software_name: name.into(),
-        client_software_version: version.into(),
-        ..Default::default()
-    };
     broker.connection = broker.process.connect();
-    assert_eq!(broker.connection.ask(&request, 3).error_code, ErrorCode::NONE);
+    assert_eq!(broker.connection.ask(&software(name, version), 3).error_code, ErrorCode::NONE);
 }
 
 /// Writes a record in a transaction of version 1, which keeps its epoch when it ends.
 fn write_in_transaction(broker: &mut Broker, sequence: i32, offset: i64) -> ErrorCode {
-    let mut builder = BatchBuilder::new(BatchOptions {
-        producer_id: ProducerId(9),
-        producer_epoch: ProducerEpoch(1),
-        base_sequence: Sequence(sequence),
-        is_transactional: true,
-        ..Default::default()
-    });
+    let mut builder = BatchBuilder::new(transactional_options(9, 1, sequence));
     let offset = offset.to_string();
     let header = ("milena.expected.offset", Some(offset.as_bytes()));
     builder.append(Timestamp(now_ms()), None, Some(b"v"), &[header]);
-    let mut request = produce_request("t", builder.build().unwrap(), -1);
-    request.transactional_id = Some("writer".into());
-    broker.connection.ask(&request, 11).responses[0].partition_responses[0].error_code
+    produce_in_transaction(&mut broker.connection, ("writer", "t"), builder.build().unwrap(), 11)
 }
 
 fn abort(broker: &mut Broker) {
-    let marker = WriteTxnMarkersMarker {
-        producer_id: ProducerId(9),
-        producer_epoch: ProducerEpoch(1),
-        topics: vec![WriteTxnMarkersTopic { name: "t".into(), partition_indexes: vec![P0] }],
-        ..Default::default()
-    };
-    let response = broker.connection.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
-    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
+    assert_eq!(write_abort_marker(&mut broker.connection, "t", 9, 1), ErrorCode::NONE);
 }
 
 fn records(count: usize) -> Vec<NewRecord> {
     vec![NewRecord::new("t").value("v"); count]
 }
 
-async fn producer(broker: &Broker, options: ProducerOptions) -> Producer {
-    let client = Client::connect(ClientOptions::new(&broker.process.address)).await.unwrap();
-    Producer::new(client, options)
+async fn producer(broker: &Broker) -> Producer {
+    Producer::new(connect(&broker.process.address).await, ProducerOptions::default())
 }
 
 #[test]
@@ -222,7 +195,7 @@ fn only_the_idempotent_producer_of_kafka_python_3_gets_another_code_for_a_confli
 #[tokio::test]
 async fn a_producer_continues_after_a_conflict() {
     let broker = broker_with_topic("required", &[]);
-    let producer = producer(&broker, ProducerOptions::default()).await;
+    let producer = producer(&broker).await;
     assert_eq!(producer.append_at(P0, Offset(0), records(3)).await.unwrap().offset, Offset(0));
     let lost = producer.append_at(P0, Offset(2), records(1)).await;
     let conflict = OffsetConflict { expected: Offset(2), next: Offset(3) };
@@ -233,7 +206,7 @@ async fn a_producer_continues_after_a_conflict() {
 #[tokio::test]
 async fn a_conditional_batch_that_is_too_large_is_not_split() {
     let mut broker = broker_with_topic("required", &[]);
-    let producer = producer(&broker, ProducerOptions::default()).await;
+    let producer = producer(&broker).await;
     let failed = producer.append_at(P0, Offset(0), records(100)).await;
     let Err(AppendAtError::Client(error)) = failed else { panic!("{failed:?}") };
     assert_eq!(error.code(), Some(ErrorCode::MESSAGE_TOO_LARGE));
@@ -243,7 +216,7 @@ async fn a_conditional_batch_that_is_too_large_is_not_split() {
 #[tokio::test]
 async fn an_ignored_condition_is_reported() {
     let broker = Broker::start(&[]);
-    let producer = producer(&broker, ProducerOptions::default()).await;
+    let producer = producer(&broker).await;
     let admin = Admin::new(producer.client().clone());
     admin.create_topics(&[NewTopic::new("t")], false).await.unwrap();
     let ignored = producer.append_at(P0, Offset(5), records(1)).await;
@@ -253,10 +226,7 @@ async fn an_ignored_condition_is_reported() {
 #[tokio::test]
 async fn a_conflict_aborts_its_transaction_and_markers_take_offsets() {
     let broker = broker_with_topic("required", &[]);
-    let transactional_id = Some("writer".to_owned());
-    let producer =
-        producer(&broker, ProducerOptions { transactional_id, ..Default::default() }).await;
-    producer.init_transactions().await.unwrap();
+    let producer = transactional_producer(&connect(&broker.process.address).await, "writer").await;
     producer.begin_transaction().unwrap();
     producer.append_at(P0, Offset(0), records(1)).await.unwrap();
     let lost = producer.append_at(P0, Offset(0), records(1)).await;

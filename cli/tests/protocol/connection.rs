@@ -1,6 +1,6 @@
 //! Guarantees for a connection, against a real broker process over a raw socket.
 
-use milena_harness::process::broker::{Broker, batch, fetch_request, produce_request};
+use milena_harness::process::broker::{Broker, batch, fetch_request, produce_request, software};
 use milena_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataResponse};
@@ -26,8 +26,7 @@ fn what_is_no_request_closes_the_connection() {
         connection.send_raw(frame);
         assert_eq!(connection.frame(), None, "{frame:?}");
     }
-    let mut connection = broker.process.connect();
-    assert!(connection.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(broker.process.connect().is_served());
 }
 
 /// This is how a newer client learns which versions the broker supports.
@@ -40,22 +39,13 @@ fn future_api_versions_get_a_response_in_version_0() {
     let response = ApiVersionsResponse::read(&mut frame, 0).unwrap();
     assert_eq!(response.error_code, ErrorCode::UNSUPPORTED_VERSION);
     assert_eq!((response.api_keys.len(), response.api_keys[0].max_version), (1, 5));
-    let bad = ApiVersionsRequest { client_software_name: "-bad-".into(), ..software() };
-    let response = broker.connection.ask(&bad, 3);
+    let response = broker.connection.ask(&software("-bad-", "1.0"), 3);
     assert_eq!(response.error_code, ErrorCode::INVALID_REQUEST);
-    let response = broker.connection.ask(&software(), 4);
+    let response = broker.connection.ask(&software("test", "1.0"), 4);
     // Produce is advertised from version 0, although versions 0 to 2 are rejected, as in Kafka.
     let produce = response.api_keys.iter().find(|api| api.api_key == 0).unwrap();
     assert_eq!((produce.min_version, produce.max_version), (0, 13));
     assert!(response.finalized_features.iter().any(|f| &*f.name == "metadata.version"));
-}
-
-fn software() -> ApiVersionsRequest {
-    ApiVersionsRequest {
-        client_software_name: "test".into(),
-        client_software_version: "1.0".into(),
-        ..Default::default()
-    }
 }
 
 /// A Kafka 4.4 client detects a node that has taken over another's address, without a second
@@ -66,7 +56,7 @@ fn a_client_is_notified_when_it_reaches_the_wrong_node() {
     let id = broker.connection.ask(&DescribeClusterRequest::default(), 1).cluster_id;
     let reported = |broker: &mut Broker, cluster: Option<&str>, node| {
         let (cluster_id, node_id) = (cluster.map(Into::into), NodeId(node));
-        let request = ApiVersionsRequest { cluster_id, node_id, ..software() };
+        let request = ApiVersionsRequest { cluster_id, node_id, ..software("test", "1.0") };
         let response = broker.connection.ask(&request, 5);
         assert_eq!(response.api_keys.is_empty(), !response.error_code.is_none());
         response.error_code
@@ -111,8 +101,7 @@ fn text_that_is_not_utf_8_gets_a_response() {
 
 #[test]
 fn pipelined_requests_get_responses_in_order() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[("flush.messages", "1")]);
+    let mut broker = Broker::with_topic(&[("flush.messages", "1")]);
     let connection = &mut broker.connection;
     // Durable produces wait for the disk and the others do not; the fetch does not wait.
     for _ in 0..20 {

@@ -6,43 +6,21 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use milena_harness::milena;
-use milena_harness::process::broker::{Broker, batch, create, fetch_request, produce};
+use milena_harness::process::broker::{Broker, batch, compressed, create, fetch_request, produce};
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::Rest;
-use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_harness::settings::HTTP;
 use milena_protocol::api::metadata::MetadataRequest;
-use milena_protocol::ids::Timestamp;
-use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
 /// The idle timeout that the tests set, in milliseconds.
 const IDLE_MS: u64 = 300;
-
-fn resident_kib(process: &Process) -> u64 {
-    status_kib(process, "VmRSS:")
-}
-
-/// Returns the peak resident memory so far.
-fn peak_kib(process: &Process) -> u64 {
-    status_kib(process, "VmHWM:")
-}
-
-fn status_kib(process: &Process, name: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
-    line.trim().split(' ').next().unwrap().parse().unwrap()
-}
-
-fn assert_serves(process: &Process) {
-    let response = process.connect().ask(&ApiVersionsRequest::default(), 0);
-    assert!(response.error_code.is_none());
-}
 
 /// Connections that announce large frames without sending them must not exhaust memory.
 #[test]
 fn announced_bytes_cost_nothing() {
     // The backlog holds all connections at once.
     let broker = Broker::start(&["socket.listen.backlog.size=1000"]);
-    let before = resident_kib(&broker.process);
+    let before = broker.process.memory_kib("VmRSS");
     let connections: Vec<Connection> = (0..500)
         .map(|_| {
             let mut connection = broker.process.connect();
@@ -51,8 +29,8 @@ fn announced_bytes_cost_nothing() {
             connection
         })
         .collect();
-    assert_serves(&broker.process);
-    let grown = resident_kib(&broker.process).saturating_sub(before);
+    assert!(broker.process.connect().is_served());
+    let grown = broker.process.memory_kib("VmRSS").saturating_sub(before);
     assert!(grown < 40 * 1024, "{grown} KiB for {} connections", connections.len());
 }
 
@@ -64,15 +42,9 @@ fn a_batch_that_expands_is_looked_at_piece_by_piece() {
     broker.create("kept", &[]);
     broker.create("changed", &[("compression.type", "gzip")]);
     broker.produce("kept", batch(&[1]));
-    let before = peak_kib(&broker.process);
+    let before = broker.process.memory_kib("VmHWM");
     for (records, value_bytes) in [(1, 100 << 20), (1000, 100 << 10)] {
-        let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
-        let mut builder = BatchBuilder::new(options);
-        let value = vec![0; value_bytes];
-        for _ in 0..records {
-            builder.append(Timestamp(1), None, Some(&value), &[]);
-        }
-        let batch = builder.build().unwrap();
+        let batch = compressed(records, &vec![0; value_bytes], &[]);
         assert!(batch.len() < 100_000, "{}", batch.len());
         for topic in ["kept", "changed"] {
             let response = broker.produce(topic, batch.clone());
@@ -81,7 +53,7 @@ fn a_batch_that_expands_is_looked_at_piece_by_piece() {
         // A lookup by time decompresses the batch again.
         assert_eq!(broker.list("kept", 1).offset.0, 0);
     }
-    let grown = peak_kib(&broker.process) - before;
+    let grown = broker.process.memory_kib("VmHWM") - before;
     assert!(grown < 40 * 1024, "{grown} KiB");
 }
 
@@ -90,20 +62,12 @@ fn a_batch_that_expands_is_looked_at_piece_by_piece() {
 fn pages_of_a_batch_that_expands_do_not_pile_up() {
     let rest = Rest::start();
     let mut connection = rest.process.connect();
-    let record_batch = |records: usize, value_bytes: usize| {
-        let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
-        let mut builder = BatchBuilder::new(options);
-        let value = vec![0; value_bytes];
-        for _ in 0..records {
-            builder.append(Timestamp(1), None, Some(&value), &[]);
-        }
-        builder.build().unwrap()
-    };
     for (topic, records, value_bytes) in
         [("many", 1000, 58_000), ("large", 1, 4 << 20), ("endless", 1, 58_000_000)]
     {
         create(&mut connection, topic, 1, &[]);
-        let response = produce(&mut connection, topic, record_batch(records, value_bytes), -1);
+        let batch = compressed(records, &vec![0; value_bytes], &[]);
+        let response = produce(&mut connection, topic, batch, -1);
         assert!(response.error_code.is_none(), "{response:?}");
     }
     let path = |topic: &str| rest.at(&format!("/topics/{topic}/partitions/0/records"));
@@ -111,7 +75,7 @@ fn pages_of_a_batch_that_expands_do_not_pile_up() {
     let (status, said) = rest.get(&path("endless"));
     assert_eq!(status, 500);
     assert!(said["message"].as_str().unwrap().contains("continue at 1"), "{said}");
-    let before = peak_kib(&rest.process);
+    let before = rest.process.memory_kib("VmHWM");
     std::thread::scope(|scope| {
         for reader in 0..40 {
             let (rest, path) = (&rest, path(if reader % 8 == 0 { "large" } else { "many" }));
@@ -122,7 +86,7 @@ fn pages_of_a_batch_that_expands_do_not_pile_up() {
             });
         }
     });
-    let grown = peak_kib(&rest.process) - before;
+    let grown = rest.process.memory_kib("VmHWM") - before;
     assert!(grown < 200 * 1024, "{grown} KiB");
 }
 
@@ -133,7 +97,7 @@ fn unread_responses_do_not_pile_up() {
     create(&mut broker.connection, "wide", 100, &[]);
     broker.create("t", &[]);
     broker.produce("t", batch(&[1; 20_000]));
-    let before = resident_kib(&broker.process);
+    let before = broker.process.memory_kib("VmRSS");
     let stalled: Vec<Connection> = (0..4)
         .map(|_| {
             let mut connection = broker.process.connect();
@@ -144,8 +108,8 @@ fn unread_responses_do_not_pile_up() {
             connection
         })
         .collect();
-    assert_serves(&broker.process);
-    let grown = resident_kib(&broker.process).saturating_sub(before);
+    assert!(broker.process.connect().is_served());
+    let grown = broker.process.memory_kib("VmRSS").saturating_sub(before);
     assert!(grown < 40 * 1024, "{grown} KiB for {} connections", stalled.len());
 }
 
@@ -157,13 +121,13 @@ fn connections_without_progress_are_closed() {
     let mut half = broker.process.connect();
     half.send_raw(&[0, 0, 1, 0, 0, 18]);
     let mut served = broker.process.connect();
-    assert!(served.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(served.is_served());
     let began = Instant::now();
     for connection in [&mut silent, &mut half, &mut served, &mut broker.connection] {
         assert_eq!(connection.frame(), None);
     }
     assert!(began.elapsed() < Duration::from_secs(10));
-    assert_serves(&broker.process);
+    assert!(broker.process.connect().is_served());
 }
 
 #[test]
@@ -172,22 +136,21 @@ fn connections_in_use_stay() {
     broker.process.connect().work_for(Duration::from_millis(3 * IDLE_MS));
 }
 
-/// At the connection limit, idle connections are evicted in favour of new clients.
 #[test]
 fn silent_connections_are_closed_for_new_clients() {
     let mut broker = Broker::start(&["max.connections=3"]);
     let mut old = broker.process.connect();
-    assert!(old.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(old.is_served());
     let mut newer = broker.process.connect();
     newer.work_for(Duration::from_millis(100));
     let mut clients = Vec::new();
     for closed in [&mut broker.connection, &mut old] {
         let mut client = broker.process.connect();
-        assert!(client.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+        assert!(client.is_served());
         assert_eq!(closed.frame(), None);
         clients.push(client);
     }
-    assert!(newer.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(newer.is_served());
 }
 
 /// With a low limit on open files, clients must neither be rejected nor use up the descriptors that
@@ -206,20 +169,18 @@ fn few_descriptors_serve_many_clients_and_logs() {
             assert!(create(&mut client, &topic, 100, &[]).is_none());
             assert!(produce(&mut client, &topic, batch(&[1]), -1).error_code.is_none());
         }
-        assert!(client.ask(&ApiVersionsRequest::default(), 0).error_code.is_none(), "{number}");
+        assert!(client.is_served(), "{number}");
         clients.push(client);
     }
 }
 
-/// New HTTP clients must not hang while idle connections hold all slots.
 #[test]
 fn idle_http_connections_are_closed_for_new_clients() {
     let directory = tempfile::tempdir().unwrap();
     let mut limited = Command::new("sh");
     // This leaves 16 connections for HTTP.
     limited.args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", milena()]);
-    let process =
-        Process::launch(limited, directory.path(), &["http.listeners=http://127.0.0.1:0"]);
+    let process = Process::launch(limited, directory.path(), &[HTTP]);
     let address = process.http.clone().expect("the screen names the HTTP address");
     let mut clients = Vec::new();
     for number in 0..40 {

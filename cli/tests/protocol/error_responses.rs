@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use milena_harness::process;
+use milena_harness::group_client::{find, first_heartbeat};
 use milena_harness::process::Connection;
-use milena_harness::process::broker::Broker;
+use milena_harness::process::broker::{Broker, create_request, large, new_topic};
 use milena_protocol::api::*;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -383,14 +383,7 @@ fn what_is_rejected_can_be_said_in_every_version() {
     ApiProber::new(&broker).ask_everything();
     let mut requester = ApiProber::new(&broker);
     for key_type in [0, 1] {
-        let keys = vec![UNKNOWN.into()];
-        let request = find_coordinator::FindCoordinatorRequest {
-            key_type,
-            coordinator_keys: keys,
-            ..Default::default()
-        };
-        let found = requester.connection.ask(&request, 4).coordinators;
-        assert_eq!(found[0].error_code, ErrorCode::NONE);
+        find(&mut requester.connection, UNKNOWN, key_type);
     }
     requester.ask_everything();
 }
@@ -400,20 +393,10 @@ fn what_is_rejected_can_be_said_in_every_version() {
 fn a_consumer_group_returns_an_id_to_a_new_classic_member() {
     let broker = Broker::start(&[]);
     let mut requester = ApiProber::new(&broker);
-    let request = find_coordinator::FindCoordinatorRequest {
-        coordinator_keys: vec![UNKNOWN.into()],
-        ..Default::default()
-    };
-    requester.connection.ask(&request, 4);
-    let request = consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
-        group_id: UNKNOWN.into(),
-        member_id: "member".into(),
-        rebalance_timeout_ms: 30_000,
-        subscribed_topic_names: Some(Vec::new()),
-        topic_partitions: Some(Vec::new()),
-        ..Default::default()
-    };
-    assert_eq!(requester.connection.ask(&request, 1).error_code, ErrorCode::NONE);
+    find(&mut requester.connection, UNKNOWN, 0);
+    assert!(
+        requester.connection.ask(&first_heartbeat(UNKNOWN, "member", &[]), 1).error_code.is_none()
+    );
     for version in 4..=join_group::JoinGroupRequest::VERSIONS.max {
         let protocol = join_group::JoinGroupRequestProtocol {
             name: "range".into(),
@@ -433,14 +416,8 @@ fn a_consumer_group_returns_an_id_to_a_new_classic_member() {
     }
 }
 
-/// Builds a topic to create from its name, partition count and replication factor.
-fn new_topic(name: &str, partitions: i32, replicas: i16) -> create_topics::CreateTopicsTopic {
-    create_topics::CreateTopicsTopic {
-        name: name.into(),
-        num_partitions: partitions,
-        replication_factor: replicas,
-        ..Default::default()
-    }
+fn sized_topic(name: &str, partitions: i32, replicas: i16) -> create_topics::CreateTopicsTopic {
+    new_topic(name, partitions, replicas, &[])
 }
 
 /// Builds a topic to create with explicit replicas for each partition.
@@ -454,7 +431,7 @@ fn placed_topic(assignments: &[(i32, &[i32])]) -> create_topics::CreateTopicsTop
     };
     create_topics::CreateTopicsTopic {
         assignments: assignments.iter().map(assignment).collect(),
-        ..new_topic("placed", -1, -1)
+        ..sized_topic("placed", -1, -1)
     }
 }
 
@@ -468,28 +445,24 @@ fn errors_contain_the_words_of_kafka() {
     let long = "x".repeat(250);
     let mut reported = Vec::new();
     for (topic, words) in [
-        (new_topic("t", 1, 1), "Topic 't' already exists."),
-        (new_topic("", 1, 1), "Topic name is invalid: the empty string is not allowed"),
-        (new_topic("..", 1, 1), "Topic name is invalid: '..' is not allowed"),
-        (new_topic("a b", 1, 1), "'a b' contains one or more characters other than ASCII"),
-        (new_topic(&long, 1, 1), "is longer than the max allowed length 249"),
-        (new_topic("dot_ted", 1, 1), "Topic 'dot_ted' collides with existing topic: dot.ted"),
-        (new_topic("__cluster_metadata", 1, 1), "Creation of internal topic"),
-        (new_topic("n", 0, 1), "Number of partitions was set to an invalid non-positive value."),
-        (new_topic("n", 1, 0), "Replication factor must be larger than 0, or -1 to use the"),
-        (new_topic("n", 1, 3), "Unable to replicate the partition 3 time(s): The target"),
-        (new_topic("n", 10_001, 1), "Excessively large number of partitions per request."),
+        (sized_topic("t", 1, 1), "Topic 't' already exists."),
+        (sized_topic("", 1, 1), "Topic name is invalid: the empty string is not allowed"),
+        (sized_topic("..", 1, 1), "Topic name is invalid: '..' is not allowed"),
+        (sized_topic("a b", 1, 1), "'a b' contains one or more characters other than ASCII"),
+        (sized_topic(&long, 1, 1), "is longer than the max allowed length 249"),
+        (sized_topic("dot_ted", 1, 1), "Topic 'dot_ted' collides with existing topic: dot.ted"),
+        (sized_topic("__cluster_metadata", 1, 1), "Creation of internal topic"),
+        (sized_topic("n", 0, 1), "Number of partitions was set to an invalid non-positive value."),
+        (sized_topic("n", 1, 0), "Replication factor must be larger than 0, or -1 to use the"),
+        (sized_topic("n", 1, 3), "Unable to replicate the partition 3 time(s): The target"),
+        (sized_topic("n", 10_001, 1), "Excessively large number of partitions per request."),
         (placed_topic(&[(0, &[])]), "assignment includes an empty replica list."),
         (placed_topic(&[(0, &[9])]), "includes broker 9, but no such broker is registered."),
         (placed_topic(&[(0, &[1, 1])]), "includes the broker 1 more than once."),
         (placed_topic(&[(1, &[1])]), "should be a consecutive 0-based integer sequence"),
         (placed_topic(&[(0, &[1]), (0, &[1])]), "Found multiple manual partition assignments for"),
     ] {
-        let request = create_topics::CreateTopicsRequest {
-            topics: vec![topic],
-            timeout_ms: 10_000,
-            ..Default::default()
-        };
+        let request = create_request([topic]);
         reported.push((format!("{:?}", broker.connection.ask(&request, 7)), words));
     }
     for (topic, count, words) in [
@@ -531,7 +504,7 @@ fn errors_contain_the_words_of_kafka() {
             reported.push((format!("{response:?}"), words));
         }
     }
-    let large = broker.produce("t", process::broker::large(2_000_000));
+    let large = broker.produce("t", large(2_000_000));
     reported
         .push((format!("{large:?}"), "larger than the max message size the server will accept"));
     for (response, words) in reported {

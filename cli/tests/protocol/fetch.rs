@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use milena_harness::process;
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{
-    Broker, batch, create, fetch_partition, fetch_request, records_of,
+    Broker, batch, create, fetch, fetch_partition, fetch_request, large, produce_request,
+    records_of,
 };
-use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::record::run::Batches;
@@ -15,8 +15,7 @@ use milena_protocol::record::run::Batches;
 /// Also checks that a fetch at the end of the log succeeds.
 #[test]
 fn a_fetch_begins_with_the_batch_that_holds_the_offset() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     broker.produce("t", batch(&[1, 2, 3]));
     broker.produce("t", batch(&[4]));
     let middle = broker.fetch("t", 1);
@@ -33,22 +32,18 @@ fn a_fetch_begins_with_the_batch_that_holds_the_offset() {
 /// Otherwise, a batch that exceeds every limit could never be consumed.
 #[test]
 fn the_first_batch_is_returned_whole_whatever_the_limits() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let large = batch(&[1; 100]);
     broker.produce("t", large.clone());
     let mut request = fetch_request("t", 0, 0);
     request.max_bytes = 1;
     request.topics[0].partitions[0].partition_max_bytes = 1;
-    let response = broker.connection.ask(&request, 12);
-    let records = response.responses[0].partitions[0].records.clone().unwrap().0;
-    assert_eq!(records.len(), large.len());
+    assert_eq!(records_of(&fetch(&mut broker.connection, &request)).len(), large.len());
 }
 
 #[test]
 fn a_waiting_fetch_is_woken_by_an_append() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let mut consumer = broker.process.connect();
     let began = Instant::now();
     consumer.send(&fetch_request("t", 0, 15_000), 12);
@@ -62,12 +57,10 @@ fn a_waiting_fetch_is_woken_by_an_append() {
 /// A client with stale metadata must not read from the wrong leader or topic.
 #[test]
 fn epochs_and_topic_ids_of_a_fetch_are_checked() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let mut request = fetch_request("t", 0, 0);
     request.topics[0].partitions[0].current_leader_epoch = LeaderEpoch(9);
-    let response = broker.connection.ask(&request, 12);
-    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_LEADER_EPOCH);
+    assert_eq!(fetch(&mut broker.connection, &request).error_code, ErrorCode::UNKNOWN_LEADER_EPOCH);
     let mut request = fetch_request("", 0, 0);
     request.topics[0].topic_id = Uuid::from_u128(4242);
     let response = broker.connection.ask(&request, 13);
@@ -94,8 +87,7 @@ fn at_once(connection: &mut Connection, request: &FetchRequest) -> FetchResponse
 /// Covers fetches without a wait time, without partitions, and with an error to report.
 #[test]
 fn a_fetch_with_a_reason_to_respond_does_not_wait() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     broker.produce("t", batch(&[1]));
     let connection = &mut broker.connection;
     let waits = |offset| fetch_request("t", offset, LONG_MS);
@@ -109,11 +101,7 @@ fn a_fetch_with_a_reason_to_respond_does_not_wait() {
     at_once(connection, &FetchRequest { min_bytes: 0, ..waits(1) });
     // One partition has an error, the others have no records.
     let mut request = waits(1);
-    request.topics.push(FetchTopic {
-        topic: "none".into(),
-        topic_id: Uuid::ZERO,
-        partitions: vec![fetch_partition(0, 0)],
-    });
+    request.topics.extend(fetch_request("none", 0, 0).topics);
     let response = at_once(connection, &request);
     let wrong = response.responses.iter().find(|topic| &*topic.topic == "none").unwrap();
     assert_eq!(wrong.partitions[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -127,11 +115,9 @@ fn a_fetch_with_a_reason_to_respond_does_not_wait() {
     assert_eq!(diverging.diverging_epoch.end_offset, Offset(1));
 }
 
-/// A fetch waits for `min_bytes`, and returns what is available when its wait expires.
 #[test]
 fn a_fetch_waits_for_its_bytes_and_then_takes_what_there_is() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let bytes = batch(&[1]).len();
     let mut consumer = broker.process.connect();
     let request = |wait, batches: usize| FetchRequest {
@@ -159,7 +145,7 @@ fn only_the_first_partition_with_records_may_exceed_the_limits() {
     create(&mut broker.connection, "t", 4, &[]);
     let stored = batch(&[1; 100]);
     for partition in 1..4 {
-        let mut request = process::broker::produce_request("t", stored.clone(), -1);
+        let mut request = produce_request("t", stored.clone(), -1);
         request.topic_data[0].partition_data[0].index.0 = partition;
         broker.connection.ask(&request, 12);
     }
@@ -190,8 +176,7 @@ fn only_the_first_partition_with_records_may_exceed_the_limits() {
 /// Read-committed consumers always expect the list, and other consumers do not.
 #[test]
 fn aborted_transactions_are_a_list_for_readers_of_committed_records_only() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     broker.produce("t", batch(&[1, 2]));
     for version in [4, 11, 12] {
         let all = broker.connection.ask(&fetch_request("t", 0, 0), version);
@@ -216,9 +201,7 @@ fn large_records_of_several_partitions_arrive_intact() {
     for (topic, value_bytes) in topics {
         broker.create(topic, &[]);
         for _ in 0..8 {
-            assert!(
-                broker.produce(topic, process::broker::large(value_bytes)).error_code.is_none()
-            );
+            assert!(broker.produce(topic, large(value_bytes)).error_code.is_none());
         }
         let mut wanted = fetch_request(topic, 1, 0).topics.remove(0);
         wanted.partitions[0].partition_max_bytes = 16 << 20;

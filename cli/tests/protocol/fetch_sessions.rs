@@ -26,15 +26,17 @@ impl FetchSession {
         (Self { connection, id: response.session_id, epoch: 0 }, response)
     }
 
+    /// Builds the next request, which moves partition 0 to an offset.
+    fn request(&mut self, offset: i64, max_wait_ms: i32) -> FetchRequest {
+        self.epoch += 1;
+        let (session_id, session_epoch) = (self.id, self.epoch);
+        FetchRequest { session_id, session_epoch, ..fetch_request("t", offset, max_wait_ms) }
+    }
+
     /// Sends the next request, with new offsets for some partitions. Returns the partitions in the
     /// response.
     fn next(&mut self, changed: &[(i32, i64)]) -> Vec<(i32, ErrorCode, usize)> {
-        self.epoch += 1;
-        let mut request = FetchRequest {
-            session_id: self.id,
-            session_epoch: self.epoch,
-            ..fetch_request("t", 0, 0)
-        };
+        let mut request = self.request(0, 0);
         request.topics[0].partitions =
             changed.iter().map(|(p, offset)| fetch_partition(*p, *offset)).collect();
         if changed.is_empty() {
@@ -49,7 +51,6 @@ impl FetchSession {
 
 const NONE: ErrorCode = ErrorCode::NONE;
 
-/// An incremental response contains exactly the changes.
 #[test]
 fn a_session_reports_only_what_is_new() {
     let mut broker = Broker::start(&[]);
@@ -73,28 +74,19 @@ fn a_session_reports_only_what_is_new() {
 /// The new high watermark is reported even if the partition's records do not fit in the response.
 #[test]
 fn a_session_reports_a_high_watermark_that_moved() {
-    let mut broker = Broker::start(&[]);
-    create(&mut broker.connection, "t", 1, &[]);
+    let mut broker = Broker::with_topic(&[]);
     broker.produce("t", batch(&[1]));
     let (mut session, _) = FetchSession::open(&broker, &[0]);
     assert_eq!(session.next(&[(0, 1)]), []);
     // With a partition limit of 0, there is a change to report but no records fit.
     broker.produce("t", batch(&[1]));
-    session.epoch += 1;
-    let mut request = FetchRequest {
-        session_id: session.id,
-        session_epoch: session.epoch,
-        max_bytes: 0,
-        ..fetch_request("t", 2, 0)
-    };
-    request.topics[0].partitions[0].fetch_offset = Offset(2);
+    let request = FetchRequest { max_bytes: 0, ..session.request(2, 0) };
     let response = session.connection.ask(&request, 12);
     let reported = &response.responses[0].partitions[0];
     assert_eq!((reported.high_watermark, records_of(reported).len()), (Offset(2), 0));
     assert_eq!(session.next(&[]), []);
 }
 
-/// An error is reported in every response until it clears, and the recovery is reported too.
 #[test]
 fn a_session_reports_an_error_until_it_clears_and_then_its_end() {
     let mut broker = Broker::start(&[]);
@@ -111,8 +103,7 @@ fn a_session_reports_an_error_until_it_clears_and_then_its_end() {
 /// A client that has lost its session must not get records that it does not expect.
 #[test]
 fn a_session_that_is_not_the_clients_is_rejected() {
-    let mut broker = Broker::start(&[]);
-    create(&mut broker.connection, "t", 1, &[]);
+    let broker = Broker::with_topic(&[]);
     let (mut session, _) = FetchSession::open(&broker, &[0]);
     let ask = |session: &mut FetchSession, id, epoch, version| {
         let request =
@@ -145,13 +136,7 @@ fn a_record_in_an_idle_partition_ends_the_wait_of_a_session() {
     for offset in 0..20 {
         // It finds nothing, so the next request skips all partitions.
         assert_eq!(session.next(&[(0, offset)]), []);
-        session.epoch += 1;
-        let request = FetchRequest {
-            session_id: session.id,
-            session_epoch: session.epoch,
-            topics: Vec::new(),
-            ..fetch_request("t", 0, 600_000)
-        };
+        let request = FetchRequest { topics: Vec::new(), ..session.request(0, 600_000) };
         session.connection.send(&request, 12);
         broker.produce("t", batch(&[1]));
         let response = session.connection.receive::<FetchRequest>(12);

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use milena_harness::group_client::{
+    NO_DELAY, commit_request, commit_without_membership, committed_offset,
+};
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{Broker, create, until};
 use milena_protocol::api::consumer_group_heartbeat::{
@@ -15,21 +18,14 @@ use milena_protocol::api::join_group::{
     JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse,
 };
 use milena_protocol::api::list_groups::ListGroupsRequest;
-use milena_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use milena_protocol::api::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use milena_protocol::api::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
-};
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 
 const GROUP: &str = "group";
-const NO_DELAY: &str = "group.initial.rebalance.delay.ms=0";
 
 fn find(broker: &mut Broker, key: &str, key_type: i8) -> (NodeId, ErrorCode) {
     let coordinator_keys = vec![key.into()];
@@ -61,38 +57,12 @@ fn member(connection: &mut Connection) -> String {
 }
 
 fn commit(broker: &mut Broker, topic: &str, offset: i64, member: (&str, i32)) -> ErrorCode {
-    let request = OffsetCommitRequest {
-        group_id: GROUP.into(),
-        member_id: member.0.into(),
-        generation_id_or_member_epoch: member.1,
-        topics: vec![OffsetCommitRequestTopic {
-            name: topic.into(),
-            partitions: vec![OffsetCommitRequestPartition {
-                partition_index: PartitionIndex(0),
-                committed_offset: Offset(offset),
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let request = commit_request(GROUP, (topic, 0..1, offset), member);
     broker.connection.ask(&request, 9).topics[0].partitions[0].error_code
 }
 
 fn committed(broker: &mut Broker, topic: &str) -> i64 {
-    let request = OffsetFetchRequest {
-        groups: vec![OffsetFetchRequestGroup {
-            group_id: GROUP.into(),
-            topics: Some(vec![OffsetFetchRequestTopics {
-                name: topic.into(),
-                partition_indexes: vec![PartitionIndex(0)],
-                ..Default::default()
-            }]),
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    broker.connection.ask(&request, 8).groups[0].topics[0].partitions[0].committed_offset.0
+    committed_offset(&mut broker.connection, GROUP, topic).unwrap()
 }
 
 /// Clients need not retry until the coordinators' internal topic exists.
@@ -119,28 +89,24 @@ fn a_group_goes_on_after_kill_9() {
     let leads = usize::from(responses[1].members.len() == 2);
     let leader = responses[0].leader.to_string();
     assert_eq!(leader, ids[leads]);
+    let assignment = |id: &str| SyncGroupRequestAssignment {
+        member_id: id.into(),
+        assignment: Bytes::copy_from_slice(id.as_bytes()),
+    };
     let sync = |id: &str, parts: &[&str]| SyncGroupRequest {
         group_id: GROUP.into(),
         generation_id: 1,
         member_id: id.into(),
         protocol_type: Some("anything".into()),
         protocol_name: Some("some".into()),
-        assignments: parts
-            .iter()
-            .map(|id| SyncGroupRequestAssignment {
-                member_id: (*id).into(),
-                assignment: Bytes::copy_from_slice(id.as_bytes()),
-            })
-            .collect(),
+        assignments: parts.iter().map(|id| assignment(id)).collect(),
         ..Default::default()
     };
     let part = broker.connection.ask(&sync(&leader, &[&ids[0], &ids[1]]), 5);
     assert_eq!(part.assignment, leader.as_bytes());
     assert_eq!(commit(&mut broker, "topic", 42, (&ids[0], 1)), ErrorCode::NONE);
-    assert_eq!(
-        commit(&mut broker, "missing", 1, (&ids[0], 1)),
-        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-    );
+    let missing = commit(&mut broker, "missing", 1, (&ids[0], 1));
+    assert_eq!(missing, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
 
     let mut broker = broker.restart(&[NO_DELAY]);
     for id in &ids {
@@ -162,8 +128,7 @@ fn a_group_goes_on_after_kill_9() {
 fn offsets_go_with_their_topic() {
     let mut broker = Broker::start(&[]);
     broker.create("topic", &[]);
-    find(&mut broker, GROUP, 0);
-    assert_eq!(commit(&mut broker, "topic", 7, ("", -1)), ErrorCode::NONE);
+    commit_without_membership(&mut broker.connection, GROUP, ("topic", 0, 7));
     assert_eq!(committed(&mut broker, "topic"), 7);
     broker.delete_topic("topic");
     create(&mut broker.connection, "topic", 1, &[]);
@@ -181,19 +146,18 @@ fn report(
     owned: Option<Vec<i32>>,
     topic_id: Uuid,
 ) -> ConsumerGroupHeartbeatResponse {
+    let of_topic = |partitions: Vec<i32>| {
+        let partitions: Vec<_> = partitions.into_iter().map(PartitionIndex).collect();
+        let owned = ConsumerGroupHeartbeatTopicPartitions { topic_id, partitions };
+        if owned.partitions.is_empty() { Vec::new() } else { vec![owned] }
+    };
     let request = ConsumerGroupHeartbeatRequest {
         group_id: GROUP.into(),
         member_id: member.into(),
         member_epoch: epoch,
         rebalance_timeout_ms: if epoch == 0 { 30_000 } else { -1 },
         subscribed_topic_names: (epoch == 0).then(|| vec!["topic".into()]),
-        topic_partitions: owned.map(|partitions| {
-            let owned = ConsumerGroupHeartbeatTopicPartitions {
-                topic_id,
-                partitions: partitions.into_iter().map(PartitionIndex).collect(),
-            };
-            if owned.partitions.is_empty() { Vec::new() } else { vec![owned] }
-        }),
+        topic_partitions: owned.map(of_topic),
         ..Default::default()
     };
     connection.ask(&request, 1)
@@ -204,8 +168,7 @@ fn report(
 fn offsets_of_what_is_not_there_cannot_be_deleted() {
     let mut broker = Broker::start(&[]);
     broker.create("topic", &[]);
-    find(&mut broker, GROUP, 0);
-    assert_eq!(commit(&mut broker, "topic", 7, ("", -1)), ErrorCode::NONE);
+    commit_without_membership(&mut broker.connection, GROUP, ("topic", 0, 7));
     let topic = |name: &str, partitions: &[i32]| OffsetDeleteRequestTopic {
         name: name.into(),
         partitions: partitions
@@ -222,10 +185,7 @@ fn offsets_of_what_is_not_there_cannot_be_deleted() {
     for topic in &response.topics {
         for partition in &topic.partitions {
             let place = (topic.name.to_string(), partition.partition_index.0);
-            assert!(
-                codes.insert(place, partition.error_code).is_none(),
-                "each record exactly once"
-            );
+            assert!(codes.insert(place, partition.error_code).is_none(), "a duplicate");
         }
     }
     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;

@@ -8,8 +8,7 @@ use milena_protocol::ids::Offset;
 /// A retry is not stored twice, and a sequence gap is detected.
 #[test]
 fn idempotent_sequences_are_kept() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let init = broker.connection.ask(&InitProducerIdRequest::default(), 4);
     assert!(init.error_code.is_none());
     let id = init.producer_id.0;
@@ -29,11 +28,9 @@ fn idempotent_sequences_are_kept() {
     assert_eq!(broker.list("t", -1).offset, Offset(9));
 }
 
-/// After a broker kill, a retry is not stored twice and a gap is not mistaken for a retry.
 #[test]
 fn a_retry_across_a_kill_is_recognised_before_its_sequence_is_judged() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     for sequence in 0..3 {
         broker.produce("t", idempotent(9, 0, sequence));
     }
@@ -50,8 +47,7 @@ fn a_retry_across_a_kill_is_recognised_before_its_sequence_is_judged() {
 /// A producer whose records were all deleted must be able to continue.
 #[test]
 fn a_producer_that_is_not_known_may_begin_anywhere() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     assert_eq!(broker.produce("t", idempotent(3, 4, 1234)).base_offset, Offset(0));
     assert_eq!(broker.produce("t", idempotent(3, 4, 1235)).base_offset, Offset(1));
     // A new epoch of a known producer starts at sequence 0.

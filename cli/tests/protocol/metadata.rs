@@ -2,12 +2,12 @@
 
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{Broker, until};
+use milena_harness::process::cluster::metadata_request;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 
-/// Metadata lists existing topics, and creates a missing one only if the request allows it.
 #[test]
 fn metadata_names_topics_and_makes_them_on_request() {
     let mut broker = Broker::start(&[]);
@@ -17,17 +17,12 @@ fn metadata_names_topics_and_makes_them_on_request() {
     assert_eq!(connection.ask(&all(Some(vec![])), 0).topics.len(), 1);
     assert_eq!(connection.ask(&all(Some(vec![])), 1).topics.len(), 0);
     assert_eq!(connection.ask(&all(None), 12).topics.len(), 1);
-    let named = |name: &str, create| MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic { name: Some(name.into()), topic_id: Uuid::ZERO }]),
-        allow_auto_topic_creation: create,
-        ..Default::default()
-    };
-    let unknown = connection.ask(&named("two", false), 12);
+    let unknown = connection.ask(&metadata_request(["two"], false), 12);
     assert_eq!(unknown.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-    let made = connection.ask(&named("two", true), 12);
+    let made = connection.ask(&metadata_request(["two"], true), 12);
     assert!(made.topics[0].error_code.is_none());
     assert_eq!(made.topics[0].partitions[0].leader_id, made.brokers[0].node_id);
-    let invalid = connection.ask(&named("no such/name", true), 12);
+    let invalid = connection.ask(&metadata_request(["no such/name"], true), 12);
     assert_eq!(invalid.topics[0].error_code, ErrorCode::INVALID_TOPIC_EXCEPTION);
     let by_id = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic { name: None, topic_id: Uuid::from_u128(77777) }]),
@@ -47,14 +42,6 @@ fn metadata_names_topics_and_makes_them_on_request() {
     assert_eq!(connection.ask(&as_java, 11).topics[0].error_code, ErrorCode::INVALID_REQUEST);
 }
 
-fn named(name: &str, create: bool) -> MetadataRequest {
-    MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic { name: Some(name.into()), topic_id: Uuid::ZERO }]),
-        allow_auto_topic_creation: create,
-        ..Default::default()
-    }
-}
-
 fn topics(connection: &mut Connection) -> Vec<MetadataTopic> {
     connection.ask(&MetadataRequest::default(), 12).topics
 }
@@ -64,7 +51,7 @@ fn topics(connection: &mut Connection) -> Vec<MetadataTopic> {
 fn the_controller_named_is_a_live_broker() {
     let mut broker = Broker::start(&[]);
     for version in 1..=13 {
-        let response = broker.connection.ask(&named("t", false), version);
+        let response = broker.connection.ask(&metadata_request(["t"], false), version);
         assert_ne!(response.controller_id, NodeId::NONE, "version {version}");
         let nodes: Vec<NodeId> = response.brokers.iter().map(|broker| broker.node_id).collect();
         assert!(nodes.contains(&response.controller_id), "version {version}");
@@ -73,24 +60,22 @@ fn the_controller_named_is_a_live_broker() {
     assert!(cluster.brokers.iter().any(|broker| broker.broker_id == cluster.controller_id));
 }
 
-/// Listing topics, or naming one without allowing creation, creates nothing. An allowed creation
-/// completes.
 #[test]
 fn topics_are_created_only_if_named_and_allowed() {
     let mut broker = Broker::start(&[]);
     let connection = &mut broker.connection;
-    connection.ask(&MetadataRequest { topics: None, ..named("", true) }, 12);
+    connection.ask(&MetadataRequest { topics: None, ..metadata_request([""], true) }, 12);
     let by_id = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic { name: None, topic_id: Uuid::from_u128(7) }]),
-        ..named("", true)
+        ..metadata_request([""], true)
     };
     let response = connection.ask(&by_id, 12);
     assert_eq!(response.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
-    assert_eq!(connection.ask(&named("may-not", false), 12).topics.len(), 1);
+    assert_eq!(connection.ask(&metadata_request(["may-not"], false), 12).topics.len(), 1);
     assert!(topics(connection).is_empty());
     // The response may already have the topic, or make the client retry, as Kafka's does.
     until("the topic that was named", || {
-        let topic = connection.ask(&named("made", true), 12).topics[0].clone();
+        let topic = connection.ask(&metadata_request(["made"], true), 12).topics[0].clone();
         assert!(matches!(topic.error_code.0, 0 | 3), "{topic:?}");
         topic.error_code.is_none() && topic.partitions.len() == 1
     });
@@ -100,12 +85,11 @@ fn topics_are_created_only_if_named_and_allowed() {
 #[test]
 fn topics_are_not_made_where_the_broker_may_not() {
     let mut broker = Broker::start(&["auto.create.topics.enable=false"]);
-    let response = broker.connection.ask(&named("t", true), 12);
+    let response = broker.connection.ask(&metadata_request(["t"], true), 12);
     assert_eq!(response.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     assert!(topics(&mut broker.connection).is_empty());
 }
 
-/// A created topic is immediately visible on the broker that confirmed it.
 #[test]
 fn what_was_created_is_there_for_the_next_request() {
     let mut broker = Broker::start(&[]);
@@ -113,10 +97,10 @@ fn what_was_created_is_there_for_the_next_request() {
     for index in 0..10 {
         let name = format!("t{index}");
         assert!(broker.create(&name, &[]).is_none());
-        let topic = other.ask(&named(&name, false), 12).topics[0].clone();
+        let topic = other.ask(&metadata_request([&name], false), 12).topics[0].clone();
         assert!(topic.error_code.is_none() && topic.partitions[0].error_code.is_none());
         assert!(broker.delete_topic(&name).is_none());
-        let topic = other.ask(&named(&name, false), 12).topics[0].clone();
+        let topic = other.ask(&metadata_request([&name], false), 12).topics[0].clone();
         assert_eq!(topic.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
 }

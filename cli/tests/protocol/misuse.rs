@@ -2,22 +2,16 @@
 //! Tested against a real broker process.
 
 use milena_harness::process::broker::{
-    Broker, batch, create, fetch_request, produce_request, until,
+    Broker, GROUP, alter_request, batch, create, fetch_request, produce_request, until,
 };
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
-};
-use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use milena_harness::process::cluster::metadata_request;
+use milena_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
-/// The resource type of a group.
-const GROUP: i8 = 32;
 /// The longest string in Kafka's protocol.
 const LONGEST_NAME: usize = 32_767;
 
-/// Other producers get their acknowledgement even if the client that triggered the sync
-/// disconnects.
 #[test]
 fn a_disconnect_during_a_sync_does_not_block_other_clients() {
     let mut broker = Broker::start(&[]);
@@ -34,31 +28,20 @@ fn a_disconnect_during_a_sync_does_not_block_other_clients() {
     until("everything is visible", || broker.list("durable", -1).offset.0 == 200);
 }
 
-fn group_config(name: String) -> IncrementalAlterConfigsResource {
-    IncrementalAlterConfigsResource {
-        resource_type: GROUP,
-        resource_name: name.into(),
-        configs: vec![IncrementalAlterConfigsConfig {
-            name: "consumer.session.timeout.ms".into(),
-            config_operation: 0,
-            value: Some("50000".into()),
-        }],
-    }
+fn group_config(name: &str) -> IncrementalAlterConfigsRequest {
+    alter_request(GROUP, name, &[("consumer.session.timeout.ms", "50000")])
 }
 
 /// A request whose metadata records are larger than a segment must not crash the broker.
 #[test]
 fn a_change_of_metadata_that_is_too_large_is_rejected() {
     let mut broker = Broker::start(&[]);
-    let named = |index: usize| group_config(format!("{index:0width$}", width = LONGEST_NAME));
-    let request = IncrementalAlterConfigsRequest {
-        resources: (0..400).map(named).collect(),
-        validate_only: false,
-    };
+    let named = |index: usize| group_config(&format!("{index:0LONGEST_NAME$}")).resources;
+    let resources = (0..400).flat_map(named).collect();
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
     let reply = broker.connection.ask(&request, 1);
-    let codes: Vec<ErrorCode> =
-        reply.responses.iter().map(|response| response.error_code).collect();
-    assert_eq!(codes, [ErrorCode::INVALID_REQUEST; 400]);
+    let codes = reply.responses.iter().map(|response| response.error_code);
+    assert_eq!(Vec::from_iter(codes), [ErrorCode::INVALID_REQUEST; 400]);
     assert!(broker.create("after", &[]).is_none());
 }
 
@@ -67,8 +50,7 @@ fn a_change_of_metadata_that_is_too_large_is_rejected() {
 fn a_name_that_no_log_could_hold_is_no_request() {
     let broker = Broker::start(&[]);
     let mut connection = broker.process.connect();
-    let resources = vec![group_config("x".repeat(LONGEST_NAME + 1))];
-    connection.send(&IncrementalAlterConfigsRequest { resources, validate_only: false }, 1);
+    connection.send(&group_config(&"x".repeat(LONGEST_NAME + 1)), 1);
     assert!(connection.frame().is_none());
     assert!(create(&mut broker.process.connect(), "after", 1, &[]).is_none());
 }
@@ -78,16 +60,13 @@ fn a_name_that_no_log_could_hold_is_no_request() {
 fn a_duplicate_name_gets_one_response() {
     let mut broker = Broker::start(&[]);
     broker.create("topic", &[]);
-    let named = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
-    let topics = Some(vec![named("topic"), named("missing"), named("topic"), named("missing")]);
-    let request = MetadataRequest { topics, ..Default::default() };
+    let request = metadata_request(["topic", "missing", "topic", "missing"], true);
     let response = broker.connection.ask(&request, 9);
     let names: Vec<&str> =
         response.topics.iter().map(|topic| topic.name.as_deref().unwrap()).collect();
     assert_eq!(names, ["topic", "missing"]);
 }
 
-/// A consumer at the end of a topic stops waiting when the topic is deleted.
 #[test]
 fn a_long_poll_is_notified_that_its_topic_is_gone() {
     let mut broker = Broker::start(&[]);
@@ -110,17 +89,9 @@ fn an_unknown_kind_of_replica_is_rejected() {
     assert_eq!(broker.connection.ask(&request, 12).error_code, ErrorCode::INVALID_REQUEST);
 }
 
-/// Auto-creating the groups' internal topic must use its proper configuration.
 #[test]
 fn requesting_the_offsets_topic_creates_it_as_groups_need_it() {
     let mut broker = Broker::start(&["offsets.topic.num.partitions=7"]);
-    let named =
-        MetadataRequestTopic { name: Some("__consumer_offsets".into()), ..Default::default() };
-    let request = MetadataRequest {
-        topics: Some(vec![named.clone(), named]),
-        allow_auto_topic_creation: true,
-        ..Default::default()
-    };
-    let response = broker.connection.ask(&request, 9);
+    let response = broker.connection.ask(&metadata_request(["__consumer_offsets"; 2], true), 9);
     assert_eq!((response.topics[0].partitions.len(), response.topics[0].is_internal), (7, true));
 }

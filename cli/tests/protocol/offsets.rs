@@ -12,8 +12,7 @@ use milena_protocol::record::{BatchOptions, Compression};
 
 #[test]
 fn offsets_are_found_by_sentinel_and_time() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     // The log is empty: the next record will have the leader's epoch.
     let empty = broker.list("t", -2);
     assert_eq!((empty.offset, empty.leader_epoch), (Offset(0), LeaderEpoch(0)));
@@ -33,8 +32,7 @@ fn offsets_are_found_by_sentinel_and_time() {
 
 #[test]
 fn deleted_records_are_gone_at_once() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     broker.produce("t", batch(&[1, 2, 3]));
     assert_eq!(broker.delete_records("t", 9).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(broker.delete_records("t", 2).low_watermark, Offset(2));
@@ -73,8 +71,7 @@ fn a_time_finds_the_first_record_that_is_not_older() {
 /// Clients use this to detect that their log has diverged.
 #[test]
 fn the_end_of_an_epoch_is_known() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     broker.produce("t", batch(&[1, 2]));
     let mut end_of = |epoch, believed| {
         let request = OffsetForLeaderEpochRequest {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_harness::process::broker::{
-    Broker, batch, batch_with, corrupted, fetch_request, now_ms, produce, produce_request,
+    Broker, batch, batch_with, corrupted, fetch_request, large, now_ms, produce, produce_request,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, ProducerId, Sequence, Timestamp};
@@ -15,8 +15,7 @@ use milena_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression};
 /// failure.
 #[test]
 fn acks_0_says_nothing_and_closes_on_failure() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     broker.connection.send(&produce_request("t", batch(&[1]), 0), 12);
     assert_eq!(broker.list("t", -1).offset, Offset(1));
     broker.connection.send(&produce_request("t", corrupted(&batch(&[1])), 0), 12);
@@ -25,15 +24,9 @@ fn acks_0_says_nothing_and_closes_on_failure() {
 
 #[test]
 fn a_bad_batch_is_rejected_with_its_code_and_nothing_is_stored() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[("max.message.bytes", "1000")]);
+    let mut broker = Broker::with_topic(&[("max.message.bytes", "1000")]);
     let good = batch(&[1]);
     let twice = Bytes::from([good.as_ref(), good.as_ref()].concat());
-    let large = {
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        builder.append(Timestamp(1), None, Some(&[7; 2000]), &[]);
-        builder.build().unwrap()
-    };
     let transactional =
         batch_with(BatchOptions { is_transactional: true, ..Default::default() }, &[1]);
     let control = batch_with(BatchOptions { is_control: true, ..Default::default() }, &[1]);
@@ -47,7 +40,7 @@ fn a_bad_batch_is_rejected_with_its_code_and_nothing_is_stored() {
         (good.slice(..good.len() - 1), ErrorCode::INVALID_RECORD),
         (good.slice(..5), ErrorCode::INVALID_RECORD),
         (twice, ErrorCode::INVALID_RECORD),
-        (large, ErrorCode::MESSAGE_TOO_LARGE),
+        (large(2000), ErrorCode::MESSAGE_TOO_LARGE),
         (transactional, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
         (control, ErrorCode::INVALID_RECORD),
         (with_magic(0), ErrorCode::INVALID_RECORD),
@@ -70,7 +63,6 @@ fn a_bad_batch_is_rejected_with_its_code_and_nothing_is_stored() {
     assert_eq!(broker.produce("t", good).base_offset, Offset::ZERO);
 }
 
-/// The response identifies the invalid records.
 #[test]
 fn bad_records_are_named() {
     let mut broker = Broker::start(&[]);
@@ -87,8 +79,7 @@ fn bad_records_are_named() {
 
 #[test]
 fn log_append_time_is_stamped_by_the_broker() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[("message.timestamp.type", "LogAppendTime")]);
+    let mut broker = Broker::with_topic(&[("message.timestamp.type", "LogAppendTime")]);
     let response = broker.produce("t", batch(&[5]));
     assert!(response.log_append_time_ms > Timestamp(1_600_000_000_000));
     let records = broker.fetch("t", 0).records.unwrap().0;
@@ -150,8 +141,7 @@ fn acks_0_to_an_unknown_topic_closes_the_connection() {
 /// A topic with one replica and `min.insync.replicas=2` can still be written and read.
 #[test]
 fn more_replicas_in_sync_than_there_are_is_all_of_them() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[("min.insync.replicas", "2")]);
+    let mut broker = Broker::with_topic(&[("min.insync.replicas", "2")]);
     assert!(broker.produce("t", batch(&[1])).error_code.is_none());
     assert!(produce(&mut broker.connection, "t", batch(&[2]), 1).error_code.is_none());
     assert_eq!(broker.fetch("t", 0).high_watermark, Offset(2));
@@ -161,8 +151,7 @@ fn more_replicas_in_sync_than_there_are_is_all_of_them() {
 /// A batch with a wrong header must be rejected, because every consumer would fail on it.
 #[test]
 fn one_valid_batch_of_the_current_format_is_required() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let good = batch(&[1, 2]);
     let producer = BatchOptions {
         producer_id: ProducerId(5),
@@ -199,8 +188,7 @@ const OFFSET_DELTA: usize = 3;
 /// consumer.
 #[test]
 fn every_record_is_looked_at_in_every_codec() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let good = batch(&[1, 1]);
     for (codec, stored) in CODECS.into_iter().zip(0..) {
         let changes: [(&str, BatchMutation); 4] = [
@@ -221,8 +209,7 @@ fn every_record_is_looked_at_in_every_codec() {
 
 #[test]
 fn what_cannot_be_decompressed_is_rejected() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let good = batch(&[1]);
     for codec in &CODECS[1..] {
         let (parsed, _) = Batch::parse(&good).unwrap();

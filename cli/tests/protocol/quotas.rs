@@ -7,14 +7,14 @@ use bytes::Bytes;
 use milena_client::connection::{self as client, ConnectionOptions};
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{
-    Broker, batch, fetch_request, large, produce_request, records_of, until,
+    Broker, batch, create_request, fetch_request, large, new_topic, produce_request, records_of,
+    until,
 };
 use milena_harness::rest_client::Rest;
 use milena_protocol::api::alter_client_quotas::{
     AlterClientQuotasEntity, AlterClientQuotasEntry, AlterClientQuotasOp, AlterClientQuotasRequest,
 };
 use milena_protocol::api::api_versions::ApiVersionsRequest;
-use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
@@ -25,8 +25,7 @@ const CLIENT: (&str, &str) = ("client-id", "test");
 const BURST_SECONDS: f64 = 10.0;
 
 fn limited(key: &str, value: f64) -> Broker {
-    let mut broker = Broker::start(&[]);
-    assert!(broker.create("t", &[]).is_none());
+    let mut broker = Broker::with_topic(&[]);
     set(&mut broker.connection, CLIENT, key, value);
     broker
 }
@@ -70,7 +69,7 @@ fn a_produce_beyond_the_quota_completes_and_the_next_request_waits() {
     broker.connection.send(&ApiVersionsRequest::default(), 0);
     assert!(broker.connection.is_silent());
     // Another connection is read: only what exceeds the quota mutes one.
-    assert!(other.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(other.is_served());
     assert!(broker.connection.receive::<ApiVersionsRequest>(0).error_code.is_none());
     let waited = began_at.elapsed();
     assert!(waited >= Duration::from_millis(wait_ms as u64), "{waited:?}");
@@ -145,7 +144,6 @@ fn a_busy_consumer_is_served_evenly() {
     assert!(second >= 9_000 && second as f64 <= most, "{second} of {most}");
 }
 
-/// A fetch session survives throttling.
 #[test]
 fn fetch_sessions_outlive_the_waits() {
     let mut broker = limited("consumer_byte_rate", 10_000.0);
@@ -173,14 +171,7 @@ fn create_topics(
     names: &[&str],
     version: i16,
 ) -> (Vec<ErrorCode>, i32) {
-    let topics = names.iter().map(|name| CreateTopicsTopic {
-        name: (*name).into(),
-        num_partitions: 20,
-        replication_factor: 1,
-        ..Default::default()
-    });
-    let request =
-        CreateTopicsRequest { topics: topics.collect(), timeout_ms: 10_000, validate_only: false };
+    let request = create_request(names.iter().map(|name| new_topic(name, 20, 1, &[])));
     let response = connection.ask(&request, version);
     (response.topics.iter().map(|topic| topic.error_code).collect(), response.throttle_time_ms)
 }
@@ -256,22 +247,14 @@ fn handling_time_counts() {
 fn an_address_connects_at_its_rate() {
     let mut broker = Broker::start(&[]);
     set(&mut broker.connection, ("ip", "127.0.0.1"), "connection_creation_rate", 1.0);
-    let mut rejected = None;
-    until("a refusal", || {
-        let mut connection = broker.process.connect();
-        connection.send(&ApiVersionsRequest::default(), 0);
-        rejected = connection.frame().is_none().then_some(connection);
-        rejected.is_some()
-    });
+    until("a rejection", || !broker.process.connect().is_served());
     // Open connections are unaffected.
-    assert!(broker.connection.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert!(broker.connection.is_served());
 }
 
-/// A quota applies only to its client, and survives a broker restart.
 #[test]
 fn quotas_are_kept_and_hold_for_their_client_alone() {
-    let mut broker = Broker::start(&[]);
-    assert!(broker.create("t", &[]).is_none());
+    let mut broker = Broker::with_topic(&[]);
     set(&mut broker.connection, ("client-id", "other"), "producer_byte_rate", 1.0);
     assert_eq!(produce(&mut broker.connection, batch(&[1])), 0);
     set(&mut broker.connection, ("user", "ANONYMOUS"), "producer_byte_rate", 1.0);

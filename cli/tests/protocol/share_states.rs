@@ -179,11 +179,9 @@ fn malformed_keys_have_no_coordinator() {
     let good = format!("with:colon:{topic_id}:0");
     assert_eq!(find(&mut broker.connection, &good, 6), ErrorCode::NONE);
     assert_eq!(find(&mut broker.connection, &good, 5), ErrorCode::INVALID_REQUEST);
-    for bad in ["", "queue", &format!(":{topic_id}:0"), "queue:jobs:0", "queue:0"]
-        .map(str::to_owned)
-        .into_iter()
-        .chain([format!("queue:{topic_id}:"), format!("queue:{topic_id}:-1")])
-    {
-        assert_eq!(find(&mut broker.connection, &bad, 6), ErrorCode::INVALID_REQUEST, "{bad:?}");
+    let ending_in = |partition| format!("queue:{topic_id}:{partition}");
+    let with_id = [format!(":{topic_id}:0"), ending_in(""), ending_in("-1")];
+    for bad in with_id.iter().map(String::as_str).chain(["", "queue", "queue:jobs:0", "queue:0"]) {
+        assert_eq!(find(&mut broker.connection, bad, 6), ErrorCode::INVALID_REQUEST, "{bad:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! A Kafka Streams application with the new protocol, as users see it: on the command line, over
 //! HTTP and in the console.
 
+use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::group_client::{NO_DELAY, commit, find};
 use milena_harness::process::Connection;
 use milena_harness::rest_client::Rest;
@@ -95,10 +96,9 @@ fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     assert_eq!(describe(&mut connection, 0), ErrorCode::NONE);
     commit(&mut connection, APPLICATION, ("orders", 1, 0), ("member", epoch));
 
-    let listed: Value = serde_json::from_str(&rest.process.run("group list --json")).unwrap();
+    let listed = rest.process.json("group list");
     assert_eq!(listed[0]["kind"], "streams", "{listed}");
-    let output = rest.process.run("group describe counter --json");
-    let output: Value = serde_json::from_str(&output).unwrap();
+    let output = rest.process.json("group describe counter");
     assert_eq!(output["kind"], "streams");
     assert_eq!(output["subtopologies"][0]["sources"], json!(["orders", "rare"]));
     assert_eq!(output["tasks"][0]["active"], json!([["0", 0], ["0", 1]]));
@@ -111,15 +111,12 @@ fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     );
     let node = &output["subtopologies"][0]["nodes"][0];
     assert_eq!((&node["name"], &node["successors"]), (&json!("source"), &json!(["sink"])));
-    let table = rest.process.run("group describe counter");
-    assert!(table.contains("SUBTOPOLOGY") && table.contains("orders, rare"), "{table}");
+    rest.process.assert_prints("group describe counter", &["SUBTOPOLOGY", "orders, rare"]);
 
     let (status, group) = rest.get(&rest.at("/consumer-groups/counter"));
     assert_eq!((status, &group["type"]), (200, &json!("STREAMS")), "{group}");
     let reader = "/consumer-groups/counter/consumers/member/assignments/rare/partitions/0";
     assert_eq!(rest.get(&rest.at(reader)).0, 200);
-    let page = rest.call("GET", "/console/groups", "").body;
-    assert!(page.contains("counter") && page.contains(">streams</td>"), "{page}");
-    let page = rest.call("GET", "/console/groups/counter", "").body;
-    assert!(page.contains("streams group"), "{page}");
+    assert_contains(&rest.call("GET", "/console/groups", "").body, &["counter", ">streams</td>"]);
+    assert_contains(&rest.call("GET", "/console/groups/counter", "").body, &["streams group"]);
 }

@@ -1,16 +1,15 @@
 //! The effect of a topic's configuration on its records, against a real broker process.
 
 use bytes::Bytes;
-use milena_harness::process;
 use milena_harness::process::broker::{
-    Broker, TOPIC, batch, batch_with, large, now_ms, records_of,
+    Broker, TOPIC, batch, batch_with, compressed, idempotent, large, now_ms, records_of, unkeyed,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::HEADER_BYTES;
 use milena_protocol::record::compression::{Compression, decompress};
 use milena_protocol::record::run::Batches;
-use milena_protocol::record::{Batch, BatchBuilder, BatchOptions};
+use milena_protocol::record::{Batch, BatchOptions};
 
 /// Returns the codec and the decompressed records of the batch at an offset.
 fn stored(broker: &mut Broker, topic: &str, offset: Offset) -> (Compression, Vec<u8>) {
@@ -24,7 +23,7 @@ fn stored(broker: &mut Broker, topic: &str, offset: Offset) -> (Compression, Vec
     (codec, plain)
 }
 
-fn compressed(codec: Compression) -> Bytes {
+fn in_codec(codec: Compression) -> Bytes {
     batch_with(BatchOptions { compression: codec, ..Default::default() }, &[7; 50])
 }
 
@@ -42,7 +41,7 @@ fn batches_are_stored_in_the_topics_codec() {
     for (name, target) in targets {
         assert!(broker.create(name, &[("compression.type", name)]).is_none());
         for (_, source) in targets {
-            let response = broker.produce(name, compressed(source));
+            let response = broker.produce(name, in_codec(source));
             assert!(response.error_code.is_none(), "{source:?} to {target:?}: {response:?}");
             let (codec, records) = stored(&mut broker, name, response.base_offset);
             assert_eq!(codec, target, "from {source:?}");
@@ -51,7 +50,7 @@ fn batches_are_stored_in_the_topics_codec() {
     }
     broker.create("producer", &[]);
     for (_, source) in targets {
-        let at = broker.produce("producer", compressed(source)).base_offset;
+        let at = broker.produce("producer", in_codec(source)).base_offset;
         assert_eq!(stored(&mut broker, "producer", at).0, source);
     }
 }
@@ -60,9 +59,8 @@ fn batches_are_stored_in_the_topics_codec() {
 /// compressed differently.
 #[test]
 fn a_changed_codec_counts_from_the_next_batch_on() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let send = |sequence| process::broker::idempotent(4, 0, sequence);
+    let mut broker = Broker::with_topic(&[]);
+    let send = |sequence| idempotent(4, 0, sequence);
     assert_eq!(broker.produce("t", send(0)).base_offset, Offset(0));
     let gzip = [("compression.type", "gzip"), ("compression.gzip.level", "9")];
     assert!(broker.alter(TOPIC, "t", &gzip).is_none());
@@ -77,9 +75,7 @@ fn a_level_of_lz4_makes_batches_smaller() {
     let mut broker = Broker::start(&[]);
     let words: String =
         (0..20_000usize).map(|n| ["paid", "order", "amount"][n * n % 7 % 3]).collect();
-    let mut builder = BatchBuilder::new(BatchOptions::default());
-    builder.append(Timestamp(1), None, Some(words.as_bytes()), &[]);
-    let batch = builder.build().unwrap();
+    let batch = unkeyed(1, words.as_bytes());
     let sizes = ["9", "12"].map(|level| {
         let configs = [("compression.type", "lz4"), ("compression.lz4.level", level)];
         assert!(broker.create(level, &configs).is_none());
@@ -96,10 +92,7 @@ fn what_grows_beyond_the_topics_limit_is_too_large() {
     let limit = ("max.message.bytes", "100000");
     broker.create("plain", &[("compression.type", "uncompressed"), limit]);
     broker.create("gzip", &[("compression.type", "gzip"), limit]);
-    let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
-    let mut builder = BatchBuilder::new(options);
-    builder.append(Timestamp(1), None, Some(&vec![0; 10_000_000]), &[]);
-    let bomb = builder.build().unwrap();
+    let bomb = compressed(1, &vec![0; 10_000_000], &[]);
     assert!(bomb.len() < 10_000);
     let response = broker.produce("plain", bomb.clone());
     assert_eq!(response.error_code, ErrorCode::MESSAGE_TOO_LARGE);
@@ -122,15 +115,14 @@ fn the_largest_batch_is_the_topics_own() {
 /// The change needs no restart, and batches are marked with the right type.
 #[test]
 fn the_timestamp_type_can_be_changed() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     assert_eq!(broker.produce("t", batch(&[5, 6])).log_append_time_ms, Timestamp::NONE);
     let began = now_ms();
     assert!(broker.alter(TOPIC, "t", &[("message.timestamp.type", "LogAppendTime")]).is_none());
     // The topic's limits for timestamps apply only to those of producers.
     assert!(broker.alter(TOPIC, "t", &[("message.timestamp.before.max.ms", "1")]).is_none());
     for codec in [Compression::None, Compression::Lz4] {
-        let response = broker.produce("t", compressed(codec));
+        let response = broker.produce("t", in_codec(codec));
         assert!(response.log_append_time_ms.0 >= began, "{response:?}");
         let records = records_of(&broker.fetch("t", response.base_offset.0));
         let stored = Batches::new(&records).next().unwrap();
@@ -144,8 +136,7 @@ fn the_timestamp_type_can_be_changed() {
 
 #[test]
 fn bounds_of_time_can_be_changed() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     assert!(broker.produce("t", batch(&[1])).error_code.is_none());
     let bound = [("message.timestamp.before.max.ms", "1000")];
     assert!(broker.alter(TOPIC, "t", &bound).is_none());

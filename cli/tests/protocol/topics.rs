@@ -1,7 +1,8 @@
 //! Topics and their retention, against a real broker process over a raw socket.
 
-use milena_harness::process::broker::{Broker, batch, create, now_ms, until};
-use milena_protocol::api::delete_topics::DeleteTopicsRequest;
+use milena_harness::process::broker::{
+    Broker, batch, create, delete_topics_request, now_ms, until,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
@@ -17,12 +18,7 @@ fn topics_are_created_and_deleted_by_the_rules() {
     let connection = &mut broker.connection;
     assert_eq!(create(connection, "x", 0, &[]), ErrorCode::INVALID_PARTITIONS);
     assert_eq!(create(connection, "x", 10_001, &[]), ErrorCode::POLICY_VIOLATION);
-    let request = DeleteTopicsRequest {
-        topic_names: vec!["a.b".into(), "none".into()],
-        timeout_ms: 10_000,
-        ..Default::default()
-    };
-    let response = connection.ask(&request, 4);
+    let response = connection.ask(&delete_topics_request(&["a.b", "none"]), 4);
     assert!(response.responses[0].error_code.is_none());
     assert_eq!(response.responses[1].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     assert!(create(connection, "a.b", 1, &[]).is_none());

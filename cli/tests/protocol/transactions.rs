@@ -1,8 +1,12 @@
 //! Transactions, against a real broker process over a raw socket.
 
+use bytes::Bytes;
+use milena_harness::group_client::find;
 use milena_harness::process::broker::{
-    Broker, batch_with, fetch_request, produce_request, records_of, until,
+    Broker, batch_with, fetch_committed, produce_in_transaction, records_of, transactional_options,
+    until,
 };
+use milena_harness::process::cluster::topic;
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
 };
@@ -10,11 +14,9 @@ use milena_protocol::api::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsTransaction,
 };
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
-use milena_protocol::api::fetch::{FetchPartitionResponse, FetchRequest};
-use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
+use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
-use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::api::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -22,23 +24,23 @@ use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
-use milena_protocol::record::BatchOptions;
+use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
 
 const ID: &str = "txn-1";
 
 /// The id and epoch of a producer, as its coordinator knows them.
 type KnownProducer = (ProducerId, ProducerEpoch);
 
+/// Starts a broker with the topic `t`, and initialises the producer.
+fn start() -> (Broker, KnownProducer) {
+    let mut broker = Broker::with_topic(&[]);
+    let producer = init(&mut broker, 60_000);
+    (broker, producer)
+}
+
 /// Looks up the coordinator, which creates its internal topic, and initialises the producer.
 fn init(broker: &mut Broker, timeout_ms: i32) -> KnownProducer {
-    let find = FindCoordinatorRequest {
-        key_type: 1,
-        coordinator_keys: vec![ID.into()],
-        ..Default::default()
-    };
-    let found = broker.connection.ask(&find, 6);
-    assert_eq!(found.coordinators[0].error_code, ErrorCode::NONE);
+    find(&mut broker.connection, ID, 1);
     let request = InitProducerIdRequest {
         transactional_id: Some(ID.into()),
         transaction_timeout_ms: timeout_ms,
@@ -49,25 +51,13 @@ fn init(broker: &mut Broker, timeout_ms: i32) -> KnownProducer {
     (response.producer_id, response.producer_epoch)
 }
 
-fn topic_id(broker: &mut Broker, name: &str) -> Uuid {
-    let topic = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
-    let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-    broker.connection.ask(&request, 12).topics[0].topic_id
+fn batch_of((id, epoch): KnownProducer, sequence: i32) -> Bytes {
+    batch_with(transactional_options(id.0, epoch.0, sequence), &[1])
 }
 
 /// Writes one record in the producer's transaction.
 fn write(broker: &mut Broker, producer: KnownProducer, sequence: i32, version: i16) -> ErrorCode {
-    let options = BatchOptions {
-        producer_id: producer.0,
-        producer_epoch: producer.1,
-        base_sequence: Sequence(sequence),
-        is_transactional: true,
-        ..Default::default()
-    };
-    let mut request = produce_request("t", batch_with(options, &[1]), -1);
-    request.transactional_id = Some(ID.into());
-    let response = broker.connection.ask(&request, version);
-    response.responses[0].partition_responses[0].error_code
+    produce_in_transaction(&mut broker.connection, (ID, "t"), batch_of(producer, sequence), version)
 }
 
 fn end(
@@ -76,12 +66,8 @@ fn end(
     committed: bool,
     version: i16,
 ) -> EndTxnResponse {
-    let request = EndTxnRequest {
-        transactional_id: ID.into(),
-        producer_id: producer.0,
-        producer_epoch: producer.1,
-        committed,
-    };
+    let (transactional_id, (producer_id, producer_epoch)) = (ID.into(), producer);
+    let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed };
     broker.connection.ask(&request, version)
 }
 
@@ -111,9 +97,7 @@ fn add_to(broker: &mut Broker, topic: &str, producer: KnownProducer) -> ErrorCod
 
 /// Returns the response to a read-committed fetch from the beginning.
 fn committed(broker: &mut Broker) -> FetchPartitionResponse {
-    let mut request = fetch_request("t", 0, 0);
-    request.isolation_level = 1;
-    broker.connection.ask(&request, 12).responses[0].partitions[0].clone()
+    fetch_committed(&mut broker.connection, "t", 0)
 }
 
 fn stable(broker: &mut Broker) -> i64 {
@@ -128,9 +112,7 @@ fn describe(broker: &mut Broker) -> DescribeTransactionsTransaction {
 /// Records are invisible until their commit, and aborted ones are listed as such.
 #[test]
 fn what_is_committed_is_seen_and_what_is_aborted_is_named() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let first = init(&mut broker, 60_000);
+    let (mut broker, first) = start();
     assert_eq!(write(&mut broker, first, 0, 12), ErrorCode::NONE);
     assert_eq!(write(&mut broker, first, 1, 12), ErrorCode::NONE);
     let open = committed(&mut broker);
@@ -145,8 +127,7 @@ fn what_is_committed_is_seen_and_what_is_aborted_is_named() {
     let third = ended(&mut broker, second, false);
     until("the marker is written", || stable(&mut broker) == 5);
     // A response names the aborted transactions of its records, and ends with a segment.
-    let request = FetchRequest { isolation_level: 1, ..fetch_request("t", 3, 0) };
-    let response = broker.connection.ask(&request, 12).responses[0].partitions[0].clone();
+    let response = fetch_committed(&mut broker.connection, "t", 3);
     let aborted = response.aborted_transactions.unwrap_or_default();
     assert_eq!(aborted.len(), 1);
     assert_eq!((aborted[0].producer_id, aborted[0].first_offset), (first.0, Offset(3)));
@@ -158,9 +139,7 @@ fn what_is_committed_is_seen_and_what_is_aborted_is_named() {
 /// marker.
 #[test]
 fn older_clients_add_their_partitions_first() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let producer = init(&mut broker, 60_000);
+    let (mut broker, producer) = start();
     assert_eq!(write(&mut broker, producer, 0, 11), ErrorCode::TRANSACTION_ABORTABLE);
     assert_eq!(write(&mut broker, producer, 0, 10), ErrorCode::INVALID_TXN_STATE);
     assert_eq!(add(&mut broker, producer), ErrorCode::NONE);
@@ -177,9 +156,7 @@ fn older_clients_add_their_partitions_first() {
 /// verification with the coordinator.
 #[test]
 fn transactions_follow_each_other_without_a_pause() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let mut producer = init(&mut broker, 60_000);
+    let (mut broker, mut producer) = start();
     for round in 0..50 {
         assert_eq!(write(&mut broker, producer, 0, 12), ErrorCode::NONE, "{round}");
         producer = ended(&mut broker, producer, round % 3 > 0);
@@ -193,12 +170,9 @@ fn transactions_follow_each_other_without_a_pause() {
     until("the markers are written", || stable(&mut broker) == 200);
 }
 
-/// A kill neither loses a commit decision nor ends an open transaction.
 #[test]
 fn a_kill_changes_no_decision() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let first = init(&mut broker, 60_000);
+    let (mut broker, first) = start();
     assert_eq!(write(&mut broker, first, 0, 12), ErrorCode::NONE);
     let second = ended(&mut broker, first, true);
     let mut broker = broker.restart(&[]);
@@ -219,9 +193,7 @@ fn a_kill_changes_no_decision() {
 /// Two producers with one transactional id must not both write.
 #[test]
 fn the_next_producer_aborts_and_fences_the_one_before() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let first = init(&mut broker, 60_000);
+    let (mut broker, first) = start();
     assert_eq!(write(&mut broker, first, 0, 12), ErrorCode::NONE);
     // The response comes once the previous transaction is aborted, without CONCURRENT_TRANSACTIONS.
     let next = init(&mut broker, 60_000);
@@ -235,8 +207,7 @@ fn the_next_producer_aborts_and_fences_the_one_before() {
 /// A dead producer must not block read-committed consumers.
 #[test]
 fn a_transaction_that_takes_too_long_is_aborted() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
+    let mut broker = Broker::with_topic(&[]);
     let producer = init(&mut broker, 100);
     assert_eq!(write(&mut broker, producer, 0, 12), ErrorCode::NONE);
     until("it is aborted", || stable(&mut broker) == 2);
@@ -244,12 +215,9 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     assert_eq!(write(&mut broker, producer, 1, 12), ErrorCode::INVALID_PRODUCER_EPOCH);
 }
 
-/// An administrator can find and abort a hanging transaction.
 #[test]
 fn a_transaction_can_be_found_and_ended_from_outside() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let producer = init(&mut broker, 60_000);
+    let (mut broker, producer) = start();
     assert_eq!(write(&mut broker, producer, 0, 12), ErrorCode::NONE);
     let request = ListTransactionsRequest {
         state_filters: vec!["Ongoing".into()],
@@ -270,13 +238,8 @@ fn a_transaction_can_be_found_and_ended_from_outside() {
         ..Default::default()
     };
     let response = broker.connection.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
-    let codes: Vec<ErrorCode> = response.markers[0].topics[0]
-        .partitions
-        .iter()
-        .map(|partition| partition.error_code)
-        .collect();
-    assert_eq!(codes[0], ErrorCode::NONE);
-    assert_eq!(codes[1], ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let codes = response.markers[0].topics[0].partitions.iter().map(|it| it.error_code);
+    assert_eq!(Vec::from_iter(codes), [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
     assert_eq!(stable(&mut broker), 2);
 }
 
@@ -284,17 +247,8 @@ fn a_transaction_can_be_found_and_ended_from_outside() {
 /// it.
 #[test]
 fn a_batch_in_a_transaction_needs_one() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let producer = init(&mut broker, 60_000);
-    let options = BatchOptions {
-        producer_id: producer.0,
-        producer_epoch: producer.1,
-        base_sequence: Sequence(0),
-        is_transactional: true,
-        ..Default::default()
-    };
-    let rejected = broker.produce("t", batch_with(options, &[1]));
+    let (mut broker, producer) = start();
+    let rejected = broker.produce("t", batch_of(producer, 0));
     assert_eq!(rejected.error_code, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     let outsider = (ProducerId(producer.0.0 + 1), producer.1);
     let rejected = write(&mut broker, outsider, 0, 12);
@@ -307,35 +261,22 @@ fn a_batch_in_a_transaction_needs_one() {
 /// it is accepted.
 #[test]
 fn under_version_2_an_unknown_producer_begins_at_zero() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let producer = init(&mut broker, 60_000);
+    let (mut broker, producer) = start();
     assert_eq!(write(&mut broker, producer, 3, 12), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert_eq!(write(&mut broker, producer, 0, 12), ErrorCode::NONE);
     let producer = ended(&mut broker, producer, true);
     broker.create("other", &[]);
-    let options = BatchOptions {
-        producer_id: producer.0,
-        producer_epoch: producer.1,
-        base_sequence: Sequence(3),
-        is_transactional: true,
-        ..Default::default()
-    };
     assert_eq!(add_to(&mut broker, "other", producer), ErrorCode::NONE);
-    let mut request = produce_request("other", batch_with(options, &[1]), -1);
-    request.transactional_id = Some(ID.into());
-    let response = broker.connection.ask(&request, 11);
-    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+    let batch = batch_of(producer, 3);
+    assert!(produce_in_transaction(&mut broker.connection, (ID, "other"), batch, 11).is_none());
 }
 
 /// As in Kafka, a fenced producer gets an error that makes it abort, not a fatal one.
 #[test]
 fn offsets_under_an_old_epoch_are_rejected_as_such() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let first = init(&mut broker, 60_000);
+    let (mut broker, first) = start();
     init(&mut broker, 60_000);
-    let topic_id = topic_id(&mut broker, "t");
+    let topic_id = topic(&mut broker.connection, "t").topic_id;
     for version in [2, 4, 5, 6] {
         let request = TxnOffsetCommitRequest {
             transactional_id: ID.into(),
@@ -359,9 +300,8 @@ fn offsets_under_an_old_epoch_are_rejected_as_such() {
 /// rejected.
 #[test]
 fn offsets_of_a_transaction_are_committed_by_topic_id() {
-    let mut broker = Broker::start(&[]);
-    broker.create("t", &[]);
-    let id = topic_id(&mut broker, "t");
+    let mut broker = Broker::with_topic(&[]);
+    let id = topic(&mut broker.connection, "t").topic_id;
     let (producer_id, producer_epoch) = init(&mut broker, 60_000);
     let mut commit = |topic_id, group: &str, generation_id, version| {
         let partition = |index| TxnOffsetCommitRequestPartition {

@@ -3,9 +3,8 @@
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
-use std::process::Command;
 
-use milena_harness::milena;
+use milena_harness::command::{CommandLine, outcome};
 use milena_harness::process::Process;
 use milena_harness::process::broker::{Broker, TOPIC, batch, until};
 use milena_harness::zookeeper_client::{LISTENER, ZooKeeperConnection, four_letter_word};
@@ -19,13 +18,6 @@ use milena_zookeeper::wire::{
 };
 
 const LOG: &str = "__milena_zookeeper";
-
-fn run(broker: &Broker, line: &str) -> String {
-    let mut command = Command::new(milena());
-    let output = command.args(line.split(' ')).args(["-b", &broker.process.address]).output();
-    let output = output.unwrap();
-    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
-}
 
 #[test]
 fn the_tree_and_its_sessions_survive_snapshots_and_a_kill() {
@@ -173,10 +165,11 @@ fn four_letter_words_and_the_status_report_the_tree() {
 #[test]
 fn an_existing_cluster_serves_once_its_feature_level_is_raised() {
     let broker = Broker::start(&["milena.initial.version=0"]).restart(&[LISTENER]);
+    let health = || outcome(broker.output("cluster health")).1;
     let raise = "cluster features upgrade milena.version=3";
-    until("the health check names the command", || run(&broker, "cluster health").contains(raise));
+    until("the health check names the command", || health().contains(raise));
     assert_eq!(four_letter_word(&broker.process, "isro"), "null");
-    run(&broker, raise);
+    broker.run(raise);
     ZooKeeperConnection::open(&broker.process).exists("/", false).unwrap();
-    assert!(!run(&broker, "cluster health").contains("ZooKeeper"));
+    assert!(!health().contains("ZooKeeper"));
 }

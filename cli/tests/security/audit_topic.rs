@@ -1,9 +1,7 @@
 //! The audit topic of a cluster.
 
-use std::process::Command;
-
-use milena_harness::milena;
-use milena_harness::process::broker::{create, until};
+use milena_harness::command::{CommandLine, stdout};
+use milena_harness::process::broker::{create, delete_topics_request, until, until_some};
 use milena_harness::process::cluster::{Cluster, FindBy, made, quorum, topic};
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::delete_topics::DeleteTopicsRequest;
@@ -23,20 +21,10 @@ fn event(cluster: &Cluster, resource: &str, prefix: &str) -> Value {
         event["resource"] == resource
             && event["change"].as_str().is_some_and(|change| change.starts_with(prefix))
     };
-    let mut found = Value::Null;
-    until("the event is in the topic", || {
-        let broker = cluster.brokers().next().unwrap();
-        let read = Command::new(milena())
-            .args(["topic", "consume", "audit", "--exit"])
-            .args(["--bootstrap", &broker.process().address])
-            .output()
-            .unwrap();
-        let read = String::from_utf8(read.stdout).unwrap();
-        let mut events = read.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-        found = events.find(is_wanted).unwrap_or_default();
-        !found.is_null()
-    });
-    found
+    until_some("the event is in the topic", || {
+        let read = stdout(&cluster.output("topic consume audit --exit"));
+        read.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).find(is_wanted)
+    })
 }
 
 #[test]
@@ -66,9 +54,7 @@ fn nodes_that_join_become_replicas_of_the_topic() {
     assert!(create(&mut cluster.connect(), "before", 1, &[]).is_none());
     creation(&cluster, "before");
     cluster.grow(2, &[SETTING]);
-    until("the topic has three copies", || {
-        topic(&mut cluster.connect(), "audit").partitions[0].isr_nodes.len() == 3
-    });
+    cluster.until_in_sync("audit", 3);
 }
 
 /// Requests the deletion of a topic while the active controller, or else its followers, are
@@ -85,9 +71,8 @@ fn unconfirmed_deletion(is_leader_frozen: bool, resource: &str) -> Value {
             cluster.up().find(|node| node.id == voter.replica_id.0).unwrap().process().pause();
         }
     }
-    let topic_names = vec!["t".into()];
-    let request = DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() };
-    connection.send(&request, 5);
+    connection
+        .send(&DeleteTopicsRequest { timeout_ms: 30_000, ..delete_topics_request(&["t"]) }, 5);
     event(&cluster, resource, "possibly")
 }
 
@@ -106,16 +91,7 @@ fn a_group_deletion_that_is_committed_after_its_timeout_is_audited() {
     let settings = [SETTING, "offsets.topic.num.partitions=1", "offsets.commit.timeout.ms=500"];
     let cluster = Cluster::split(1, 3, FindBy::Voters, &settings);
     assert!(create(&mut cluster.connect(), "t", 1, &[]).is_none());
-    until("the group exists", || {
-        let mut reset = Command::new(milena());
-        reset.args("group seek g --topic t --to beginning --bootstrap".split(' '));
-        reset
-            .arg(&cluster.brokers().next().unwrap().process().address)
-            .output()
-            .unwrap()
-            .status
-            .success()
-    });
+    until("the group exists", || cluster.succeeds("group seek g --topic t --to beginning"));
     let leader = made(&mut cluster.connect(), "__consumer_offsets").partitions[0].leader_id.0;
     let (coordinator, followers): (Vec<_>, Vec<_>) =
         cluster.brokers().partition(|node| node.id == leader);

@@ -1,12 +1,13 @@
 //! The broker and the command line use the certificates that Kafka's tutorials produce.
 
 use std::fs;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use milena_harness::command::{stderr, stdout_of};
 use milena_harness::milena;
-use milena_harness::process::Process;
 use milena_harness::process::broker::until;
+use milena_harness::process::{Process, failed_start};
 use milena_harness::zookeeper_client::{ZooKeeperConnection, socket};
 use milena_zookeeper::wire::{Acl, Create, CreateMode, ErrorCode, Request};
 use openssl::ssl::{SslConnector, SslFiletype, SslMethod};
@@ -69,11 +70,8 @@ impl Files {
 
     /// What a broker prints that rejects these settings.
     fn failed_start(&self, settings: &[String]) -> String {
-        let log = fs::File::create(self.path("log")).unwrap();
         let settings: Vec<&str> = settings.iter().map(String::as_str).chain([LISTENERS]).collect();
-        let mut broker = Process::attempted(&self.0.path().join("data"), &settings, log);
-        until("the start fails", || broker.try_wait().unwrap().is_some());
-        fs::read_to_string(self.path("log")).unwrap()
+        failed_start(&self.0.path().join("data"), &settings)
     }
 
     fn list_topics(&self, address: &str, settings: &[String]) -> Command {
@@ -86,10 +84,6 @@ impl Files {
     }
 }
 
-fn errors(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
 #[test]
 fn a_key_on_one_line_and_a_version_1_certificate_work_on_both_ends() {
     let files = Files::new();
@@ -99,8 +93,7 @@ fn a_key_on_one_line_and_a_version_1_certificate_work_on_both_ends() {
         format!("ssl.truststore.certificates={}", files.on_one_line("ca.pem")),
         "ssl.client.auth=required".to_owned(),
     ]);
-    let output = files.list_topics(&address, &files.stores()).output().unwrap();
-    assert!(output.status.success(), "{}", errors(&output));
+    stdout_of(&mut files.list_topics(&address, &files.stores()));
 }
 
 #[test]
@@ -116,7 +109,7 @@ fn a_damaged_key_is_not_printed() {
     ];
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let of_client = errors(&files.list_topics(&address, &settings).output().unwrap());
+    let of_client = stderr(&files.list_topics(&address, &settings).output().unwrap());
     for message in [files.failed_start(&settings), of_client] {
         for encoded in [secret, decimal.trim_matches(['[', ']']), &hex] {
             assert!(!message.contains(encoded), "{message}");
@@ -139,7 +132,7 @@ fn the_command_line_rejects_a_revoked_broker() {
     let (_broker, address) = files.start(&files.stores());
     let settings = [files.stores(), vec![files.revocation_list(Some("own.pem"))]].concat();
     let output = files.list_topics(&address, &settings).output().unwrap();
-    assert!(errors(&output).contains("Revoked"), "{}", errors(&output));
+    assert!(stderr(&output).contains("Revoked"), "{}", stderr(&output));
 }
 
 #[test]
@@ -155,7 +148,7 @@ fn without_a_truststore_the_variables_of_openssl_name_the_cas() {
     ] {
         let output = files.list_topics(&address, &[]).env(variable, files.path(path)).output();
         let output = output.unwrap();
-        assert_eq!(output.status.success(), is_trusted, "{path}: {}", errors(&output));
+        assert_eq!(output.status.success(), is_trusted, "{path}: {}", stderr(&output));
     }
 }
 

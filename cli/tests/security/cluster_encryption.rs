@@ -1,7 +1,7 @@
 //! A cluster migrates to TLS and authentication, and to another CA, node by node while records
 //! flow.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -10,10 +10,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::Authority;
-use milena_harness::milena;
+use milena_harness::background::Background;
+use milena_harness::command::milena_at;
 use milena_harness::process::Process;
-use milena_harness::process::broker::until;
-use milena_harness::process::cluster::free_ports;
+use milena_harness::process::broker::{in_parallel, until};
+use milena_harness::process::cluster::{free_ports, voters_setting};
 
 const NODES: usize = 3;
 const USERS: &str = "listener.name.sasl_ssl.plain.sasl.jaas.config=\
@@ -59,10 +60,8 @@ impl ChangingCluster {
         cluster.certify(authority);
         cluster.trust(&[authority]);
         let settings: Vec<_> = (0..NODES).map(|at| cluster.settings(at, stage)).collect();
-        std::thread::scope(|scope| {
-            for ((directory, process), settings) in cluster.nodes.iter_mut().zip(settings) {
-                scope.spawn(move || *process = Some(launch(directory.path(), &settings)));
-            }
+        in_parallel(cluster.nodes.iter_mut().zip(settings), |((directory, process), settings)| {
+            *process = Some(launch(directory.path(), &settings));
         });
         cluster
     }
@@ -89,7 +88,6 @@ impl ChangingCluster {
         if stage != Stage::Plain {
             listeners.push(format!("SASL_SSL://127.0.0.1:{}", self.encrypted[at]));
         }
-        let voters = self.quorum.iter().zip(1..).map(|(port, id)| format!("{id}@127.0.0.1:{port}"));
         let mut settings = vec![
             format!("node.id={}", at + 1),
             format!("listeners={}", listeners.join(",")),
@@ -97,7 +95,7 @@ impl ChangingCluster {
              CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL"
                 .to_owned(),
             "controller.listener.names=CONTROLLER".to_owned(),
-            format!("controller.quorum.voters={}", voters.collect::<Vec<_>>().join(",")),
+            voters_setting(self.quorum.iter().map(|port| format!("127.0.0.1:{port}"))),
             "min.insync.replicas=2".to_owned(),
         ];
         if stage != Stage::Plain {
@@ -131,8 +129,7 @@ impl ChangingCluster {
     fn milena(&self, line: &str, listener: &str) -> Command {
         let ports = if listener == "plain" { &self.plain } else { &self.encrypted };
         let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).args(["--bootstrap", &addresses.join(",")]);
+        let mut command = milena_at(&addresses.join(","), line);
         command.arg("--command-config").arg(self.files.path().join(listener));
         command
     }
@@ -146,8 +143,7 @@ fn launch(directory: &Path, settings: &[String]) -> Process {
 /// A producer and a consumer of the topic that has the name of their listener.
 struct Traffic {
     producer: Child,
-    consumer: Child,
-    read: std::path::PathBuf,
+    consumer: Background,
     end: Sender<()>,
     writer: JoinHandle<usize>,
 }
@@ -156,9 +152,8 @@ impl Traffic {
     fn start(cluster: &ChangingCluster, listener: &str) -> Self {
         let create = format!("topic create {listener} --partitions 1 --replicas 3");
         assert!(cluster.milena(&create, listener).status().unwrap().success());
-        let read = cluster.files.path().join(format!("{listener}.read"));
-        let mut consumer = cluster.milena(&format!("topic consume {listener}"), listener);
-        let consumer = consumer.stdout(File::create(&read).unwrap()).spawn().unwrap();
+        let consumer =
+            Background::spawn(&mut cluster.milena(&format!("topic consume {listener}"), listener));
         let mut producer = cluster.milena(&format!("topic produce {listener}"), listener);
         let mut producer = producer.stdin(Stdio::piped()).spawn().unwrap();
         let mut input = producer.stdin.take().unwrap();
@@ -171,7 +166,7 @@ impl Traffic {
             }
             count
         });
-        Self { producer, consumer, read, end, writer }
+        Self { producer, consumer, end, writer }
     }
 
     /// Stops both, and checks that neither failed and that every record was read once, in order.
@@ -179,12 +174,9 @@ impl Traffic {
         self.end.send(()).unwrap();
         let count = self.writer.join().unwrap();
         assert!(self.producer.wait().unwrap().success());
-        let read = || fs::read_to_string(&self.read).unwrap();
-        until("all records are read", || read().matches('\n').count() >= count);
-        assert_eq!(self.consumer.try_wait().unwrap(), None, "the consumer goes on");
-        self.consumer.kill().unwrap();
-        self.consumer.wait().unwrap();
-        assert!(read().lines().eq((0..count).map(|number| number.to_string())));
+        until("all records are read", || self.consumer.stdout().matches('\n').count() >= count);
+        assert_eq!(self.consumer.ended(), None, "the consumer goes on");
+        assert!(self.consumer.stdout().lines().eq((0..count).map(|number| number.to_string())));
     }
 }
 

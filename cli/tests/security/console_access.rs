@@ -7,9 +7,10 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::rest_client::{Reply, Rest};
+use milena_harness::settings::AUTHORIZER;
 
 const SETTINGS: [&str; 4] = [
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    AUTHORIZER,
     "super.users=User:ANONYMOUS;User:admin",
     "http.authentication=required",
     "listener.name.http.plain.sasl.jaas.config=\

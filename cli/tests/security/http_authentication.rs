@@ -9,22 +9,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::authority::Authority;
 use milena_auth::rustls::ClientConfig;
-use milena_auth::sasl::scram::ScramMechanism;
 use milena_auth::tls::{CertificateStore, ClientTls, Identity, client_config};
+use milena_harness::command::CommandLine;
 use milena_harness::milena;
 use milena_harness::process::broker::{POLL_PAUSE, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::{Reply, Rest, call_as};
-use milena_protocol::api::alter_client_quotas::{
-    AlterClientQuotasEntity, AlterClientQuotasEntry, AlterClientQuotasOp, AlterClientQuotasRequest,
-};
-use milena_protocol::api::alter_user_scram_credentials::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsUpsertion,
-};
+use milena_harness::settings::{AUTHORIZER, HTTP, SASL_LISTENERS};
 use serde_json::json;
 
-const AUTHORIZER: &str =
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const SUPER_USERS: &str = "super.users=User:ANONYMOUS;User:admin";
 const REQUIRED: &str = "http.authentication=required";
 const USERS: &str = "listener.name.http.plain.sasl.jaas.config=\
@@ -48,10 +41,8 @@ impl Certificates {
     }
 
     fn key_store(&self) -> String {
-        let now = SystemTime::now();
-        self.authority
-            .certify_node(&["localhost".to_owned()], now, Duration::from_secs(600))
-            .unwrap()
+        let (now, lifetime) = (SystemTime::now(), Duration::from_secs(600));
+        self.authority.certify_node(&["localhost".to_owned()], now, lifetime).unwrap()
     }
 
     /// Gives the broker a new certificate.
@@ -171,14 +162,8 @@ fn a_wrong_password_is_rejected_although_authentication_is_optional() {
 #[test]
 fn metrics_include_only_the_topics_that_the_user_may_describe() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, REQUIRED, USERS]);
-    for line in [
-        "topic create public-orders hidden-orders",
-        "acl add alice describe --cluster --topic public-orders",
-    ] {
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).args(["-b", &rest.process.address]);
-        assert!(command.output().unwrap().status.success(), "{line}");
-    }
+    rest.process.run("topic create public-orders hidden-orders");
+    rest.process.run("acl add alice describe --cluster --topic public-orders");
     log_in(&mut rest, "admin", "canary1");
     until("the hidden topic's series", || get(&rest, "/metrics").body.contains("hidden-orders"));
     log_in(&mut rest, "alice", "canary2");
@@ -186,7 +171,6 @@ fn metrics_include_only_the_topics_that_the_user_may_describe() {
     assert!(!get(&rest, "/metrics").body.contains("hidden-orders"));
 }
 
-/// The console shows and changes only what its user is permitted to.
 #[test]
 fn the_console_checks_permissions() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, REQUIRED, USERS]);
@@ -209,16 +193,8 @@ fn the_console_checks_permissions() {
         assert!([403, 404].contains(&rejected.status), "{path}: {rejected:?}");
     }
     assert!(!get(&rest, "/console/topics").body.contains("topics/orders"));
-    let form = "name=orders";
-    let request = format!(
-        "POST /console/topics/orders/delete HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{}\
-         Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n\
-         Content-Length: {}\r\n\r\n{form}",
-        rest.address,
-        rest.login,
-        form.len()
-    );
-    assert!([403, 404].contains(&rest.raw(request.as_bytes()).status));
+    let deleted = rest.submit("/console/topics/orders/delete", "name=orders");
+    assert!([403, 404].contains(&deleted.status));
     log_in(&mut rest, "admin", "canary1");
     assert_eq!(rest.get(&rest.at("/topics/orders")).0, 200);
 }
@@ -238,12 +214,7 @@ fn a_new_certificate_is_used_without_a_restart() {
         let host = "localhost".try_into().unwrap();
         let session = milena_auth::rustls::ClientConnection::new(tls.clone(), host).unwrap();
         let mut stream = milena_auth::rustls::StreamOwned::new(session, rest.connect());
-        while stream.conn.is_handshaking() {
-            if stream.conn.complete_io(&mut stream.sock).is_err() {
-                return false;
-            }
-        }
-        true
+        stream.conn.complete_io(&mut stream.sock).is_ok() && !stream.conn.is_handshaking()
     });
 }
 
@@ -295,10 +266,8 @@ fn every_route_checks_the_permissions_of_the_user() {
     ] {
         let rejected = rest.call(method, &rest.at(path), body).json();
         let message = format!("User:alice lacks the permission {right}");
-        assert_eq!(
-            (&rejected["error_code"], &rejected["message"]),
-            (&json!(40301), &json!(message))
-        );
+        assert_eq!(rejected["error_code"], 40301, "{method} {path}");
+        assert_eq!(rejected["message"], message);
     }
 }
 
@@ -345,8 +314,7 @@ fn history_omits_what_the_protocol_would_deny() {
 /// Nodes may do everything, so a user must not be able to bypass a denial through another node.
 #[test]
 fn permissions_hold_for_what_other_nodes_do() {
-    let http = "http.listeners=http://127.0.0.1:0";
-    let cluster = Cluster::start(3, &[http, AUTHORIZER, SUPER_USERS, USERS]);
+    let cluster = Cluster::start(3, &[HTTP, AUTHORIZER, SUPER_USERS, USERS]);
     let (admin, alice) = (login("admin", "canary1"), login("alice", "canary2"));
     let first = cluster.up().next().unwrap();
     let clusters = call_as(&admin, first, "GET", "/v3/clusters", "").json();
@@ -381,8 +349,6 @@ fn permissions_hold_for_what_other_nodes_do() {
     }
 }
 
-/// A supervisor can probe the node without a password, but unauthenticated clients learn nothing
-/// else.
 #[test]
 fn unauthenticated_clients_learn_only_whether_the_node_is_ready() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, USERS]);
@@ -398,37 +364,19 @@ fn unauthenticated_clients_learn_only_whether_the_node_is_ready() {
     assert_eq!(rest.get("/readyz").0, 401);
 }
 
-/// A password stops working once it is changed.
 #[test]
 fn users_of_scram_log_in_with_their_current_password() {
     let mut rest = launch(&[REQUIRED]);
-    let mut admin = rest.process.connect();
-    let mut set_password = |password: &str| {
-        let mechanism = ScramMechanism::Sha512;
-        let credential = AlterUserScramCredentialsUpsertion {
-            name: "carol".into(),
-            mechanism: mechanism.id(),
-            iterations: 4096,
-            salt: b"salt".to_vec().into(),
-            salted_password: mechanism.salted_password(password, b"salt", 4096).into(),
-        };
-        let request = AlterUserScramCredentialsRequest {
-            upsertions: vec![credential],
-            ..AlterUserScramCredentialsRequest::default()
-        };
-        assert!(admin.ask(&request, 0).results[0].error_code.is_none());
-    };
-    set_password("first");
+    rest.process.run_with_input("user add carol --mechanism sha-512 --password-file -", "first");
     log_in(&mut rest, "carol", "first");
     until("the user is known", || rest.get("/v3/clusters").0 == 200);
     assert_eq!(rest.get("/v3/clusters").0, 200);
-    set_password("second");
+    rest.process.run_with_input("user password carol --password-file -", "second");
     until("the old password is refused", || rest.get("/v3/clusters").0 == 401);
     log_in(&mut rest, "carol", "second");
     assert_eq!(rest.get("/v3/clusters").0, 200);
 }
 
-/// A client with an identity provider's token needs no password for HTTP.
 #[test]
 fn a_token_logs_its_owner_in() {
     const JOSE4J: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
@@ -437,7 +385,7 @@ fn a_token_logs_its_owner_in() {
     fs::write(file.path(), keys).unwrap();
     let keys = format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", file.path().display());
     let mut rest = launch(&[
-        "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+        SASL_LISTENERS,
         "sasl.enabled.mechanisms=OAUTHBEARER",
         &keys,
         "sasl.oauthbearer.expected.issuer=https://id.example",
@@ -458,22 +406,13 @@ fn a_token_logs_its_owner_in() {
     assert_eq!(get(&rest, "/metrics").status, 401);
 }
 
-/// A user cannot escape its quota by producing over HTTP.
 #[test]
 fn records_count_towards_the_quota_of_the_user() {
     let mut rest = launch(&[REQUIRED, USERS]);
     log_in(&mut rest, "alice", "canary2");
     rest.find_cluster();
     rest.create("t", 1);
-    let alice =
-        AlterClientQuotasEntity { entity_type: "user".into(), entity_name: Some("alice".into()) };
-    let limit =
-        AlterClientQuotasOp { key: "producer_byte_rate".into(), value: 1000.0, remove: false };
-    let request = AlterClientQuotasRequest {
-        entries: vec![AlterClientQuotasEntry { entity: vec![alice], ops: vec![limit] }],
-        validate_only: false,
-    };
-    assert!(rest.process.connect().ask(&request, 1).entries[0].error_code.is_none());
+    rest.process.run("quota set producer_byte_rate=1000 --user alice");
     // Ten seconds of the quota are free, so the next record waits two more seconds.
     let record = json!({ "value": { "type": "STRING", "data": "x".repeat(12_000) } }).to_string();
     let write = |rest: &Rest| {
@@ -496,9 +435,7 @@ fn passwords_are_in_no_log_and_no_response() {
     let mut command = Command::new(milena());
     command.stderr(File::create(&log).unwrap());
     let mut rest = Rest::launch(command, &[REQUIRED, USERS]);
-    let server = &rest.process.address;
-    let loud = ["cluster", "loggers", "set", "root=trace", "--bootstrap", server];
-    assert!(Command::new(milena()).args(loud).status().unwrap().success());
+    rest.process.run("cluster loggers set root=trace");
     let mut responses = String::new();
     let tokens = ["Basic canary3", "Bearer canary4", "canary5", "Basic a2V5OmNhbmFyeTY="];
     for header in tokens {
@@ -513,9 +450,7 @@ fn passwords_are_in_no_log_and_no_response() {
     let said = fs::read_to_string(&log).unwrap();
     assert!(said.contains("rejected a client connection"), "{said}");
     for secret in ["canary", "a2V5OmNhbmFyeTY", &BASE64.encode("alice:canary2")] {
-        assert!(
-            !said.contains(secret) && !responses.contains(secret),
-            "{secret}\n{said}\n{responses}"
-        );
+        assert!(!said.contains(secret), "{secret}: {said}");
+        assert!(!responses.contains(secret), "{secret}: {responses}");
     }
 }

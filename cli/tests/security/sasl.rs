@@ -4,22 +4,17 @@ use std::time::{Duration, Instant};
 
 use milena_harness::process::broker::Broker;
 use milena_harness::process::{Connection, moment};
+use milena_harness::settings::{PLAIN_USERS, SASL_LISTENERS};
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use milena_protocol::error_code::ErrorCode;
 
-const USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
-                     org.apache.kafka.common.security.plain.PlainLoginModule required \
-                     user_alice=\"pw\" user_bob=\"pw\";";
-
 /// Starts a broker with users alice and bob, whose password is `pw`.
 fn broker(settings: &[&str]) -> Broker {
-    let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0";
-    let mut all = vec![listeners, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", USERS];
-    all.extend(settings);
-    Broker::start(&all)
+    let sasl = [SASL_LISTENERS, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", PLAIN_USERS];
+    Broker::start(&[&sasl, settings].concat())
 }
 
 fn choose(connection: &mut Connection, mechanism: &str) -> SaslHandshakeResponse {
@@ -128,16 +123,12 @@ fn a_login_that_ends_is_renewed_for_the_same_user() {
     assert_eq!(rejected.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
     let rejected_at = Instant::now();
     assert_eq!(changed.frame(), None);
-    assert!(
-        rejected_at.elapsed() >= Duration::from_millis(400),
-        "there is time to read the answer"
-    );
+    assert!(rejected_at.elapsed() >= Duration::from_millis(400), "no time to read the response");
     moment(Duration::from_millis(1000));
     assert!(is_served(&mut renewed));
     assert!(!is_served(&mut left));
 }
 
-/// A client configured for SASL gets an error, not a disconnect, on a listener that needs none.
 #[test]
 fn a_login_where_none_is_needed_is_rejected() {
     let broker = broker(&[]);

@@ -3,51 +3,42 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use milena_harness::command::{failed, milena_at};
-use milena_harness::milena;
-use milena_harness::process::broker::until;
+use milena_harness::command::{CommandLine, assert_contains, failed, feed, milena_at, succeeded};
+use milena_harness::process::broker::{in_parallel, until};
+use milena_harness::process::secure_node::SecureNode;
 
-use crate::nodes::secure_nodes::{SecureNode, stdout};
+fn produce(node: &SecureNode, properties: &str, topic: &str, text: &str) {
+    let mut command = node.command_as(properties, &format!("topic produce {topic}"));
+    succeeded(feed(&mut command, text.as_bytes()));
+}
 
-fn produce(properties: &Path, topic: &str, text: &str) {
-    let mut child = Command::new(milena())
-        .args(["topic", "produce", topic, "--command-config"])
-        .arg(properties)
-        .stdin(Stdio::piped())
-        .spawn()
-        .unwrap();
-    child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
-    assert!(child.wait().unwrap().success());
+/// Returns the error of a new node whose start must fail before it has created a CA.
+fn rejected(arguments: &[&str]) -> String {
+    let node = SecureNode::default();
+    let error = failed(node.serve(arguments).arg("--log-level=error").output().unwrap());
+    assert!(!node.file("authority.key").exists());
+    error
 }
 
 /// A first node leaves nothing open, admits its administrator, and stays the same cluster after a
 /// restart.
 #[test]
 fn a_secure_node_serves_only_those_who_log_in() {
-    let mut node = SecureNode::new();
-    node.start(&["--secure"]);
+    let mut node = SecureNode::founder(&[]);
     assert!(node.log().contains("SASL_SSL://"), "{}", node.log());
-    let admin = node.file("admin.properties");
-    for name in ["admin.properties", "local.properties", "authority.key", "node.pem"] {
-        let mode = std::fs::metadata(node.file(name)).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600, "{name}");
-    }
-    produce(&admin, "greetings", "hello\n");
+    produce(&node, "admin.properties", "greetings", "hello\n");
     let read = "topic consume greetings -e";
-    assert_eq!(stdout(&node.output("admin.properties", read)), "hello\n");
+    assert_eq!(succeeded(node.output_as("admin.properties", read)), "hello\n");
 
     let server = format!("127.0.0.1:{}", node.client_port);
     failed(milena_at(&server, "topic list --timeout 2").output().unwrap());
-    let text = std::fs::read_to_string(&admin).unwrap();
+    let text = node.read("admin.properties");
     let wrong = node.file("wrong.properties");
     std::fs::write(&wrong, text.replace("password=\"", "password=\"x")).unwrap();
-    let rejected = failed(node.output("wrong.properties", "topic list"));
-    assert!(rejected.contains("credentials"), "{rejected}");
+    assert_contains(&failed(node.output_as("wrong.properties", "topic list")), &["credentials"]);
     for port in [node.client_port, node.node_port] {
         let mut plain = TcpStream::connect(("127.0.0.1", port)).unwrap();
         plain.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -64,118 +55,91 @@ fn a_secure_node_serves_only_those_who_log_in() {
         String::from_utf8(command.output().unwrap().stdout).unwrap()
     };
     let password = text.split("password=\"").nth(1).and_then(|rest| rest.split('"').next());
-    let clusters = clusters_for(&format!("admin:{}", password.unwrap()));
-    assert!(clusters.contains("KafkaClusterList"), "{clusters}");
+    assert_contains(&clusters_for(&format!("admin:{}", password.unwrap())), &["KafkaClusterList"]);
     assert!(clusters_for("admin:x").contains("401"));
 
-    let file = node.file("app.properties");
-    let add = format!("user add app --client-config={}", file.display());
-    stdout(&node.output("local.properties", &add));
+    node.add_user("app");
     let create = "topic create orders";
-    assert!(failed(node.output("app.properties", create)).contains("authorization"));
+    assert!(failed(node.output_as("app.properties", create)).contains("authorization"));
     let allow = "acl add app --producer --topic orders";
-    stdout(&node.output("admin.properties", allow));
-    produce(&file, "orders", "one\n");
+    succeeded(node.output_as("admin.properties", allow));
+    produce(&node, "app.properties", "orders", "one\n");
 
     node.kill();
     // The files suffice, so forgetting the flag does not make the node insecure.
     node.start(&[]);
     for file in ["admin.properties", "local.properties"] {
-        assert_eq!(stdout(&node.output(file, read)), "hello\n");
+        assert_eq!(succeeded(node.output_as(file, read)), "hello\n");
     }
 }
 
 /// Machines need no hand-made certificates, and a token admits only one.
 #[test]
 fn machines_join_with_tokens() {
-    let mut nodes = [SecureNode::new(), SecureNode::new(), SecureNode::new()];
+    let mut nodes = [SecureNode::default(), SecureNode::default(), SecureNode::default()];
     nodes[0].start(&["--secure"]);
     let tokens = [nodes[0].token(), nodes[0].token()];
     for (node, token) in nodes.iter_mut().skip(1).zip(&tokens) {
         node.start(&["--join", token]);
     }
-    let health = "cluster health --brokers 3 --voters 3";
-    until("three nodes", || nodes[2].output("local.properties", health).status.success());
-    let create = "topic create kept --replicas 3";
-    stdout(&nodes[1].output("local.properties", create));
-    produce(&nodes[0].file("admin.properties"), "kept", "one\n");
+    nodes[2].await_healthy(3, 3);
+    nodes[1].run("topic create kept --replicas 3");
+    produce(&nodes[0], "admin.properties", "kept", "one\n");
 
     // A client's file works even when the node that wrote it is down.
-    let app = nodes[0].file("app.properties");
-    let add = format!("user add app --client-config={}", app.display());
-    stdout(&nodes[0].output("local.properties", &add));
-    let app = std::fs::read_to_string(app).unwrap();
+    nodes[0].add_user("app");
+    let app = nodes[0].read("app.properties");
     let brokers = nodes.each_ref().map(|node| format!("127.0.0.1:{}", node.client_port));
     let named = app.lines().find_map(|line| line.strip_prefix("bootstrap.servers=")).unwrap();
     assert!(brokers.iter().all(|broker| named.contains(broker)), "{named}");
 
-    let rejection = |token: &str| {
-        let late = SecureNode::new();
-        let output = late.serve(&["--log-level=error", "--join", token]).output().unwrap();
-        assert!(!late.file("authority.key").exists());
-        failed(output)
-    };
-    let text = rejection(&tokens[0]);
-    assert!(text.contains("already been used") && text.contains("milena cluster token"), "{text}");
-    let text = rejection(stdout(&nodes[0].try_token(&["--valid-for", "0s"])).trim());
+    let rejection = |token: &str| rejected(&["--join", token]);
+    assert_contains(&rejection(&tokens[0]), &["already been used", "milena cluster token"]);
+    let text = rejection(succeeded(nodes[0].try_token(&["--valid-for", "0s"])).trim());
     assert!(text.contains("expired") && text.contains("milena cluster token"), "{text}");
-    let text = rejection(&tokens[0][..60]);
-    assert!(text.contains("truncated"), "{text}");
-    let mut foreign = SecureNode::new();
-    foreign.start(&["--secure"]);
+    assert_contains(&rejection(&tokens[0][..60]), &["truncated"]);
+    let foreign = SecureNode::founder(&[]);
     let there = nodes[0].node_address();
-    let text = rejection(stdout(&foreign.try_token(&["--address", &there])).trim());
+    let text = rejection(succeeded(foreign.try_token(&["--address", &there])).trim());
     assert!(text.contains("does not have the CA"), "{text}");
 
     nodes.iter_mut().for_each(SecureNode::kill);
-    std::thread::scope(|scope| {
-        for node in &mut nodes {
-            scope.spawn(|| node.start(&[]));
-        }
-    });
-    until("three nodes again", || nodes[1].output("local.properties", health).status.success());
+    in_parallel(&mut nodes, |node| node.start(&[]));
+    nodes[1].await_healthy(3, 3);
     let read = "topic consume kept -e";
-    assert_eq!(stdout(&nodes[0].output("admin.properties", read)), "one\n");
+    assert_eq!(succeeded(nodes[0].output_as("admin.properties", read)), "one\n");
 }
 
 /// Otherwise, a node would eventually be cut off from its clients and from the other nodes.
 #[test]
 fn certificates_are_renewed_while_a_node_runs() {
     const LIFETIME: Duration = Duration::from_secs(4);
-    let mut node = SecureNode::new();
     let lifetime = format!("milena.certificate.lifetime.ms={}", LIFETIME.as_millis());
-    node.start(&["--secure", "--set", &lifetime]);
+    let node = SecureNode::founder(&["--set", &lifetime]);
     let first = std::fs::read(node.file("node.pem")).unwrap();
     let began = Instant::now();
     until("the first certificate ends", || began.elapsed() > LIFETIME);
     assert_ne!(std::fs::read(node.file("node.pem")).unwrap(), first);
-    stdout(&node.output("admin.properties", "topic list"));
+    succeeded(node.output_as("admin.properties", "topic list"));
 }
 
 /// A node without a token must not form its own cluster instead of joining.
 #[test]
 fn a_secure_cluster_is_joined_with_a_token() {
-    let node = SecureNode::new();
-    let output =
-        node.serve(&["--log-level=error", "--secure", "--join", "127.0.0.1:1"]).output().unwrap();
-    let text = failed(output);
+    let text = rejected(&["--secure", "--join", "127.0.0.1:1"]);
     assert!(text.contains("milena cluster token"), "{text}");
-    assert!(!node.file("authority.key").exists());
 }
 
 /// A setting that opens a listener must neither be ignored nor override `--secure`.
 #[test]
 fn settings_that_contradict_are_rejected() {
-    let node = SecureNode::new();
     for (setting, says) in [
         ("listener.name.nodes.ssl.truststore.location=/x.pem", "nodes.ssl.truststore.location"),
         ("listeners=PLAINTEXT://127.0.0.1:0", "no listener PLAINTEXT"),
         ("http.allow.unauthenticated=true", "http.allow.unauthenticated"),
     ] {
-        let output =
-            node.serve(&["--log-level=error", "--secure", "--set", setting]).output().unwrap();
-        let text = failed(output);
+        let text = rejected(&["--secure", "--set", setting]);
         assert!(text.contains(says), "{text}");
-        assert!(text.contains("--secure") && !node.file("authority.key").exists(), "{text}");
+        assert!(text.contains("--secure"), "{text}");
     }
 }

@@ -1,32 +1,153 @@
 //! Runs the command line.
 
-use std::process::{Command, Output};
+use std::io::Write;
+use std::process::{Command, Output, Stdio};
 
+use serde_json::Value;
+
+use crate::background::Background;
 use crate::binary::milena;
 
-/// Builds `milena LINE` for the cluster at an address. The line is split at white space.
-pub fn milena_at(address: &str, line: &str) -> Command {
+/// Something that `milena` commands run against. A line is split at white space.
+pub trait CommandLine {
+    fn command(&self, line: &str) -> Command;
+
+    fn output(&self, line: &str) -> Output {
+        self.command(line).output().expect("the binary runs")
+    }
+
+    fn output_with_input(&self, line: &str, input: impl AsRef<[u8]>) -> Output {
+        feed(&mut self.command(line), input.as_ref())
+    }
+
+    fn spawn(&self, line: &str) -> Background {
+        Background::spawn(&mut self.command(line))
+    }
+
+    fn succeeds(&self, line: &str) -> bool {
+        self.output(line).status.success()
+    }
+
+    /// Runs a command that must succeed, and returns its standard output.
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        succeeded(self.output(line))
+    }
+
+    #[track_caller]
+    fn run_with_input(&self, line: &str, input: impl AsRef<[u8]>) -> String {
+        succeeded(self.output_with_input(line, input))
+    }
+
+    /// Runs a command with `--json`, which must succeed.
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.run(&format!("{line} --json"))).expect("JSON")
+    }
+
+    /// Runs a command that must fail, and returns its standard error.
+    #[track_caller]
+    fn error(&self, line: &str) -> String {
+        let output = self.output(line);
+        assert!(!output.status.success(), "{line} succeeded: {}", stdout(&output));
+        stderr(&output)
+    }
+
+    /// Asserts that a command succeeds with all these texts in its standard output.
+    #[track_caller]
+    fn assert_prints(&self, line: &str, texts: &[&str]) {
+        assert_contains(&self.run(line), texts);
+    }
+
+    /// Asserts that a command fails with all these texts in its standard error.
+    #[track_caller]
+    fn assert_fails(&self, line: &str, texts: &[&str]) {
+        assert_contains(&self.error(line), texts);
+    }
+}
+
+/// Builds `milena LINE`. The line is split at white space.
+pub fn milena_line(line: &str) -> Command {
     let mut command = Command::new(milena());
-    command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", address);
+    command.args(line.split_whitespace());
     command
+}
+
+/// Builds `milena LINE` for the cluster at an address.
+pub fn milena_at(address: &str, line: &str) -> Command {
+    let mut command = milena_line(line);
+    command.env("MILENA_BOOTSTRAP", address);
+    command
+}
+
+/// Builds the command of a node that joins the cluster at an address, for `Process::launch`.
+pub fn joining(address: &str) -> Command {
+    let mut command = Command::new(milena());
+    command.env("MILENA_JOIN", address);
+    command
+}
+
+/// Returns a `PATH` with which shell scripts find the binary under test.
+pub fn search_path() -> String {
+    let binaries = std::path::Path::new(milena()).parent().unwrap();
+    format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap())
+}
+
+/// Runs a command to completion with this standard input.
+pub fn feed(command: &mut Command, input: &[u8]) -> Output {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the binary runs");
+    let mut pipe = child.stdin.take().unwrap();
+    std::thread::scope(|scope| {
+        // A command that fails may exit before it has read everything.
+        scope.spawn(move || pipe.write_all(input).ok());
+        child.wait_with_output().expect("it ends")
+    })
+}
+
+pub fn stdout(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+pub fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 /// Returns the standard output of a command that must have succeeded.
 #[track_caller]
 pub fn succeeded(output: Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+    assert!(output.status.success(), "{}{}", stdout(&output), stderr(&output));
+    stdout(&output)
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+#[track_caller]
+pub fn stdout_of(command: &mut Command) -> String {
+    succeeded(command.output().expect("the binary runs"))
 }
 
 /// Returns the standard error of a command that must have failed.
 #[track_caller]
 pub fn failed(output: Output) -> String {
-    assert!(!output.status.success(), "succeeded: {}", String::from_utf8_lossy(&output.stdout));
-    String::from_utf8(output.stderr).unwrap()
+    assert!(!output.status.success(), "succeeded: {}", stdout(&output));
+    stderr(&output)
 }
 
 /// Returns whether a command has succeeded, and both its outputs.
 pub fn outcome(output: Output) -> (bool, String) {
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.success(), text)
+    (output.status.success(), stdout(&output) + &stderr(&output))
+}
+
+/// Asserts that a command has exited with this code and all these texts in its standard error.
+#[track_caller]
+pub fn assert_exit(output: &Output, code: i32, texts: &[&str]) {
+    assert_eq!(output.status.code(), Some(code), "{}", stderr(output));
+    assert_contains(&stderr(output), texts);
+}
+
+#[track_caller]
+pub fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "no {part:?} in: {text}");
+    }
 }

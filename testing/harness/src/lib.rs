@@ -2,12 +2,16 @@
 //!
 //! Every function panics on failure, with a message for the test's output.
 
+pub mod background;
 mod binary;
+pub mod client;
 pub mod command;
+pub mod files;
 pub mod group_client;
 mod poll;
 pub mod process;
 pub mod rest_client;
+pub mod settings;
 pub mod strict_topic;
 pub mod untested;
 pub mod zookeeper_client;

@@ -13,3 +13,22 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
         std::thread::sleep(POLL_PAUSE);
     }
 }
+
+/// Polls until there is a value. Panics with `what` on timeout.
+pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    let mut found = None;
+    until(what, || {
+        found = find();
+        found.is_some()
+    });
+    found.unwrap()
+}
+
+/// Runs the cases of a test at the same time, because each mostly waits.
+pub fn in_parallel<T: Send>(cases: impl IntoIterator<Item = T>, check: impl Fn(T) + Sync) {
+    std::thread::scope(|scope| {
+        for case in cases {
+            scope.spawn(|| check(case));
+        }
+    });
+}

@@ -1,11 +1,10 @@
 //! A cluster with a topic that can be made to reject batches for a while.
 
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::NodeId;
 
 use crate::process::Connection;
 use crate::process::broker::{TOPIC, alter, batch, create_replicated, now_ms, produce, until};
-use crate::process::cluster::{Cluster, FindBy, topic};
+use crate::process::cluster::{Cluster, FindBy};
 
 /// The topic whose batches are rejected for a while.
 pub const STRICT: &str = "strict";
@@ -27,10 +26,7 @@ pub fn cluster_with_one_live_replica() -> (Cluster, Connection) {
     }
     cluster.node(3).kill();
     for name in [STRICT, OTHER] {
-        until("one broker has the only copy", || {
-            let partitions = topic(&mut connection, name).partitions;
-            partitions.first().is_some_and(|partition| partition.isr_nodes == [NodeId(LEADER)])
-        });
+        cluster.until_in_sync(name, 1);
     }
     (cluster, connection)
 }

@@ -1,7 +1,8 @@
 //! The client when an address leads to another broker or cluster.
 
 use milena_client::ClientError;
-use milena_client::client::{Client, ClientOptions, Topics};
+use milena_client::client::Topics;
+use milena_harness::client::connect;
 use milena_protocol::ids::NodeId;
 
 use super::name::Name;
@@ -12,13 +13,9 @@ async fn a_connection_to_another_broker_is_dropped() {
     let (mut first, mut second) = (Node::new(), Node::new());
     let name = Name::of(second.port);
     first.start(&[]);
-    second.start(&[
-        format!("--join={}", first.address()),
-        format!("advertised.listeners=PLAINTEXT://{}", name.address),
-        "process.roles=broker".to_owned(),
-    ]);
+    second.join_as(&first, &name.address);
     first.until_success("cluster health --brokers 2");
-    let client = Client::connect(ClientOptions::new(&first.address())).await.unwrap();
+    let client = connect(&first.address()).await;
     name.resolve_to(first.port);
     let error = client.broker(NodeId(2)).await.unwrap_err();
     assert!(error.is_retriable() && error.to_string().contains("not broker 2"), "{error}");
@@ -32,7 +29,7 @@ async fn a_client_stays_with_its_cluster() {
     let name = Name::of(own.port);
     own.start(&[format!("advertised.listeners=PLAINTEXT://{}", name.address)]);
     foreign.start(&[]);
-    let connected = Client::connect(ClientOptions::new(&name.address)).await.unwrap();
+    let connected = connect(&name.address).await;
     let client = connected.apart();
     name.resolve_to(foreign.port);
     let refreshed = client.refresh(Topics::None, false).await;

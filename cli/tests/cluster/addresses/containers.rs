@@ -1,17 +1,17 @@
 //! What orchestrators and Testcontainers expect of a node.
 
 use milena_harness::process::broker::until;
+use milena_harness::process::cluster::voters_setting;
 
 use super::name::Name;
-use super::node::{Node, start_all, voters_setting};
+use super::node::{Node, start_all};
 
 /// Starts a new node that waits for two others, which never start.
 fn waiting_node() -> (Node, [Node; 2]) {
     let (mut node, absent) = (Node::new(), [Node::new(), Node::new()]);
     let servers = [&node, &absent[0], &absent[1]].map(Node::second_address).join(",");
-    let mut words = node.with_controller_listener(1);
-    words.push(format!("controller.quorum.bootstrap.servers={servers}"));
-    node.spawn(&words);
+    let servers = format!("controller.quorum.bootstrap.servers={servers}");
+    node.launch(&node.with_controller_listener(1, &[&servers]));
     (node, absent)
 }
 
@@ -28,8 +28,7 @@ fn a_listed_node_whose_own_name_resolves_late_becomes_a_voter() {
     let name = Name::of(0);
     let servers = [early[0].second_address(), early[1].second_address(), name.address.clone()];
     let servers = format!("controller.quorum.bootstrap.servers={}", servers.join(","));
-    let words =
-        |id, node: &Node| [node.with_controller_listener(id), vec![servers.clone()]].concat();
+    let words = |id, node: &Node| node.with_controller_listener(id, &[&servers]);
     start_all(&mut early, words);
     let mut settings = words(3, &late);
     settings.push(format!("advertised.listeners=CONTROLLER://{}", name.address));
@@ -44,7 +43,7 @@ fn a_node_that_waits_for_a_majority_handles_signals() {
     for signal in ["TERM", "INT"] {
         let (mut node, _absent) = waiting_node();
         until("the node waits", || node.data().join("formation").exists());
-        assert_eq!(node.end_by(signal).code(), Some(0), "{signal}");
+        assert_eq!(node.end_by(signal), Some(0), "{signal}");
     }
 }
 
@@ -52,7 +51,7 @@ fn a_node_that_waits_for_a_majority_handles_signals() {
 fn standard_output_has_kafkas_start_line() {
     let mut node = Node::new();
     node.start(&[]);
-    until("the line", || node.output().contains("Kafka Server started"));
+    until("the line", || node.stdout().contains("Kafka Server started"));
 }
 
 #[test]
@@ -61,11 +60,7 @@ fn a_broker_is_ready_only_once_a_peer_reaches_it() {
     first.start(&[]);
     // As `localhost` does in a container, its name leads each peer to the peer itself.
     let name = Name::of(first.port);
-    second.start(&[
-        format!("--join={}", first.address()),
-        format!("advertised.listeners=PLAINTEXT://{}", name.address),
-        "process.roles=broker".to_owned(),
-    ]);
+    second.join_as(&first, &name.address);
     assert!(second.get("/readyz").contains("no other broker can reach this one"));
     first.until_status("/readyz", 200);
     name.resolve_to(second.port);
@@ -76,8 +71,7 @@ fn a_broker_is_ready_only_once_a_peer_reaches_it() {
 fn a_node_that_is_cut_off_from_the_quorum_is_not_ready() {
     let mut nodes = [Node::new(), Node::new()];
     let voters = voters_setting(nodes.iter().map(Node::second_address));
-    let words =
-        |id, node: &Node| [node.with_controller_listener(id), vec![voters.clone()]].concat();
+    let words = |id, node: &Node| node.with_controller_listener(id, &[&voters]);
     start_all(&mut nodes, words);
     nodes[0].until_status("/readyz", 200);
     nodes[1].kill();

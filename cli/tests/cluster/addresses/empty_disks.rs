@@ -2,17 +2,19 @@
 
 use std::fs;
 
-use super::node::{Node, start_all, voters_setting};
+use milena_harness::command::CommandLine;
+use milena_harness::process::cluster::voters_setting;
+
+use super::node::{Node, start_all};
 
 /// Replaces the disk of a follower, and waits until the leader lists the new one as a voter.
 fn replace_disk(prepare: impl Fn(&Node)) {
     let mut nodes = [Node::new(), Node::new(), Node::new()];
     let voters = voters_setting(nodes.iter().map(Node::second_address));
-    let words =
-        |id, node: &Node| [node.with_controller_listener(id), vec![voters.clone()]].concat();
+    let words = |id, node: &Node| node.with_controller_listener(id, &[&voters]);
     start_all(&mut nodes, words);
     prepare(&nodes[0]);
-    let table = String::from_utf8(nodes[0].run("cluster voters").stdout).unwrap();
+    let table = nodes[0].run("cluster voters");
     let follower = table.lines().find(|row| row.contains(" voter ")).unwrap();
     let id: usize = follower.split_whitespace().next().unwrap().parse().unwrap();
 

@@ -1,8 +1,6 @@
 //! All voters restart at new addresses.
 
-use std::process::Command;
-
-use milena_harness::milena;
+use milena_harness::command::{milena_line, stdout_of};
 
 use super::node::{Node, start_all};
 
@@ -44,12 +42,8 @@ fn a_majority_meets_at_its_bootstrap_servers() {
     let mut nodes = [Node::new(), Node::new(), Node::new()];
     let words = |nodes: &[Node]| {
         let servers = nodes.iter().map(Node::second_address).collect::<Vec<_>>().join(",");
-        move |id: usize, node: &Node| {
-            let mut words = node.with_controller_listener(id);
-            words.push(format!("controller.quorum.bootstrap.servers={servers}"));
-            words.push(LONG_SESSIONS.to_owned());
-            words
-        }
+        let servers = format!("controller.quorum.bootstrap.servers={servers}");
+        move |id: usize, node: &Node| node.with_controller_listener(id, &[&servers, LONG_SESSIONS])
     };
     let listed = words(&nodes);
     start_all(&mut nodes, listed);
@@ -75,9 +69,7 @@ fn secure_voters_meet_at_the_node_that_they_join() {
     let first = words(&nodes[0], "--secure".to_owned());
     nodes[0].start(&first);
     for index in 1..3 {
-        let mut command = Command::new(milena());
-        let token = command.args(["cluster", "token", "--log-dir"]).arg(nodes[0].data()).output();
-        let token = String::from_utf8(token.unwrap().stdout).unwrap();
+        let token = stdout_of(milena_line("cluster token --log-dir").arg(nodes[0].data()));
         let joining = words(&nodes[index], format!("--join={}", token.trim()));
         nodes[index].start(&joining);
     }

@@ -1,22 +1,22 @@
 //! A node that can restart on other ports and another disk, and whose start need not succeed.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus, Output};
+use std::process::Command;
 use std::time::Duration;
 
-use milena_client::connection::{Connection, ConnectionOptions};
-use milena_harness::milena;
-use milena_harness::process::broker::until;
+use milena_harness::background::Background;
+use milena_harness::command::{CommandLine, milena_line, stdout};
+use milena_harness::files::copy_directory;
+use milena_harness::process::broker::{until, until_some};
 use milena_harness::process::cluster::free_ports;
-use milena_harness::process::{NodeProcess, serve};
-use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
+use milena_harness::process::serve;
 
 pub struct Node {
     /// The first field, so that it is killed before its directory is removed.
-    child: Option<NodeProcess>,
+    child: Option<Background>,
     root: tempfile::TempDir,
     /// The port of the listener for clients.
     pub port: u16,
@@ -47,19 +47,24 @@ impl Node {
         self.root.path().join("data")
     }
 
-    /// Returns the settings of a node whose controller has its own listener.
-    pub fn with_controller_listener(&self, id: usize) -> Vec<String> {
+    /// Returns the settings of a node whose controller has its own listener, and `more`.
+    pub fn with_controller_listener(&self, id: usize, more: &[&str]) -> Vec<String> {
         let (clients, controllers) = (self.address(), self.second_address());
-        vec![
-            format!("node.id={id}"),
-            format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controllers}"),
-            "controller.listener.names=CONTROLLER".to_owned(),
-        ]
+        let listeners = format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controllers}");
+        let own = [&format!("node.id={id}"), &listeners, "controller.listener.names=CONTROLLER"];
+        own.iter().chain(more).map(|word| (*word).to_owned()).collect()
+    }
+
+    /// Starts a broker that joins `first`, and advertises this address.
+    pub fn join_as(&mut self, first: &Self, address: &str) {
+        let advertised = format!("advertised.listeners=PLAINTEXT://{address}");
+        let role = "process.roles=broker".to_owned();
+        self.start(&[format!("--join={}", first.address()), advertised, role]);
     }
 
     /// Starts the node without waiting. Words that start with `--` are options, the others
     /// settings.
-    pub fn spawn(&mut self, words: &[String]) {
+    pub fn launch(&mut self, words: &[String]) {
         let defaults = [
             format!("listeners=PLAINTEXT://{}", self.address()),
             format!("http.listeners=http://127.0.0.1:{}", self.http_port),
@@ -72,34 +77,32 @@ impl Node {
             }
             command.arg(word);
         }
-        let output = File::create(self.root.path().join("output")).unwrap();
-        self.child = Some(NodeProcess::spawn_with_output(&mut command, output).unwrap());
+        self.child = Some(Background::spawn(&mut command));
     }
 
     /// Starts the node and waits until it serves clients.
     pub fn start(&mut self, words: &[String]) {
-        self.spawn(words);
+        self.launch(words);
         self.until_serving();
     }
 
-    pub fn output(&self) -> String {
-        fs::read_to_string(self.root.path().join("output")).unwrap()
+    pub fn stdout(&self) -> String {
+        self.child.as_ref().unwrap().stdout()
     }
 
-    pub fn until_serving(&self) {
-        until("the node serves", || self.output().contains("  started  "));
+    pub fn until_serving(&mut self) {
+        self.child.as_mut().unwrap().until_started();
     }
 
     pub fn kill(&mut self) {
         self.child = None;
     }
 
-    /// Sends the node a signal and waits until it exits.
-    pub fn end_by(&mut self, signal: &str) -> ExitStatus {
+    /// Sends the node a signal, and returns its exit code.
+    pub fn end_by(&mut self, signal: &str) -> Option<i32> {
         let mut child = self.child.take().unwrap();
-        child.signal(signal).unwrap();
-        until("the node ends", || child.exit_status().unwrap().is_some());
-        child.exit_status().unwrap().unwrap()
+        child.signal(signal);
+        child.exit_code()
     }
 
     /// Kills the node and gives it what a new container has: different ports, and its files in a
@@ -113,8 +116,7 @@ impl Node {
         let before = self.root.path().join("before");
         fs::rename(self.data(), &before).unwrap();
         let _ = fs::remove_file(before.join("debug.sock"));
-        let copied = Command::new("cp").arg("-Rp").arg(&before).arg(self.data()).status();
-        assert!(copied.unwrap().success());
+        copy_directory(&before, &self.data());
         fs::remove_dir_all(before).unwrap();
     }
 
@@ -136,48 +138,16 @@ impl Node {
     }
 
     pub fn until_status(&self, path: &str, status: u16) -> String {
-        let (expected, mut response) = (format!("HTTP/1.1 {status}"), String::new());
-        until(&format!("{status} from {path}"), || {
-            response = self.get(path);
-            response.starts_with(&expected)
-        });
-        response
-    }
-
-    /// Runs a `milena` command against this node.
-    pub fn run(&self, line: &str) -> Output {
-        let mut command = Command::new(milena());
-        command.args(line.split(' '));
-        let local = self.data().join("local.properties");
-        if local.exists() {
-            command.arg("--command-config").arg(local);
-        } else {
-            command.args(["-b", &self.address()]);
-        }
-        command.output().unwrap()
+        let expected = format!("HTTP/1.1 {status}");
+        let what = format!("{status} from {path}");
+        until_some(&what, || Some(self.get(path)).filter(|it| it.starts_with(&expected)))
     }
 
     /// Repeats a command until it succeeds with an output that meets a condition.
     pub fn until_output(&self, line: &str, holds: impl Fn(&str) -> bool) {
         until(line, || {
-            let output = self.run(line);
-            output.status.success() && holds(&String::from_utf8_lossy(&output.stdout))
-        });
-    }
-
-    /// Sends CreateTopics directly to this node, and waits for the response.
-    pub fn create_topic(&self, name: &str) {
-        let topic = CreateTopicsTopic {
-            name: name.into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        let request =
-            CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
-        tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let connection = Connection::open(&self.address(), ConnectionOptions::default()).await;
-            connection.unwrap().ask(&request).await.unwrap();
+            let output = self.output(line);
+            output.status.success() && holds(&stdout(&output))
         });
     }
 
@@ -186,16 +156,22 @@ impl Node {
     }
 }
 
+impl CommandLine for Node {
+    fn command(&self, line: &str) -> Command {
+        let (mut command, local) = (milena_line(line), self.data().join("local.properties"));
+        if local.exists() {
+            command.arg("--command-config").arg(local);
+        } else {
+            command.args(["-b", &self.address()]);
+        }
+        command
+    }
+}
+
 /// Starts the nodes together, each with the words for its id, and waits until all serve.
 pub fn start_all(nodes: &mut [Node], words: impl Fn(usize, &Node) -> Vec<String>) {
     for (id, node) in (1..).zip(nodes.iter_mut()) {
-        node.spawn(&words(id, node));
+        node.launch(&words(id, node));
     }
-    nodes.iter().for_each(Node::until_serving);
-}
-
-/// Builds `controller.quorum.voters` from these addresses, with ids starting at 1.
-pub fn voters_setting(addresses: impl Iterator<Item = String>) -> String {
-    let voters: Vec<String> = (1..).zip(addresses).map(|(id, at)| format!("{id}@{at}")).collect();
-    format!("controller.quorum.voters={}", voters.join(","))
+    nodes.iter_mut().for_each(Node::until_serving);
 }

@@ -1,9 +1,12 @@
 //! Nodes restart on each other's addresses, and their names follow later.
 
-use milena_harness::process::broker::until;
+use milena_harness::command::CommandLine;
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{create, until};
+use milena_harness::process::cluster::voters_setting;
 
 use super::name::Name;
-use super::node::{Node, start_all, voters_setting};
+use super::node::{Node, start_all};
 
 #[test]
 fn configured_voters_meet_once_their_swapped_names_follow() {
@@ -20,10 +23,9 @@ fn swap_addresses(prepare: impl Fn(&Node)) {
     let brokers: Vec<Name> = nodes.iter().map(|node| Name::of(node.port)).collect();
     let controllers: Vec<Name> = nodes.iter().map(|node| Name::of(node.second_port)).collect();
     let words = |id: usize, node: &Node| {
-        let mut words = node.with_controller_listener(id);
-        words.push(voters_setting(controllers.iter().map(|name| name.address.clone())));
-        words.push(format!("advertised.listeners=PLAINTEXT://{}", brokers[id - 1].address));
-        words
+        let voters = voters_setting(controllers.iter().map(|name| name.address.clone()));
+        let advertised = format!("advertised.listeners=PLAINTEXT://{}", brokers[id - 1].address);
+        node.with_controller_listener(id, &[&voters, &advertised])
     };
     start_all(&mut nodes, words);
     prepare(&nodes[0]);
@@ -34,7 +36,7 @@ fn swap_addresses(prepare: impl Fn(&Node)) {
     for (index, node) in nodes.iter_mut().enumerate() {
         controllers[index].resolve_to(node.second_port);
         (node.port, node.second_port) = ports[(index + 1) % ports.len()];
-        node.spawn(&words(index + 1, node));
+        node.launch(&words(index + 1, node));
     }
     until("each name has led to the wrong node", || {
         controllers.iter().all(|name| name.responses() >= 2)
@@ -43,7 +45,7 @@ fn swap_addresses(prepare: impl Fn(&Node)) {
         brokers[index].resolve_to(node.port);
         controllers[index].resolve_to(node.second_port);
     }
-    nodes.iter().for_each(Node::until_serving);
+    nodes.iter_mut().for_each(Node::until_serving);
     nodes.iter().for_each(|node| node.until_success("cluster health --brokers 3 --voters 3"));
 }
 
@@ -51,23 +53,22 @@ fn swap_addresses(prepare: impl Fn(&Node)) {
 fn a_broker_forwards_nothing_to_the_controller_of_another_cluster() {
     let (mut controller, mut broker, mut foreign) = (Node::new(), Node::new(), Node::new());
     let name = Name::of(controller.second_port);
-    let voters = voters_setting([name.address.clone()].into_iter());
-    let with_voters =
-        |node: &Node, voters: String| [node.with_controller_listener(1), vec![voters]].concat();
-    controller.start(&with_voters(&controller, voters.clone()));
-    foreign.start(&with_voters(&foreign, voters_setting([foreign.second_address()].into_iter())));
+    let voters = voters_setting([name.address.clone()]);
+    controller.start(&controller.with_controller_listener(1, &[&voters]));
+    let foreign_voters = voters_setting([foreign.second_address()]);
+    foreign.start(&foreign.with_controller_listener(1, &[&foreign_voters]));
     let role = ["node.id=2", "process.roles=broker", "controller.listener.names=CONTROLLER"];
     broker.start(&[role.map(String::from).to_vec(), vec![voters]].concat());
 
     // The broker's open connections stay. It opens the one for forwarding with the first request.
     name.resolve_to(foreign.second_port);
     std::thread::scope(|scope| {
-        let created = scope.spawn(|| broker.create_topic("orders"));
+        let mut connection = Connection::open(&broker.address()).unwrap();
+        let created = scope.spawn(move || create(&mut connection, "orders", 1, &[]));
         until("the name has led to the other cluster", || name.responses() > 0);
         name.resolve_to(controller.second_port);
         created.join().unwrap();
     });
-    let topics = |node: &Node| String::from_utf8(node.run("topic list").stdout).unwrap();
-    assert!(!topics(&foreign).contains("orders"));
-    assert!(topics(&controller).contains("orders"));
+    assert!(!foreign.run("topic list").contains("orders"));
+    assert!(controller.run("topic list").contains("orders"));
 }

@@ -1,5 +1,7 @@
 //! The `console` blocks of these pages succeed and print what the page shows.
 
+use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
+
 use super::markdown::Page;
 use super::session::Session;
 
@@ -35,10 +37,7 @@ fn the_lock_and_znode_examples_work() {
 
 #[test]
 fn the_acl_and_quota_examples_work() {
-    let session = Session::single_node(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "super.users=User:ANONYMOUS",
-    ]);
+    let session = Session::single_node(&[AUTHORIZER, ANONYMOUS_ADMIN]);
     session.follow(&Page::read("docs/secure/security.md"));
 }
 

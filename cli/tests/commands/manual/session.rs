@@ -1,9 +1,9 @@
 //! Runs a page's commands against real nodes. The nodes listen on free ports, which replace the
 //! ports in the page.
 
-use std::path::Path;
 use std::process::{Command, Output};
 
+use milena_harness::command::{search_path, stderr, stdout};
 use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::cluster::free_ports;
@@ -88,12 +88,10 @@ impl Session {
     }
 
     fn run(&self, script: &str) -> Output {
-        let binaries = Path::new(milena()).parent().unwrap();
-        let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
         // Some examples loop until the cluster is healthy.
         Command::new("timeout")
             .args(["120", "sh", "-c", &self.translate(script)])
-            .env("PATH", path)
+            .env("PATH", search_path())
             .env("MILENA_BOOTSTRAP", &self.bootstrap)
             .env("MILENA_ZOOKEEPER", &self.zookeeper)
             .env("XDG_CONFIG_HOME", self.directory.path())
@@ -106,8 +104,7 @@ impl Session {
     /// Runs a shell script that must succeed, and returns its standard output.
     pub fn run_successfully(&self, script: &str) -> String {
         let output = self.run(script);
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        let stderr = String::from_utf8_lossy(&output.stderr);
+        let (stdout, stderr) = (stdout(&output), stderr(&output));
         assert!(output.status.success(), "`{script}` failed:\n{stdout}{stderr}");
         stdout
     }

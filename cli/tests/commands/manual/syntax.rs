@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Output};
 
+use milena_harness::command::stderr;
 use milena_harness::milena;
 
 use super::markdown::{Page, code_spans, shell_words};
@@ -101,7 +102,7 @@ fn every_command_line_in_the_manual_parses() {
     let mut errors = Vec::new();
     for (arguments, path) in pages_by_invocation {
         let output = parse(&arguments);
-        let error = String::from_utf8_lossy(&output.stderr);
+        let error = stderr(&output);
         // A sentence can mention an option without its value.
         let lacks_last_value = error.contains("a value is required")
             && arguments.last().is_some_and(|option| error.contains(&format!("{option} <")));

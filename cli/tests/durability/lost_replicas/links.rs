@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::Command;
 
-use milena_harness::milena;
+use milena_harness::command::CommandLine;
+use milena_harness::files::METADATA_LOG;
 use milena_harness::process::broker::until;
-use milena_harness::process::cluster::{Cluster, FindBy};
+use milena_harness::process::cluster::Cluster;
 
-use super::support::*;
+use super::support::{filled, split, until_recovered, *};
 
 #[test]
 fn linked_partitions_and_metadata_keep_their_records() {
@@ -21,8 +21,7 @@ fn linked_partitions_and_metadata_keep_their_records() {
         symlink(&target, &path).unwrap();
     }
     cluster.start_all();
-    until_all_have(&cluster, "orders", RECORDS);
-    until_healthy(&cluster);
+    until_recovered(&cluster, RECORDS);
 }
 
 #[test]
@@ -30,26 +29,21 @@ fn a_linked_partition_moves_to_another_disk() {
     let root = tempfile::tempdir().unwrap();
     let [first, second, target] = ["first", "second", "target"].map(|it| root.path().join(it));
     let directories = format!("log.dirs={},{}", first.display(), second.display());
-    let mut cluster = Cluster::alone(&[&directories]);
-    fill(&cluster, "orders", &[]);
+    let mut cluster = filled(Cluster::alone(&[&directories]), &[]);
     cluster.node(1).stop();
     let (from, to) =
         if first.join("orders-0").exists() { (first, second) } else { (second, first) };
     fs::rename(from.join("orders-0"), &target).unwrap();
     symlink(&target, from.join("orders-0")).unwrap();
     cluster.start_all();
-    let mut command = Command::new(milena());
-    command.args(["cluster", "disks", "move", "orders", "--broker", "1", "--to"]).arg(&to);
-    let moved = command.args(["--bootstrap", &cluster.node(1).address()]).output().unwrap();
-    assert!(moved.status.success(), "{moved:?}");
+    cluster.run(&format!("cluster disks move orders --broker 1 --to {}", to.display()));
     until("the old files are gone", || fs::read_dir(&target).unwrap().count() == 0);
     until_all_have(&cluster, "orders", RECORDS);
 }
 
 #[test]
 fn a_dangling_link_fails_health_and_another_replica_leads() {
-    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &["min.insync.replicas=2"]);
-    fill(&cluster, "orders", &[]);
+    let mut cluster = filled(split(2, &["min.insync.replicas=2"]), &[]);
     stop_brokers(&mut cluster, 3);
     let (log, target) =
         (log_of(&mut cluster, 3, "orders"), cluster.node(3).directory().join("gone"));
@@ -57,6 +51,6 @@ fn a_dangling_link_fails_health_and_another_replica_leads() {
     symlink(&target, &log).unwrap();
     cluster.node(3).start();
     cluster.node(2).start();
-    until_reported(&cluster, &format!("the symbolic link to {}", target.display()));
-    until("the other replica leads", || partition(&cluster, "orders").leader_id.0 == 2);
+    cluster.until_reported(&format!("the symbolic link to {}", target.display()));
+    until("the other replica leads", || cluster.partition("orders").leader_id.0 == 2);
 }

@@ -2,19 +2,17 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
+use milena_harness::files::copy_directory;
 use milena_harness::process::broker::until;
-use milena_harness::process::cluster::{Cluster, FindBy};
+use milena_harness::process::cluster::Cluster;
 
-use super::support::*;
+use super::support::{cut_power, delete_files, filled, split, *};
 
 fn three_nodes() -> Cluster {
     let settings = ["min.insync.replicas=2", "broker.session.timeout.ms=3000"];
     // The usual temporary directory may be on a file system whose new mounts are not recognised.
-    let cluster = Cluster::start_in(Path::new("/dev/shm"), 3, &settings);
-    fill(&cluster, "orders", &[]);
-    cluster
+    filled(Cluster::start_in(Path::new("/dev/shm"), 3, &settings), &[])
 }
 
 /// Makes the loss witness that of an earlier boot.
@@ -27,7 +25,7 @@ fn reboot(cluster: &mut Cluster, node: i32) {
 
 fn two_nodes_serve_in_new_mounts(mut cluster: Cluster) {
     cluster.start_in_new_mounts(&[1, 2]);
-    until("a running node leads", || [1, 2].contains(&partition(&cluster, "orders").leader_id.0));
+    until("a running node leads", || [1, 2].contains(&cluster.partition("orders").leader_id.0));
     write(&cluster, "orders", 1);
     until_all_have(&cluster, "orders", RECORDS + 1);
 }
@@ -45,28 +43,21 @@ fn two_of_three_stopped_nodes_serve_after_a_reboot() {
 #[test]
 fn two_of_three_killed_nodes_serve_in_new_mounts() {
     let mut cluster = three_nodes();
-    kill_all(&mut cluster);
+    cluster.kill_all();
     two_nodes_serve_in_new_mounts(cluster);
 }
 
 #[test]
 fn a_restart_does_not_hide_the_power_cut_before_it() {
-    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &["min.insync.replicas=1"]);
-    fill(&cluster, "orders", &[]);
+    let mut cluster = filled(split(2, &["min.insync.replicas=1"]), &[]);
     stop_brokers(&mut cluster, 3);
-    // Nothing on its disk shows that it had more: the file ends in space that was never written.
-    let log = log_of(&mut cluster, 3, "orders");
-    keep_batches(&log, 12);
-    let segment = fs::File::options().write(true).open(first_segment(&log)).unwrap();
-    segment.set_len(64 << 10).unwrap();
-    fs::remove_file(log.join("reached-offset")).unwrap();
+    cut_power(&log_of(&mut cluster, 3, "orders"));
     let directory = cluster.node(3).directory().to_owned();
-    delete_checkpoints(&directory);
-    for name in ["-marks", "loss-witness"] {
-        files_ending(&directory, name).iter().for_each(|path| fs::remove_file(path).unwrap());
-    }
+    delete_files(&directory, "-checkpoint");
+    delete_files(&directory, "-marks");
+    delete_files(&directory, "loss-witness");
     cluster.node(3).start();
-    until_reported(&cluster, "orders-0 on node 3: waits for broker 2");
+    cluster.until_reported("orders-0 on node 3: waits for broker 2");
     assert!(cluster.node(3).stop().success());
     cluster.node(3).start();
     cluster.node(2).start();
@@ -75,24 +66,21 @@ fn a_restart_does_not_hide_the_power_cut_before_it() {
 
 #[test]
 fn a_directory_from_a_backup_does_not_overrule_an_intact_replica() {
-    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &["min.insync.replicas=1"]);
+    let mut cluster = split(2, &["min.insync.replicas=1"]);
     // The controller trusts such a topic's replicas after a power cut.
     fill(&cluster, "orders", &[("flush.messages", "1")]);
     let (directory, backup) =
         (cluster.node(3).directory().to_owned(), tempfile::tempdir().unwrap());
-    let copy = |from: &Path, to: &Path| {
-        assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
-    };
     assert!(cluster.node(3).stop().success());
-    copy(&directory, backup.path());
+    copy_directory(&directory, backup.path());
     cluster.node(3).start();
-    until_in_sync(&cluster, "orders", 2);
+    cluster.until_in_sync("orders", 2);
     write(&cluster, "orders", 5);
     stop_brokers(&mut cluster, 3);
     fs::remove_dir_all(&directory).unwrap();
-    copy(backup.path(), &directory);
+    copy_directory(backup.path(), &directory);
     cluster.node(3).start();
-    until_reported(&cluster, "orders-0 on node 3: waits for broker 2");
+    cluster.until_reported("orders-0 on node 3: waits for broker 2");
     cluster.node(2).start();
     until_all_have(&cluster, "orders", RECORDS + 5);
 }

@@ -2,25 +2,21 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use milena_harness::milena;
+use milena_harness::command::CommandLine;
+use milena_harness::files::METADATA_LOG;
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{create, until};
-use milena_harness::process::cluster::{Cluster, quorum, topic};
+use milena_harness::process::broker::{until, until_some};
+use milena_harness::process::cluster::{Cluster, quorum};
 use milena_protocol::api::vote::{VotePartition, VoteRequest, VoteTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
-use super::support::*;
+use super::support::{filled, *};
 
 /// Returns whether voter 2 would vote for voter 3 if that had two records of this epoch.
 fn grants_pre_vote(address: &str, epoch: LeaderEpoch) -> bool {
-    let mut connection = None;
-    until("the voter listens", || {
-        connection = Connection::open(address);
-        connection.is_some()
-    });
+    let mut connection = until_some("the voter listens", || Connection::open(address));
     let partition = VotePartition {
         replica_epoch: epoch,
         replica_id: NodeId(3),
@@ -31,23 +27,19 @@ fn grants_pre_vote(address: &str, epoch: LeaderEpoch) -> bool {
     };
     let topic = VoteTopic { topic_name: "__cluster_metadata".into(), partitions: vec![partition] };
     let request = VoteRequest { cluster_id: None, voter_id: NodeId(2), topics: vec![topic] };
-    let response = connection.unwrap().ask(&request, 2).topics.remove(0).partitions.remove(0);
+    let response = connection.ask(&request, 2).topics.remove(0).partitions.remove(0);
     assert_eq!(response.error_code, ErrorCode::NONE);
     response.vote_granted
 }
 
 /// Commits a topic on voters 1 and 2 only, damages voter 2, and requests its vote.
 fn survives(damage: impl Fn(&Path)) {
-    let mut cluster = Cluster::start(3, &[]);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = Cluster::live(3, &[]);
     cluster.node(3).stop();
-    until("the topic is created", || {
-        let code = create(&mut cluster.connect(), "orders", 1, &[]);
-        [ErrorCode::NONE, ErrorCode::TOPIC_ALREADY_EXISTS].contains(&code)
-    });
+    cluster.until_created("orders", 1, 1);
     let epoch = quorum(&mut cluster.connect()).leader_epoch;
     let address = cluster.node(2).process().listeners["CONTROLLER"].clone();
-    kill_all(&mut cluster);
+    cluster.kill_all();
     let damaged = cluster.node(2).directory().to_owned();
     damage(&damaged.join(METADATA_LOG));
     let [first, second, third] = cluster.nodes.as_mut_slice() else { unreachable!() };
@@ -59,12 +51,9 @@ fn survives(damage: impl Fn(&Path)) {
         is_granted
     });
     assert!(!is_granted, "it votes for a log without the topic");
-    for node in cluster.up() {
-        let mut connection = node.connect();
-        until("the topic is there", || topic(&mut connection, "orders").partitions.len() == 1);
-    }
+    cluster.until_known("orders");
     until("it has caught up", || !damaged.join(METADATA_LOG).join("incomplete").exists());
-    until_healthy(&cluster);
+    cluster.until_healthy();
 }
 
 #[test]
@@ -90,9 +79,8 @@ fn a_voter_with_a_damaged_quorum_state_helps_no_lagging_voter_to_lead() {
 
 #[test]
 fn two_voters_without_their_logs_elect_the_third() {
-    let mut cluster = Cluster::start(3, &[]);
-    fill(&cluster, "orders", &[]);
-    kill_all(&mut cluster);
+    let mut cluster = filled(Cluster::start(3, &[]), &[]);
+    cluster.kill_all();
     for node in [1, 3] {
         fs::remove_dir_all(cluster.node(node).directory().join(METADATA_LOG)).unwrap();
     }
@@ -102,10 +90,7 @@ fn two_voters_without_their_logs_elect_the_third() {
 
 #[test]
 fn the_founder_of_a_cluster_does_not_begin_it_again() {
-    let mut cluster = Cluster::alone(&[]);
-    cluster.grow(2, &[]);
-    cluster.until_voters(&[1, 2, 3]);
-    fill(&cluster, "orders", &[]);
+    let mut cluster = filled(Cluster::grown(3, &[]), &[]);
     cluster.node(1).stop();
     fs::remove_dir_all(cluster.node(1).directory().join(METADATA_LOG)).unwrap();
     cluster.node(1).start();
@@ -114,10 +99,7 @@ fn the_founder_of_a_cluster_does_not_begin_it_again() {
 
 #[test]
 fn the_founder_does_not_begin_it_again_with_a_damaged_list_of_voters() {
-    let mut cluster = Cluster::alone(&[]);
-    cluster.grow(2, &[]);
-    cluster.until_voters(&[1, 2, 3]);
-    fill(&cluster, "orders", &[]);
+    let mut cluster = filled(Cluster::grown(3, &[]), &[]);
     cluster.node(1).stop();
     let directory = cluster.node(1).directory().to_owned();
     fs::remove_dir_all(directory.join(METADATA_LOG)).unwrap();
@@ -129,12 +111,11 @@ fn the_founder_does_not_begin_it_again_with_a_damaged_list_of_voters() {
 
 #[test]
 fn the_only_voter_names_the_metadata_that_it_has_lost() {
-    let mut cluster = Cluster::alone(&[]);
-    fill(&cluster, "orders", &[]);
+    let mut cluster = filled(Cluster::alone(&[]), &[]);
     cluster.node(1).stop();
     fs::remove_dir_all(cluster.node(1).directory().join(METADATA_LOG)).unwrap();
     cluster.start_all();
-    until_reported(&cluster, "__cluster_metadata-0 on node 1: offsets 0 to ");
+    cluster.until_reported("__cluster_metadata-0 on node 1: offsets 0 to ");
 }
 
 #[test]
@@ -148,11 +129,7 @@ fn health_fails_until_a_voter_with_an_empty_disk_votes_again() {
     node.stop();
     fs::remove_dir_all(node.directory()).unwrap();
     node.start();
-    until("a healthy cluster", || {
-        let mut health = Command::new(milena());
-        health.args(["cluster", "health", "-b", &node.process().address]);
-        health.output().unwrap().status.success()
-    });
+    until("a healthy cluster", || node.process().succeeds("cluster health"));
     assert!(!node.wants_vote(), "it is still a candidate");
     assert_eq!(quorum(&mut connection).current_voters.len(), 3);
 }

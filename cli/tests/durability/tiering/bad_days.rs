@@ -1,63 +1,47 @@
 //! A store that is away, and damage in either tier.
 
-use std::os::unix::fs::FileExt;
-use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use milena_harness::process::broker::{
-    BROKER, alter, batch, create, large, list, produce, records_of, until,
-};
+use milena_harness::files::flip;
+use milena_harness::process::broker::{batch, create, large, list, produce, records_of, until};
+use milena_harness::settings::FAST_SCRUBBER;
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 
-use super::fixture::{
-    EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OFFLOADED, Tiered, consume, metric, offsets, segments,
-};
-
-fn flip(path: &Path, position: usize) {
-    let byte = std::fs::read(path).unwrap()[position] ^ 0x40;
-    let file = std::fs::File::options().write(true).open(path).unwrap();
-    file.write_all_at(&[byte], position as u64).unwrap();
-}
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, OFFLOADED, Tiered, consume, segments};
 
 #[test]
 fn an_outage_stops_neither_producers_nor_the_tail_and_resets_no_consumer() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    let mut tiered = Tiered::offloaded(batch(&[1]));
     // The file goes after the offset has moved, and a start would serve it again.
     until("the segment is removed", || segments(tiered.elected()).len() == 1);
     tiered.set_store_away(true);
-    tiered.cluster.node(1).kill();
-    tiered.cluster.node(1).start();
+    tiered.cluster.node(1).restart();
     assert_eq!(tiered.write(batch(&[2])), 1);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 1)), [1]);
+    assert_eq!(tiered.offsets_from(1), [1]);
     assert_eq!(tiered.fetch(0).error_code, ErrorCode::KAFKA_STORAGE_ERROR);
     let lag = "milena_tier_upload_lag_seconds{topic=\"t\"}";
-    until("upload lag", || metric(tiered.elected(), lag) > 1.0);
+    until("upload lag", || tiered.metric(lag) > 1.0);
     assert_eq!((tiered.offset(EARLIEST), tiered.offset(EARLIEST_LOCAL)), (0, 1));
     tiered.set_store_away(false);
     tiered.until_offloaded();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
-    until("no lag", || metric(tiered.elected(), lag) < 0.001);
+    assert_eq!(tiered.offsets_from(0), [0, 1]);
+    until("no lag", || tiered.metric(lag) < 0.001);
 }
 
 #[test]
 fn a_damaged_or_missing_object_is_reported_and_later_ones_are_served() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
+    let tiered = Tiered::with_topic(&OFFLOADED);
     let mut objects = Vec::new();
     for timestamp in 0..3 {
-        tiered.write(batch(&[timestamp]));
-        tiered.until_offloaded();
+        tiered.offload(batch(&[timestamp]));
         objects.extend(tiered.objects().into_iter().find(|object| !objects.contains(object)));
     }
-    flip(&objects[0], 70);
+    flip(&objects[0], 70, 0x40);
     std::fs::remove_file(&objects[1]).unwrap();
     for offset in [0, 1] {
         until("an error", || {
@@ -66,26 +50,24 @@ fn a_damaged_or_missing_object_is_reported_and_later_ones_are_served() {
             response.error_code == ErrorCode::KAFKA_STORAGE_ERROR
         });
     }
-    assert!(metric(tiered.elected(), "milena_tier_damaged_partitions") > 0.0);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 2)), [2]);
+    assert!(tiered.metric("milena_tier_damaged_partitions") > 0.0);
+    assert_eq!(tiered.offsets_from(2), [2]);
 }
 
 #[test]
 fn the_scrubber_repairs_the_only_replica_from_the_bucket() {
-    let scrubber =
-        ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];
-    let tiered = Tiered::start(1, &scrubber);
+    let tiered = Tiered::start(1, &FAST_SCRUBBER);
     let small = ("segment.bytes", "1048576");
     tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1"), small]);
     for _ in 0..5 {
         tiered.write(large(300_000));
     }
-    until("the upload", || tiered.offset(LATEST_TIERED) == 4);
+    tiered.until_uploaded(4);
     let written = consume(&mut tiered.connect(), 0);
     let files = segments(tiered.elected());
     until("a sealed segment", || files[1].with_extension("snapshot").exists());
-    flip(&files[0], 400_000);
-    until("the repair", || metric(tiered.elected(), "milena_log_repairs_total") > 0.0);
+    flip(&files[0], 400_000, 0x40);
+    until("the repair", || tiered.metric("milena_log_repairs_total") > 0.0);
     assert!(consume(&mut tiered.connect(), 0) == written);
 }
 
@@ -123,16 +105,13 @@ fn searches_by_time_wait_for_a_slow_store_together() {
 
 #[test]
 fn a_mount_point_without_its_file_system_is_not_taken_for_the_bucket() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
-    tiered.write(batch(&[1]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    let mut tiered = Tiered::uploaded();
     tiered.cluster.node(1).kill();
     tiered.set_store_away(true);
     std::fs::create_dir(tiered.bucket()).unwrap();
     tiered.cluster.node(1).start();
     tiered.write(batch(&[2]));
-    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.set(&OFFLOADED);
     until("both reports", || {
         assert_eq!(tiered.offset(EARLIEST_LOCAL), 0, "records have left the disk");
         let problems = tiered.problems();
@@ -141,63 +120,48 @@ fn a_mount_point_without_its_file_system_is_not_taken_for_the_bucket() {
     std::fs::remove_dir_all(tiered.bucket()).unwrap();
     tiered.set_store_away(false);
     tiered.until_offloaded();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+    assert_eq!(tiered.offsets_from(0), [0, 1]);
 }
 
 #[test]
 fn an_emptied_bucket_is_filled_again_on_request() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
-    tiered.write(batch(&[1]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    let tiered = Tiered::uploaded();
     tiered.set_store_away(true);
     std::fs::create_dir(tiered.bucket()).unwrap();
     until("a report", || tiered.problems().contains("has nothing of what this cluster"));
-    let overwrite = [("milena.tier.overwrite.bucket", "true")];
-    assert_eq!(alter(&mut tiered.connect(), BROKER, "", &overwrite), ErrorCode::NONE);
+    tiered.allow_overwrite();
     until("the upload", || tiered.objects().len() == 1 && tiered.problems().is_empty());
 }
 
 #[test]
 fn what_an_idle_partition_loses_in_the_bucket_is_uploaded_again_or_reported() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
-    tiered.write(batch(&[1]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
-    let url = format!("file://{}", tiered.bucket().display());
-    let is_intact = || tiered.output(&["tier", "verify", &url]).status.success();
-    flip(&tiered.objects()[0], 70);
+    let tiered = Tiered::uploaded();
+    let is_intact = || tiered.on_bucket("verify").status.success();
+    flip(&tiered.objects()[0], 70, 0x40);
     until("a new object", is_intact);
     std::fs::rename(tiered.folder(), tiered.bucket().with_file_name("lost")).unwrap();
     until("a new folder", || tiered.objects().len() == 1 && is_intact());
-    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.set(&OFFLOADED);
     tiered.until_offloaded();
     std::fs::remove_file(&tiered.objects()[0]).unwrap();
-    until("a failing health check", || {
-        tiered.health_failure().is_some_and(|it| it.contains("damaged or missing object"))
-    });
+    tiered.until_unhealthy("damaged or missing object");
 }
 
 #[test]
 fn rot_within_a_large_object_that_no_disk_has_fails_the_health_check() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&[&OFFLOADED[..], &[("max.message.bytes", "8000000")]].concat());
+    let mut tiered =
+        Tiered::with_topic(&[&OFFLOADED[..], &[("max.message.bytes", "8000000")]].concat());
     for bytes in [10, 5_000_000, 10] {
-        tiered.write(large(bytes));
-        tiered.until_offloaded();
+        tiered.offload(large(bytes));
     }
     until("the segments are removed", || segments(tiered.elected()).len() == 1);
     let rotten = tiered.objects().remove(1);
-    flip(&rotten, 2_000_000);
-    let is_reported = |tiered: &Tiered| {
-        tiered.health_failure().is_some_and(|it| it.contains("damaged or missing object"))
-    };
-    until("a failing health check", || is_reported(&tiered));
+    flip(&rotten, 2_000_000, 0x40);
+    tiered.until_unhealthy("damaged or missing object");
     let mark = rotten.with_extension("damaged");
     assert!(mark.exists());
-    tiered.cluster.node(1).kill();
-    tiered.cluster.node(1).start();
-    until("the same finding", || is_reported(&tiered));
-    flip(&rotten, 2_000_000);
+    tiered.cluster.node(1).restart();
+    tiered.until_unhealthy("damaged or missing object");
+    flip(&rotten, 2_000_000, 0x40);
     until("no problem", || tiered.problems().is_empty() && !mark.exists());
 }

@@ -1,16 +1,17 @@
 //! Compacted topics are compacted in the bucket.
 
 use bytes::Bytes;
+use milena_harness::command::CommandLine;
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
-use milena_harness::process::broker::{create, now_ms, produce_request, until};
+use milena_harness::process::broker::{create, fetch_committed, now_ms, until};
 use milena_protocol::api::end_txn::EndTxnRequest;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, ProducerEpoch, Timestamp};
+use milena_protocol::ids::{ProducerEpoch, Timestamp};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 
-use super::fixture::{EARLIEST_LOCAL, OFFLOADED, Tiered, consume, fetch};
+use super::fixture::{EARLIEST_LOCAL, OFFLOADED, Tiered, consume, write_to_each};
 
 fn compacted(delete_retention_ms: &str) -> Tiered {
     let tiered = Tiered::start(1, &[]);
@@ -57,8 +58,7 @@ fn content(tiered: &Tiered) -> Vec<String> {
 fn old_values_go_and_tombstones_stay_for_their_retention() {
     let tiered = compacted("3600000");
     for records in [&["a=1", "b=1", "c=1"][..], &["a=2"], &["b", "d=1"]] {
-        tiered.write(keyed(records));
-        tiered.until_offloaded();
+        tiered.offload(keyed(records));
     }
     until("compaction", || content(&tiered) == ["2:c=1", "3:a=2", "4:b", "5:d=1"]);
     until("merged objects", || tiered.objects().len() == 1);
@@ -67,12 +67,10 @@ fn old_values_go_and_tombstones_stay_for_their_retention() {
 #[test]
 fn a_deleted_key_never_returns() {
     let mut tiered = compacted("300");
-    tiered.write(keyed(&["a=1", "b=1"]));
-    tiered.until_offloaded();
+    tiered.offload(keyed(&["a=1", "b=1"]));
     tiered.write(keyed(&["a", "c=1"]));
     until("the tombstone's removal", || content(&tiered) == ["1:b=1", "3:c=1"]);
-    tiered.cluster.node(1).kill();
-    tiered.cluster.node(1).start();
+    tiered.cluster.node(1).restart();
     assert_eq!(content(&tiered), ["1:b=1", "3:c=1"]);
 }
 
@@ -85,7 +83,10 @@ fn an_aborted_value_replaces_nothing_and_goes_before_its_marker() {
     until("the marker", || tiered.offset(-1) == 3);
     tiered.write(keyed(&["other=1"]));
     until("compaction", || content(&tiered) == ["0:key=kept", "2:marker", "3:other=1"]);
-    assert_eq!(fetch(&mut tiered.connect(), 0, 1).aborted_transactions, Some(Vec::new()));
+    assert_eq!(
+        fetch_committed(&mut tiered.connect(), "t", 0).aborted_transactions,
+        Some(Vec::new())
+    );
 }
 
 /// A restore would abort the transaction.
@@ -94,8 +95,7 @@ fn a_value_stays_until_the_marker_of_the_transaction_that_replaces_it_is_uploade
     let tiered = Tiered::start(1, &[]);
     let configs = [("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1000")];
     tiered.create(&[&OFFLOADED[..], &configs].concat());
-    tiered.write(keyed(&["other=1", "other=2", "key=old"]));
-    tiered.until_offloaded();
+    tiered.offload(keyed(&["other=1", "other=2", "key=old"]));
     let mut connection = tiered.connect();
     let (producer_id, epoch) = init_producer(&mut connection, "first");
     write_in_open_transaction(&mut connection, "first", "t", now_ms() - 60_000);
@@ -109,7 +109,7 @@ fn a_value_stays_until_the_marker_of_the_transaction_that_replaces_it_is_uploade
     };
     assert_eq!(connection.ask(&commit, 5).error_code, ErrorCode::NONE);
     until("the committed record's upload", || tiered.offset(EARLIEST_LOCAL) == 4);
-    assert_eq!(tiered.alter(&[("cleanup.policy", "compact")]), ErrorCode::NONE);
+    tiered.set(&[("cleanup.policy", "compact")]);
     until("compaction", || content(&tiered)[0] != "0:other=1");
     assert_eq!(content(&tiered)[..2], ["1:other=2", "2:key=old"]);
     init_producer(&mut connection, "second");
@@ -122,13 +122,7 @@ fn every_partition_is_compacted_in_each_round() {
     let configs = [&OFFLOADED[..], &[("cleanup.policy", "compact")]].concat();
     let mut connection = tiered.cluster.connect();
     assert_eq!(create(&mut connection, "t", 40, &configs), ErrorCode::NONE);
-    for index in 0..40 {
-        let mut request = produce_request("t", keyed(&["name=personal", "name=erased"]), -1);
-        request.topic_data[0].partition_data[0].index = PartitionIndex(index);
-        until("a write", || {
-            connection.ask(&request, 9).responses[0].partition_responses[0].error_code.is_none()
-        });
-    }
+    write_to_each(&mut connection, 40, &keyed(&["name=personal", "name=erased"]));
     let topic = tiered.folder().with_file_name("");
     let is_clean = |index: &i32| {
         let files =
@@ -145,29 +139,25 @@ fn a_timestamp_in_the_future_does_not_extend_the_compaction_lag_of_later_objects
     let tiered = Tiered::start(1, &[]);
     let lag = [("min.cleanable.dirty.ratio", "1"), ("max.compaction.lag.ms", "500")];
     tiered.create(&[OFFLOADED[0], ("cleanup.policy", "compact"), lag[0], lag[1]]);
-    tiered.write(keyed_at(now_ms() + 1_800_000, &["clock=ahead"]));
-    tiered.until_offloaded();
+    tiered.offload(keyed_at(now_ms() + 1_800_000, &["clock=ahead"]));
     tiered.write(keyed(&["name=personal", "name=erased"]));
     until("compaction", || content(&tiered) == ["0:clock=ahead", "2:name=erased"]);
 }
 
 #[test]
 fn a_compacted_topic_keeps_an_hour_on_its_disks_by_default() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&[OFFLOADED[0], ("cleanup.policy", "compact")]);
-    tiered.write(keyed_at(now_ms() - 3_600_000, &["a=1"]));
-    tiered.until_offloaded();
+    let tiered = Tiered::with_topic(&[OFFLOADED[0], ("cleanup.policy", "compact")]);
+    tiered.offload(keyed_at(now_ms() - 3_600_000, &["a=1"]));
 }
 
 #[test]
 fn only_objects_that_have_left_the_disk_are_compacted() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&[OFFLOADED[0], ("local.retention.ms", "3600000"), OFFLOADED[2]]);
-    tiered.write(keyed_at(1, &["a=1", "a=2"]));
-    tiered.until_offloaded();
+    let tiered =
+        Tiered::with_topic(&[OFFLOADED[0], ("local.retention.ms", "3600000"), OFFLOADED[2]]);
+    tiered.offload(keyed_at(1, &["a=1", "a=2"]));
     tiered.write(keyed(&["a=3"]));
-    tiered.run(&["tier", "flush"]);
-    assert_eq!(tiered.alter(&[("cleanup.policy", "compact")]), ErrorCode::NONE);
+    tiered.run("tier flush");
+    tiered.set(&[("cleanup.policy", "compact")]);
     until("compaction", || content(&tiered)[0] != "0:a=1");
     assert_eq!(content(&tiered), ["1:a=2", "2:a=3"]);
 }

@@ -4,19 +4,19 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use bytes::Bytes;
-use milena_harness::milena;
+use milena_harness::command::{CommandLine, milena_line, stderr, stdout};
+use milena_harness::files::files_ending;
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{
-    TOPIC, alter, create_replicated, fetch_request, list, produce, records_of, until,
+    BROKER, TOPIC, alter, batch, batch_with, delete_records, fetch, fetch_request,
+    idempotent_options, list, now_ms, produce, produce_request, records_of, until,
 };
 use milena_harness::process::cluster::{Cluster, Node, topic};
-use milena_harness::rest_client::call;
-use milena_protocol::api::delete_records::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-};
+use milena_harness::rest_client::metric;
+use milena_harness::settings::HTTP;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::run::Batches;
 
 pub const EARLIEST: i64 = -2;
@@ -26,6 +26,12 @@ pub const LATEST_TIERED: i64 = -5;
 /// A topic whose records leave the disk as soon as they are uploaded.
 pub const OFFLOADED: [(&str, &str); 3] =
     [("remote.storage.enable", "true"), ("local.retention.bytes", "0"), ("retention.ms", "-1")];
+
+/// A topic whose records stay on the disk too.
+pub const KEPT: [(&str, &str); 2] = [OFFLOADED[0], OFFLOADED[2]];
+/// The settings that switch tiering off.
+pub const OFF: [(&str, &str); 2] =
+    [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
 
 pub struct Tiered {
     pub cluster: Cluster,
@@ -41,61 +47,85 @@ impl Tiered {
             url.as_str(),
             "milena.tier.upload.interval.ms=200",
             "remote.log.manager.task.interval.ms=100",
-            "http.listeners=http://127.0.0.1:0",
+            HTTP,
         ];
-        let cluster = Cluster::start(nodes, &[&settings, more].concat());
-        cluster.until_live(&(1..=nodes as i32).collect::<Vec<_>>());
-        Self { cluster, root }
+        Self { cluster: Cluster::live(nodes, &[&settings, more].concat()), root }
     }
 
-    /// Runs a command, against a node if one is up.
-    pub fn output(&self, arguments: &[&str]) -> Output {
-        let node = self.cluster.up().next();
-        let bootstrap = node.map(|node| ("MILENA_BOOTSTRAP", &node.process().address));
-        Command::new(milena()).args(arguments).envs(bootstrap).output().unwrap()
+    /// Starts one node with the topic.
+    pub fn with_topic(configs: &[(&str, &str)]) -> Self {
+        let tiered = Self::start(1, &[]);
+        tiered.create(configs);
+        tiered
     }
 
-    /// Runs a command that must succeed.
-    pub fn run(&self, arguments: &[&str]) {
-        let output = self.output(arguments);
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    /// Starts one node that has this batch only in the bucket.
+    pub fn offloaded(batch: Bytes) -> Self {
+        let tiered = Self::with_topic(&OFFLOADED);
+        tiered.offload(batch);
+        tiered
+    }
+
+    /// Starts one node that has a record in both tiers.
+    pub fn uploaded() -> Self {
+        let tiered = Self::with_topic(&KEPT);
+        tiered.write(batch(&[1]));
+        tiered.until_uploaded(0);
+        tiered
+    }
+
+    /// Runs `milena tier COMMAND` with the URL of the bucket.
+    pub fn on_bucket(&self, command: &str) -> Output {
+        self.output(&format!("tier {command} {}", self.url()))
     }
 
     /// The standard error of `milena tier status`, which lists what is failing.
     pub fn problems(&self) -> String {
-        String::from_utf8(self.output(&["tier", "status"]).stderr).unwrap()
+        stderr(&self.output("tier status"))
     }
 
     /// Deletes the records before an offset, and returns the low watermark.
     pub fn delete_records(&self, offset: i64) -> i64 {
-        let partition =
-            DeleteRecordsPartition { partition_index: PartitionIndex(0), offset: Offset(offset) };
-        let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions: vec![partition] }];
-        let response = self.connect().ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
-        response.topics[0].partitions[0].low_watermark.0
+        delete_records(&mut self.connect(), "t", offset).low_watermark.0
     }
 
     /// Creates `t` on all nodes.
     pub fn create(&self, configs: &[(&str, &str)]) {
-        let replicas = self.cluster.nodes.len() as i16;
-        let created = create_replicated(&mut self.cluster.connect(), "t", 1, replicas, configs);
-        assert_eq!(created, ErrorCode::NONE);
+        self.cluster.create("t", 1, self.cluster.nodes.len() as i16, configs);
     }
 
     pub fn alter(&self, configs: &[(&str, &str)]) -> ErrorCode {
         alter(&mut self.cluster.connect(), TOPIC, "t", configs)
     }
 
+    #[track_caller]
+    pub fn set(&self, configs: &[(&str, &str)]) {
+        assert_eq!(self.alter(configs), ErrorCode::NONE);
+    }
+
+    pub fn allow_overwrite(&self) {
+        let overwrite = [("milena.tier.overwrite.bucket", "true")];
+        assert_eq!(alter(&mut self.connect(), BROKER, "", &overwrite), ErrorCode::NONE);
+    }
+
     /// The node that leads `t` in the metadata.
     pub fn elected(&self) -> &Node {
-        let mut leader = None;
-        until("a leader", || {
-            let partitions = topic(&mut self.cluster.connect(), "t").partitions;
-            let id = partitions.first().map(|partition| partition.leader_id.0);
-            leader = self.cluster.up().find(|node| Some(node.id) == id);
-            leader.is_some()
-        });
-        leader.unwrap()
+        self.cluster.leader("t")
+    }
+
+    /// The follower that an election prefers.
+    pub fn first_follower(&self) -> i32 {
+        let partition = topic(&mut self.connect(), "t").partitions.remove(0);
+        partition.replica_nodes.iter().find(|id| **id != partition.leader_id).unwrap().0
+    }
+
+    pub fn until_in_sync(&self, count: usize) {
+        until("the ISR", || topic(&mut self.connect(), "t").partitions[0].isr_nodes.len() == count);
+    }
+
+    /// The value of the leader's series; 0 if it has none.
+    pub fn metric(&self, series: &str) -> f64 {
+        metric(self.elected().process(), series)
     }
 
     /// Connects to the leader of `t`, once it serves.
@@ -124,8 +154,22 @@ impl Tiered {
         until("an empty disk", || self.offset(EARLIEST_LOCAL) == self.offset(-1));
     }
 
+    pub fn offload(&self, batch: Bytes) {
+        self.write(batch);
+        self.until_offloaded();
+    }
+
+    pub fn until_uploaded(&self, last: i64) {
+        until("the upload", || self.offset(LATEST_TIERED) == last);
+    }
+
+    /// The base offsets of the leader's batches from an offset on.
+    pub fn offsets_from(&self, offset: i64) -> Vec<i64> {
+        offsets(&consume(&mut self.connect(), offset))
+    }
+
     pub fn fetch(&self, offset: i64) -> FetchPartitionResponse {
-        fetch(&mut self.connect(), offset, 0)
+        fetch(&mut self.connect(), &fetch_request("t", offset, 0))
     }
 
     /// The folder of `t` in the bucket.
@@ -136,10 +180,8 @@ impl Tiered {
 
     /// The objects with records, oldest first.
     pub fn objects(&self) -> Vec<PathBuf> {
-        let entries = std::fs::read_dir(self.folder()).into_iter().flatten().flatten();
-        let is_object = |entry: &std::fs::DirEntry| entry.file_name().len() == 25;
-        let mut objects: Vec<PathBuf> = entries.filter(is_object).map(|it| it.path()).collect();
-        objects.sort();
+        let mut objects = files_ending(&self.folder(), "");
+        objects.retain(|path| path.file_name().unwrap().len() == 25);
         objects
     }
 
@@ -154,10 +196,12 @@ impl Tiered {
 
     /// Returns what `milena cluster health` prints if it fails.
     pub fn health_failure(&self) -> Option<String> {
-        let address = &self.cluster.up().next().unwrap().process().address;
-        let mut command = Command::new(milena());
-        let output = command.args(["cluster", "health", "-b", address]).output().unwrap();
-        (!output.status.success()).then(|| String::from_utf8(output.stdout).unwrap())
+        let output = self.output("cluster health");
+        (!output.status.success()).then(|| stdout(&output))
+    }
+
+    pub fn until_unhealthy(&self, text: &str) {
+        until(text, || self.health_failure().is_some_and(|it| it.contains(text)));
     }
 
     /// Makes every request to the store fail, or succeed again.
@@ -168,17 +212,38 @@ impl Tiered {
     }
 }
 
-pub fn fetch(connection: &mut Connection, offset: i64, isolation: i8) -> FetchPartitionResponse {
-    let mut request = fetch_request("t", offset, 0);
-    request.isolation_level = isolation;
-    connection.ask(&request, 12).responses.remove(0).partitions.remove(0)
+/// Commands run against a node if one is up.
+impl CommandLine for Tiered {
+    fn command(&self, line: &str) -> Command {
+        if self.cluster.up().next().is_some() {
+            self.cluster.command(line)
+        } else {
+            milena_line(line)
+        }
+    }
+}
+
+/// Builds a batch with a current timestamp, so that its producer has not expired.
+pub fn sequenced(sequence: i32) -> Bytes {
+    batch_with(idempotent_options(7, 0, sequence), &[now_ms()])
+}
+
+/// Writes a batch to each partition of `t`.
+pub fn write_to_each(connection: &mut Connection, partitions: i32, batch: &Bytes) {
+    let mut request = produce_request("t", batch.clone(), -1);
+    for index in 0..partitions {
+        request.topic_data[0].partition_data[0].index = PartitionIndex(index);
+        until("a write", || {
+            connection.ask(&request, 9).responses[0].partition_responses[0].error_code.is_none()
+        });
+    }
 }
 
 /// Reads the batches from an offset to the end, retrying as a consumer does.
 pub fn consume(connection: &mut Connection, mut next: i64) -> Vec<Bytes> {
     let mut batches = Vec::new();
     until("the end of the log", || {
-        let response = fetch(connection, next, 0);
+        let response = fetch(connection, &fetch_request("t", next, 0));
         assert_ne!(response.error_code, ErrorCode::OFFSET_OUT_OF_RANGE, "reset at {next}");
         let records = records_of(&response);
         for batch in Batches::new(&records) {
@@ -196,20 +261,9 @@ pub fn offsets(batches: &[Bytes]) -> Vec<i64> {
     batches.iter().flat_map(|batch| Batches::new(batch)).map(|it| it.base_offset().0).collect()
 }
 
-/// The value of a node's series; 0 if it has none.
-pub fn metric(node: &Node, series: &str) -> f64 {
-    let page = call(node, "GET", "/metrics", "").body;
-    let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-    value.map_or(0.0, |value| value.parse().unwrap())
-}
-
 /// A node's segment files of `t`, oldest first.
 pub fn segments(node: &Node) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(node.directory().join("t-0")).into_iter().flatten().flatten();
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    files.retain(|path| path.extension().is_some_and(|it| it == "log"));
-    files.sort();
-    files
+    files_ending(&node.directory().join("t-0"), ".log")
 }
 
 /// The base offset of a node's first segment of `t`.

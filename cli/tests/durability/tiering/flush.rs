@@ -1,10 +1,10 @@
 //! Uploads that do not wait for the interval.
 
+use milena_harness::command::{CommandLine, succeeded};
 use milena_harness::group_client::{commit_without_membership, write_in_open_transaction};
 use milena_harness::process::broker::{batch, now_ms, until};
 use milena_harness::zookeeper_client::{LISTENER, ZooKeeperConnection};
 use milena_zookeeper::wire::CreateMode;
-use serde_json::Value;
 
 use super::fixture::Tiered;
 
@@ -21,24 +21,20 @@ fn with_fresh_records(more: &[&str]) -> Tiered {
 
 #[track_caller]
 fn assert_restorable(tiered: &Tiered) {
-    let url = format!("file://{}", tiered.bucket().display());
-    let output = tiered.output(&["restore", &url, "--dry-run", "--json"]);
-    let saved: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let saved = tiered.json(&format!("restore {} --dry-run", tiered.url()));
     assert!(saved["topics"][0]["offsets"] == 3 && saved["groups"] == 1, "{saved}");
 }
 
 #[test]
 fn a_flush_returns_when_everything_committed_is_in_the_bucket() {
     let tiered = with_fresh_records(&[]);
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     assert_restorable(&tiered);
     write_in_open_transaction(&mut tiered.connect(), "id", "t", now_ms());
     for (topic, reason) in
         [("t", "a transaction is open from offset 3"), ("u", "no tiered topic u")]
     {
-        let output = tiered.output(&["tier", "flush", topic, "--timeout", "3"]);
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && error.contains(reason), "{error}");
+        tiered.assert_fails(&format!("tier flush {topic} --timeout 3"), &[reason]);
     }
 }
 
@@ -54,47 +50,46 @@ fn lost_offsets_and_a_lost_tree_are_named_and_a_flush_saves_them_again() {
     let tiered = with_fresh_records(&[LISTENER]);
     let mut client = ZooKeeperConnection::open(tiered.elected().process());
     client.create("/a", b"", CreateMode::Persistent).unwrap();
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     for folder in ["cluster/offsets", "cluster/zookeeper"] {
         std::fs::remove_dir_all(tiered.bucket().join(folder)).unwrap();
     }
     let url = tiered.url();
-    let verified = tiered.output(&["tier", "verify", &url]).stderr;
-    for report in [verified, tiered.output(&["restore", &url, "--dry-run"]).stdout] {
+    let verified = tiered.on_bucket("verify").stderr;
+    for report in [verified, tiered.output(&format!("restore {url} --dry-run")).stdout] {
         let report = String::from_utf8(report).unwrap();
         assert!(report.contains("the offsets of some groups: cluster/offsets/"), "{report}");
     }
-    tiered.run(&["tier", "flush"]);
-    tiered.run(&["tier", "verify", &url]);
+    tiered.run("tier flush");
+    succeeded(tiered.on_bucket("verify"));
     assert_restorable(&tiered);
 }
 
 #[test]
 fn a_flush_waits_for_metadata_from_after_the_last_change_of_the_settings() {
     let tiered = with_fresh_records(&[]);
-    tiered.run(&["topic", "alter", "t", "--set", "remote.log.delete.on.disable=true"]);
+    tiered.run("topic alter t --set remote.log.delete.on.disable=true");
     let saved = || std::fs::read(tiered.bucket().join("cluster/metadata")).unwrap();
     until("the save", || String::from_utf8_lossy(&saved()).contains("delete.on.disable"));
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     let before = saved();
     for value in ["false", "true"] {
         assert!(tiered.alter(&[("remote.storage.enable", value)]).is_none());
     }
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     assert!(saved() != before, "a late save of the switch-off could still replace it");
     assert_restorable(&tiered);
 }
 
 #[test]
 fn earlier_metadata_that_is_put_back_is_saved_again() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&[("remote.storage.enable", "true")]);
+    let tiered = Tiered::with_topic(&[("remote.storage.enable", "true")]);
     tiered.write(batch(&[now_ms()]));
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     let path = tiered.bucket().join("cluster/metadata");
     let earlier = std::fs::read(&path).unwrap();
     assert!(tiered.alter(&[("retention.ms", "-1")]).is_none());
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     std::fs::write(&path, &earlier).unwrap();
     until("the next save", || std::fs::read(&path).unwrap() != earlier);
 }

@@ -3,29 +3,28 @@
 use std::fs;
 use std::path::PathBuf;
 
+use milena_harness::command::{CommandLine, assert_contains, stderr, succeeded};
 use milena_harness::process::broker::{batch, until};
 
-use super::fixture::{OFFLOADED, Tiered, consume, offsets};
+use super::fixture::{OFFLOADED, Tiered};
 
 const FINDING: &str = "it is an earlier version";
 
 /// A stopped node with three offsets in an object each, of which the manifest lists `listed`.
 fn with_an_earlier_manifest(listed: i64) -> Tiered {
-    with_an_earlier_manifest_after(listed, &[])
+    with_an_earlier_manifest_after(listed, "")
 }
 
-fn with_an_earlier_manifest_after(listed: i64, last_command: &[&str]) -> Tiered {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
+fn with_an_earlier_manifest_after(listed: i64, last_command: &str) -> Tiered {
+    let mut tiered = Tiered::with_topic(&OFFLOADED);
     let (manifest, mut earlier) = (tiered.folder().join("manifest"), Vec::new());
     for offset in 0..3 {
         if offset == listed {
             earlier = fs::read(&manifest).unwrap();
         }
-        tiered.write(batch(&[offset]));
-        tiered.until_offloaded();
+        tiered.offload(batch(&[offset]));
     }
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     if !last_command.is_empty() {
         tiered.run(last_command);
     }
@@ -39,8 +38,8 @@ fn forget_checkpoints(tiered: &Tiered) {
 }
 
 fn is_named_by_verify(tiered: &Tiered) -> bool {
-    let output = tiered.output(&["tier", "verify", &tiered.url()]);
-    !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(FINDING)
+    let output = tiered.on_bucket("verify");
+    !output.status.success() && stderr(&output).contains(FINDING)
 }
 
 /// Replaces the stopped node with a restored one, and returns what the command has printed.
@@ -48,15 +47,15 @@ fn restore(tiered: &mut Tiered) -> String {
     let directory = tiered.cluster.node(1).directory().to_owned();
     fs::remove_dir_all(&directory).unwrap();
     let (url, path) = (tiered.url(), directory.to_str().unwrap());
-    let output = tiered.output(&["restore", &url, "--log-dir", path, "--fence-old-cluster"]);
+    let output = tiered.output(&format!("restore {url} --log-dir {path} --fence-old-cluster"));
     tiered.cluster.node(1).start();
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[track_caller]
 fn assert_rebuilt(tiered: &Tiered) {
-    until("a report", || tiered.health_failure().is_some_and(|it| it.contains(FINDING)));
-    tiered.run(&["tier", "rebuild", &tiered.url()]);
+    tiered.until_unhealthy(FINDING);
+    succeeded(tiered.on_bucket("rebuild"));
     until("no problem", || tiered.problems().is_empty());
     assert_complete(tiered);
 }
@@ -65,8 +64,8 @@ fn assert_rebuilt(tiered: &Tiered) {
 fn assert_complete(tiered: &Tiered) {
     assert_eq!(tiered.write(batch(&[3])), 3);
     tiered.until_offloaded();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2, 3]);
-    tiered.run(&["tier", "verify", &tiered.url()]);
+    assert_eq!(tiered.offsets_from(0), [0, 1, 2, 3]);
+    succeeded(tiered.on_bucket("verify"));
 }
 
 #[test]
@@ -87,8 +86,7 @@ fn a_leader_whose_records_have_left_the_disk_waits_for_the_rebuild() {
 fn a_restore_names_an_earlier_manifest_and_keeps_the_later_objects() {
     let mut tiered = with_an_earlier_manifest(2);
     assert!(is_named_by_verify(&tiered));
-    let printed = restore(&mut tiered);
-    assert!(printed.contains(FINDING), "{printed}");
+    assert_contains(&restore(&mut tiered), &[FINDING]);
     assert_rebuilt(&tiered);
 }
 
@@ -111,11 +109,11 @@ fn one_unlisted_upload_that_a_restored_cluster_lacks_returns_at_its_offsets() {
 
 #[test]
 fn one_unlisted_upload_that_a_restored_topic_lacks_returns_at_its_offsets() {
-    let mut tiered = with_an_earlier_manifest_after(2, &["topic", "delete", "t"]);
+    let mut tiered = with_an_earlier_manifest_after(2, "topic delete t");
     forget_checkpoints(&tiered);
     tiered.cluster.node(1).start();
     tiered.cluster.until_live(&[1]);
-    tiered.run(&["topic", "restore", "t"]);
+    tiered.run("topic restore t");
     assert_complete(&tiered);
 }
 
@@ -126,8 +124,7 @@ fn a_restore_sets_a_damaged_unlisted_upload_aside() {
     let (folder, last) = last_upload(&tiered);
     let bytes = fs::read(folder.join(&last)).unwrap();
     fs::write(folder.join(&last), &bytes[..bytes.len() - 1]).unwrap();
-    let printed = restore(&mut tiered);
-    assert!(printed.contains("an upload that the manifest did not list"), "{printed}");
+    assert_contains(&restore(&mut tiered), &["an upload that the manifest did not list"]);
     assert!(folder.join(last + ".unused").exists());
 }
 

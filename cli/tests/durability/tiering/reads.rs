@@ -3,27 +3,20 @@
 use std::time::{Duration, Instant};
 
 use milena_harness::group_client::{
-    commit_without_membership, find, init_producer, write_in_open_transaction,
+    commit_without_membership, find, init_producer, join_share_group, write_in_open_transaction,
 };
 use milena_harness::process::broker::{
-    BROKER, alter, batch, fetch_request, large, now_ms, records_of, until,
+    BROKER, GROUP, alter, batch, fetch_committed, fetch_request, large, now_ms, records_of, until,
 };
 use milena_harness::process::cluster::topic;
 use milena_harness::rest_client::{call, cluster_path};
 use milena_protocol::api::share_fetch::{ShareFetchPartition, ShareFetchRequest, ShareFetchTopic};
-use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::error_code::ErrorCode;
 
-use super::fixture::{
-    EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OFFLOADED, Tiered, consume, fetch, metric, offsets,
-};
-
-/// The resource type of a group.
-const GROUP: i8 = 32;
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OFFLOADED, Tiered, consume};
 
 fn offloaded(timestamps: &[i64]) -> Tiered {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
+    let tiered = Tiered::with_topic(&OFFLOADED);
     for timestamp in timestamps {
         tiered.write(batch(&[*timestamp]));
     }
@@ -33,19 +26,17 @@ fn offloaded(timestamps: &[i64]) -> Tiered {
 
 #[test]
 fn both_tiers_serve_the_same_bytes_also_after_a_restart() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&[("retention.ms", "-1"), ("segment.bytes", "1048576")]);
+    let mut tiered = Tiered::with_topic(&[("retention.ms", "-1"), ("segment.bytes", "1048576")]);
     for _ in 0..12 {
         tiered.write(large(300_000));
     }
     let written = consume(&mut tiered.connect(), 0);
-    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.set(&OFFLOADED);
     tiered.until_offloaded();
     assert!(consume(&mut tiered.connect(), 0) == written);
     let served = "kafka_server_brokertopicmetrics_remotefetchbytes_total{topic=\"t\"}";
-    assert!(metric(tiered.elected(), served) >= 3_600_000.0);
-    tiered.cluster.node(1).kill();
-    tiered.cluster.node(1).start();
+    assert!(tiered.metric(served) >= 3_600_000.0);
+    tiered.cluster.node(1).restart();
     assert_eq!((tiered.offset(EARLIEST), tiered.offset(EARLIEST_LOCAL)), (0, 12));
     assert_eq!(tiered.write(large(10)), 12);
     assert!(consume(&mut tiered.connect(), 5)[..7] == written[5..]);
@@ -53,17 +44,16 @@ fn both_tiers_serve_the_same_bytes_also_after_a_restart() {
 
 #[test]
 fn sizes_are_reported_as_percentages_of_retention() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&[("retention.ms", "-1"), ("retention.bytes", "1000000")]);
+    let tiered = Tiered::with_topic(&[("retention.ms", "-1"), ("retention.bytes", "1000000")]);
     tiered.write(large(300_000));
     let percent = |name: &str| {
         let series = format!("kafka_log_{name}sizeinpercent{{topic=\"t\",partition=\"0\"}}");
-        metric(tiered.elected(), &series) as i64
+        tiered.metric(&series) as i64
     };
     assert_eq!(percent("log_retention"), 30);
     let tiering = [("remote.storage.enable", "true"), ("local.retention.bytes", "500000")];
-    assert_eq!(tiered.alter(&tiering), ErrorCode::NONE);
-    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    tiered.set(&tiering);
+    tiered.until_uploaded(0);
     let remote = ["retention", "localretention"];
     assert_eq!(remote.map(|name| percent(&format!("remote_remotelogmanager_{name}"))), [30, 60]);
     assert_eq!(percent("log_retention"), 0);
@@ -76,17 +66,17 @@ fn a_read_that_waits_for_the_store_is_reported_as_queued() {
     let mut connection = tiered.connect();
     let consumer = std::thread::spawn(move || consume(&mut connection, 0));
     let queued = "kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize";
-    until("a queued read", || metric(tiered.elected(), queued) > 0.0);
+    until("a queued read", || tiered.metric(queued) > 0.0);
     tiered.set_store_away(false);
     consumer.join().unwrap();
-    until("an empty queue", || metric(tiered.elected(), queued) < 1.0);
+    until("an empty queue", || tiered.metric(queued) < 1.0);
 }
 
 #[test]
 fn offsets_are_listed_in_both_tiers() {
     let tiered = offloaded(&[100, 900, 300]);
     let stop = [("remote.log.copy.disable", "true"), ("local.retention.bytes", "-2")];
-    assert_eq!(tiered.alter(&stop), ErrorCode::NONE);
+    tiered.set(&stop);
     tiered.write(batch(&[500]));
     let queries = [EARLIEST, -3, EARLIEST_LOCAL, LATEST_TIERED, -6, 0, 200, 901];
     assert_eq!(queries.map(|timestamp| tiered.offset(timestamp)), [0, 1, 3, 2, 3, 0, 1, -1]);
@@ -100,12 +90,12 @@ fn an_open_transaction_stops_uploads_and_its_abort_reaches_the_bucket() {
     write_in_open_transaction(&mut tiered.connect(), "id", "t", 2);
     tiered.write(batch(&[3]));
     let lag = "milena_tier_upload_lag_seconds{topic=\"t\"}";
-    until("an overdue upload", || metric(tiered.elected(), lag) > 2.0);
+    until("an overdue upload", || tiered.metric(lag) > 2.0);
     assert_eq!(tiered.offset(LATEST_TIERED), 0);
     init_producer(&mut tiered.connect(), "id");
     until("the marker", || tiered.offset(-1) == 4);
     tiered.until_offloaded();
-    let aborted = fetch(&mut tiered.connect(), 1, 1).aborted_transactions.unwrap();
+    let aborted = fetch_committed(&mut tiered.connect(), "t", 1).aborted_transactions.unwrap();
     assert_eq!(aborted.iter().map(|it| it.first_offset.0).collect::<Vec<_>>(), [1]);
 }
 
@@ -122,8 +112,7 @@ fn a_fetch_with_a_large_minimum_does_not_wait_for_remote_records() {
 fn unread_remote_records_count_towards_the_response_budget() {
     let tiered = Tiered::start(1, &["milena.queued.max.response.bytes=20000000"]);
     tiered.create(&[OFFLOADED.as_slice(), &[("max.message.bytes", "16000000")]].concat());
-    tiered.write(large(12_000_000));
-    tiered.until_offloaded();
+    tiered.offload(large(12_000_000));
     let [mut older, mut newer] = [(); 2].map(|()| {
         let mut connection = tiered.connect();
         connection.send(&fetch_request("t", 0, 60_000), 12);
@@ -157,17 +146,7 @@ fn a_share_group_gets_the_records_from_the_bucket() {
     let earliest = [("share.auto.offset.reset", "earliest")];
     assert_eq!(alter(&mut connection, GROUP, "queue", &earliest), ErrorCode::NONE);
     find(&mut connection, "queue", 0);
-    let mut heartbeat = ShareGroupHeartbeatRequest {
-        group_id: "queue".into(),
-        member_id: "member".into(),
-        subscribed_topic_names: Some(vec!["t".into()]),
-        ..Default::default()
-    };
-    until("an assignment", || {
-        let response = connection.ask(&heartbeat, 1);
-        heartbeat.member_epoch = response.member_epoch;
-        response.assignment.is_some_and(|it| !it.topic_partitions.is_empty())
-    });
+    join_share_group(&mut connection, "queue", "t");
     let topic_id = topic(&mut connection, "t").topic_id;
     let request = ShareFetchRequest {
         group_id: Some("queue".into()),
@@ -200,10 +179,10 @@ fn quotas_limit_uploads_and_remote_reads() {
         tiered.write(large(1_000_000));
     }
     let limited_at = limit("copy");
-    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.set(&OFFLOADED);
     tiered.until_offloaded();
     assert!(limited_at.elapsed() >= Duration::from_millis(2900));
     let limited_at = limit("fetch");
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2, 3]);
+    assert_eq!(tiered.offsets_from(0), [0, 1, 2, 3]);
     assert!(limited_at.elapsed() >= Duration::from_millis(2900));
 }

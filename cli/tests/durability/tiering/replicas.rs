@@ -1,43 +1,30 @@
 //! Replicas that start at the end of the bucket.
 
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use milena_harness::command::CommandLine;
+use milena_harness::files::copy_directory;
 use milena_harness::process::broker::{
-    BROKER, alter, batch, batch_with, create_replicated, large, list, now_ms, produce, until,
+    batch, batch_with, fetch, fetch_committed, fetch_request, large, list, now_ms, produce,
+    transactional_options, until,
 };
 use milena_harness::process::cluster::topic;
+use milena_harness::rest_client::metric;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{
-    NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
-};
-use milena_protocol::record::BatchOptions;
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp};
 use milena_storage::{
     DirectoryOptions, LocalRetention, LogConfig, LogCut, LogDirectory, ProducerSnapshot, RealDisk,
 };
 
 use super::fixture::{
-    EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OFFLOADED, Tiered, consume, fetch, first_segment,
-    metric, offsets,
+    EARLIEST, EARLIEST_LOCAL, KEPT, LATEST_TIERED, OFF, OFFLOADED, Tiered, consume, first_segment,
+    offsets, sequenced,
 };
 
-/// A batch with a current timestamp, so that its producer has not expired.
-fn idempotent(sequence: i32) -> Bytes {
-    let options = BatchOptions {
-        producer_id: ProducerId(7),
-        producer_epoch: ProducerEpoch(0),
-        base_sequence: Sequence(sequence),
-        ..BatchOptions::default()
-    };
-    batch_with(options, &[now_ms()])
-}
-
-fn until_in_sync(tiered: &Tiered, count: usize) {
-    until("the ISR", || topic(&mut tiered.connect(), "t").partitions[0].isr_nodes.len() == count);
-}
+const FROM_LAST_TIERED: [&str; 2] =
+    ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
 
 fn lose_log(tiered: &mut Tiered, id: i32) {
     let node = tiered.cluster.node(id);
@@ -58,28 +45,23 @@ fn followers_free_their_disks_and_serve_the_bucket_after_a_failover() {
     tiered.cluster.node(leader).kill();
     assert_eq!(tiered.write(batch(&[3])), 2);
     tiered.until_offloaded();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 2]);
 }
 
 #[test]
 fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
-    let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
-    let mut tiered = Tiered::start(3, &settings);
+    let mut tiered = Tiered::start(3, &FROM_LAST_TIERED);
     // The leader keeps everything on its disk, so the replica could copy it.
     tiered.create(&[OFFLOADED[0], ("local.retention.bytes", "1000000"), OFFLOADED[2]]);
-    let leader = tiered.elected().id;
-    // Elections prefer earlier replicas, so the last one would never lead.
-    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
-    let mut followers = replicas.iter().map(|id| id.0).filter(|id| *id != leader);
-    let (empty, other) = (followers.next().unwrap(), followers.next().unwrap());
+    let empty = tiered.first_follower();
     for sequence in 0..3 {
-        tiered.write(idempotent(sequence));
+        tiered.write(sequenced(sequence));
     }
-    until("the upload", || tiered.offset(LATEST_TIERED) == 2);
+    tiered.until_uploaded(2);
     lose_log(&mut tiered, empty);
-    until_in_sync(&tiered, 2);
+    tiered.until_in_sync(2);
     tiered.cluster.node(empty).start();
-    until_in_sync(&tiered, 3);
+    tiered.until_in_sync(3);
     assert_eq!(first_segment(tiered.cluster.node(empty)), Some(3));
 
     // Each stop hands the partition to a replica that is in sync.
@@ -89,45 +71,37 @@ fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
             tiered.cluster.node(leading).stop();
             tiered.connect();
             tiered.cluster.node(leading).start();
-            until_in_sync(&tiered, 3);
+            tiered.until_in_sync(3);
         }
     }
-    assert_eq!(tiered.elected().id, empty, "brokers {leader} and {other} kept leading");
-    assert_eq!(tiered.write(idempotent(1)), 1, "the retry was stored again");
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+    assert_eq!(tiered.elected().id, empty, "the other brokers kept leading");
+    assert_eq!(tiered.write(sequenced(1)), 1, "the retry was stored again");
+    assert_eq!(tiered.offsets_from(0), [0, 1, 2]);
 }
 
 #[test]
 fn a_leader_that_has_lost_its_log_waits_for_the_bucket_and_continues_it() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1, 2]));
-    tiered.until_offloaded();
+    let mut tiered = Tiered::offloaded(batch(&[1, 2]));
     lose_log(&mut tiered, 1);
     tiered.set_store_away(true);
     tiered.cluster.node(1).start();
     let node = tiered.elected();
-    until("a failed claim", || metric(node, "milena_tier_failing_partitions") > 0.0);
+    until("a failed claim", || metric(node.process(), "milena_tier_failing_partitions") > 0.0);
     let rejected = produce(&mut node.connect(), "t", batch(&[3]), -1);
     assert_eq!(rejected.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    let read = fetch(&mut node.connect(), 0, 0);
+    let read = fetch(&mut node.connect(), &fetch_request("t", 0, 0));
     assert_eq!(read.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER, "the partition looks empty");
-    until("a failing health check", || {
-        tiered.health_failure().is_some_and(|it| it.contains("1 partition is unavailable until"))
-    });
+    tiered.until_unhealthy("1 partition is unavailable until");
     tiered.set_store_away(false);
     assert_eq!((tiered.write(batch(&[3])), tiered.offset(EARLIEST)), (2, 0));
     tiered.until_offloaded();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 2]);
 }
 
 /// The disk is as a restored node leaves it if it is killed before it has written the abort marker.
 #[test]
 fn a_transaction_that_is_open_at_the_end_of_the_bucket_is_aborted_after_a_crash() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    let mut tiered = Tiered::offloaded(batch(&[1]));
     let id = topic(&mut tiered.connect(), "t").topic_id;
     let node = tiered.cluster.node(1);
     node.stop();
@@ -136,15 +110,8 @@ fn a_transaction_that_is_open_at_the_end_of_the_bucket_is_aborted_after_a_crash(
     let local_retention = Some(LocalRetention { bytes: 0, ms: -1 });
     let config = LogConfig { local_retention, ..LogConfig::default() };
     let mut log = directory.open_log("t", id, PartitionIndex(0), config).unwrap();
-    let transactional = BatchOptions {
-        producer_id: ProducerId(7),
-        producer_epoch: ProducerEpoch(0),
-        base_sequence: Sequence(0),
-        is_transactional: true,
-        ..BatchOptions::default()
-    };
     let mut producers = ProducerSnapshot::default();
-    producers.apply(&batch_with(transactional, &[now_ms()]));
+    producers.apply(&batch_with(transactional_options(7, 0, 0), &[now_ms()]));
     let epochs = log.reader().epochs();
     let cut = LogCut { log_start_offset: Offset(0), end: Offset(1), epochs, producers };
     log.start_at_cut(&cut, Timestamp(now_ms())).unwrap();
@@ -152,7 +119,7 @@ fn a_transaction_that_is_open_at_the_end_of_the_bucket_is_aborted_after_a_crash(
 
     node.start();
     assert_eq!(tiered.write(batch(&[2])), 2, "there is no marker");
-    let read = fetch(&mut tiered.connect(), 0, 1);
+    let read = fetch_committed(&mut tiered.connect(), "t", 0);
     let aborted: Vec<_> = read.aborted_transactions.iter().flatten().collect();
     assert_eq!((read.last_stable_offset, aborted.len()), (Offset(3), 1));
 }
@@ -162,18 +129,12 @@ fn with_an_outdated_replica(settings: &[&str]) -> (Tiered, i32) {
     let mut tiered = Tiered::start(3, &[&["min.insync.replicas=1"], settings].concat());
     let unclean = [("unclean.leader.election.enable", "true")];
     let configs = [&OFFLOADED[..], &unclean].concat();
-    let mut connection = tiered.cluster.connect();
-    let created = create_replicated(&mut connection, "t", 1, 2, &configs);
-    assert_eq!(created, ErrorCode::NONE);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
-    let leader = tiered.elected().id;
-    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
-    let behind = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+    tiered.cluster.create("t", 1, 2, &configs);
+    tiered.offload(batch(&[1]));
+    let (leader, behind) = (tiered.elected().id, tiered.first_follower());
     tiered.cluster.node(behind).stop();
-    until_in_sync(&tiered, 1);
-    tiered.write(batch(&[2]));
-    tiered.until_offloaded();
+    tiered.until_in_sync(1);
+    tiered.offload(batch(&[2]));
     tiered.cluster.node(leader).kill();
     (tiered, behind)
 }
@@ -183,7 +144,7 @@ fn an_uncleanly_elected_leader_does_not_reuse_uploaded_offsets() {
     let (mut tiered, behind) = with_an_outdated_replica(&[]);
     tiered.cluster.node(behind).start();
     assert_eq!(tiered.write(batch(&[3])), 2);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 1, 2]);
 }
 
 #[test]
@@ -191,17 +152,15 @@ fn a_replica_that_continues_at_a_cut_keeps_the_records_that_the_bucket_has_lost(
     for leads in [true, false] {
         let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
         let configs = [OFFLOADED[0], OFFLOADED[2], ("unclean.leader.election.enable", "true")];
-        let created = create_replicated(&mut tiered.cluster.connect(), "t", 1, 2, &configs);
-        assert_eq!(created, ErrorCode::NONE);
+        tiered.cluster.create("t", 1, 2, &configs);
         tiered.write(batch(&[1]));
-        until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+        tiered.until_uploaded(0);
         let (first, leader) = (tiered.objects().remove(0), tiered.elected().id);
-        let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
-        let behind = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+        let behind = tiered.first_follower();
         tiered.cluster.node(behind).stop();
-        until_in_sync(&tiered, 1);
+        tiered.until_in_sync(1);
         tiered.write(batch(&[2]));
-        assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+        tiered.set(&OFFLOADED);
         tiered.until_offloaded();
         std::fs::remove_file(first).unwrap();
         if leads {
@@ -229,7 +188,7 @@ fn a_leader_that_did_not_wait_for_the_store_still_adopts_it_before_its_first_rec
     let tiered = leading_without_the_bucket();
     tiered.set_store_away(false);
     until("the bucket's end", || list(&mut tiered.connect(), "t", -1, 11).offset.0 == 2);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+    assert_eq!(tiered.offsets_from(0), [0, 1]);
 }
 
 #[test]
@@ -248,8 +207,7 @@ fn the_objects_that_a_leader_replaces_stay_for_the_grace_period() {
 fn an_empty_leader_waits_for_the_store_whatever_the_setting_says() {
     let mut tiered = Tiered::start(1, &["milena.tier.wait.for.store=false"]);
     tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1, 2]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[1, 2]));
     lose_log(&mut tiered, 1);
     tiered.set_store_away(true);
     tiered.cluster.node(1).start();
@@ -261,7 +219,7 @@ fn an_empty_leader_waits_for_the_store_whatever_the_setting_says() {
     });
     tiered.set_store_away(false);
     assert_eq!(tiered.write(batch(&[3])), 2);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 2]);
 }
 
 #[test]
@@ -271,43 +229,36 @@ fn a_new_replica_has_the_records_that_remain_when_tiering_is_switched_off() {
     for _ in 0..5 {
         tiered.write(large(300_000));
     }
-    assert_eq!(tiered.alter(&[("remote.storage.enable", "true")]), ErrorCode::NONE);
-    until("the upload", || tiered.offset(LATEST_TIERED) == 4);
+    tiered.set(&[("remote.storage.enable", "true")]);
+    tiered.until_uploaded(4);
     let leader = tiered.elected().id;
     let new = (1..=3).find(|id| *id != leader).unwrap();
     let rebuild = |tiered: &mut Tiered| {
         lose_log(tiered, new);
-        until_in_sync(tiered, 2);
+        tiered.until_in_sync(2);
         tiered.cluster.node(new).start();
-        until_in_sync(tiered, 3);
+        tiered.until_in_sync(3);
         first_segment(tiered.cluster.node(new))
     };
     assert_eq!(rebuild(&mut tiered), Some(0));
     // The leader's disk then starts within an object.
-    assert_eq!(tiered.alter(&[("local.retention.bytes", "500000")]), ErrorCode::NONE);
+    tiered.set(&[("local.retention.bytes", "500000")]);
     until("local retention", || tiered.offset(EARLIEST_LOCAL) == 3);
     assert_eq!(rebuild(&mut tiered), Some(3));
-    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
+    tiered.set(&OFF);
     until("an empty bucket", || tiered.objects().is_empty());
     tiered.cluster.node(leader).stop();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 3)), [3, 4]);
+    assert_eq!(tiered.offsets_from(3), [3, 4]);
 }
-
-const OFF: [(&str, &str); 2] =
-    [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
 
 #[test]
 fn an_empty_leader_waits_for_the_store_after_a_switch_off_and_a_restart() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1, 2]));
-    tiered.until_offloaded();
-    tiered.run(&["topic", "delete", "t"]);
+    let mut tiered = Tiered::offloaded(batch(&[1, 2]));
+    tiered.run("topic delete t");
     tiered.set_store_away(true);
-    tiered.run(&["topic", "restore", "t"]);
-    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
-    tiered.cluster.node(1).kill();
-    tiered.cluster.node(1).start();
+    tiered.run("topic restore t");
+    tiered.set(&OFF);
+    tiered.cluster.node(1).restart();
     until("a failing health check", || {
         let rejected = produce(&mut tiered.elected().connect(), "t", batch(&[3]), -1);
         assert_eq!(rejected.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -319,11 +270,10 @@ fn an_empty_leader_waits_for_the_store_after_a_switch_off_and_a_restart() {
 
 /// Returns the leader, and the follower that is elected next, whose disk lacks offsets 0 and 1.
 fn with_a_short_follower() -> (Tiered, i32, i32) {
-    let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
-    let mut tiered = Tiered::start(3, &settings);
+    let mut tiered = Tiered::start(3, &FROM_LAST_TIERED);
     tiered.create(&[OFFLOADED[0], ("local.retention.bytes", "1000000"), OFFLOADED[2]]);
     tiered.write(batch(&[1, 2]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 1);
+    tiered.until_uploaded(1);
     let (leader, short) = (tiered.elected().id, rebuild_follower(&mut tiered));
     assert_eq!(first_segment(tiered.cluster.node(short)), Some(2));
     (tiered, leader, short)
@@ -332,7 +282,7 @@ fn with_a_short_follower() -> (Tiered, i32, i32) {
 #[test]
 fn the_objects_stay_after_tiering_is_switched_off_until_every_disk_has_their_records() {
     let (mut tiered, _, short) = with_a_short_follower();
-    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
+    tiered.set(&OFF);
     let report = format!("broker {short} lacks offsets 0 to 1");
     until("a report", || tiered.problems().contains(&report));
     assert_eq!(tiered.objects().len(), 1);
@@ -344,23 +294,23 @@ fn the_objects_stay_after_tiering_is_switched_off_until_every_disk_has_their_rec
 #[test]
 fn a_short_follower_that_is_elected_after_tiering_is_switched_off_deletes_nothing() {
     let (mut tiered, leader, short) = with_a_short_follower();
-    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
+    tiered.set(&OFF);
     tiered.cluster.node(short).stop();
-    until_in_sync(&tiered, 2);
+    tiered.until_in_sync(2);
     tiered.cluster.node(short).start();
-    until_in_sync(&tiered, 3);
+    tiered.until_in_sync(3);
     tiered.cluster.node(leader).stop();
     assert_eq!((tiered.elected().id, tiered.write(batch(&[3]))), (short, 2));
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 2]);
     // A replica that is new meanwhile starts where this leader's disk does.
     std::fs::remove_dir_all(tiered.cluster.node(leader).directory().join("t-0")).unwrap();
     tiered.cluster.node(leader).start();
-    until_in_sync(&tiered, 3);
+    tiered.until_in_sync(3);
     until("a report", || tiered.problems().contains("lacks offsets 0 to 1"));
     tiered.cluster.node(short).stop();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 2]);
     tiered.cluster.node(short).start();
-    until_in_sync(&tiered, 3);
+    tiered.until_in_sync(3);
     assert_eq!(tiered.delete_records(2), 2);
     until("an empty bucket", || tiered.objects().is_empty());
 }
@@ -368,13 +318,13 @@ fn a_short_follower_that_is_elected_after_tiering_is_switched_off_deletes_nothin
 #[test]
 fn a_short_follower_deletes_nothing_after_the_settings_of_tiering_are_unset() {
     let (mut tiered, leader, short) = with_a_short_follower();
-    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
-    tiered.run(&["topic", "alter", "t", "--unset", OFF[0].0, "--unset", OFF[1].0]);
+    tiered.set(&OFF);
+    tiered.run(&format!("topic alter t --unset {} --unset {}", OFF[0].0, OFF[1].0));
     tiered.cluster.node(leader).stop();
     assert_eq!((tiered.elected().id, tiered.write(batch(&[3]))), (short, 2));
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 2]);
     tiered.cluster.node(leader).start();
-    until_in_sync(&tiered, 3);
+    tiered.until_in_sync(3);
     assert_eq!(tiered.delete_records(2), 2);
     until("an empty bucket", || tiered.objects().is_empty());
 }
@@ -382,37 +332,34 @@ fn a_short_follower_deletes_nothing_after_the_settings_of_tiering_are_unset() {
 #[test]
 fn local_retention_ends_the_wait_for_a_short_follower() {
     let (tiered, ..) = with_a_short_follower();
-    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
-    assert_eq!(tiered.alter(&[("local.retention.ms", "1")]), ErrorCode::NONE);
+    tiered.set(&OFF);
+    tiered.set(&[("local.retention.ms", "1")]);
     until("an empty bucket", || tiered.objects().is_empty());
     assert_eq!(tiered.offset(EARLIEST), 2);
 }
 
 /// Replaces the log of a follower, and returns its id.
 fn rebuild_follower(tiered: &mut Tiered) -> i32 {
-    let leader = tiered.elected().id;
-    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
-    let next = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+    let next = tiered.first_follower();
     lose_log(tiered, next);
-    until_in_sync(tiered, 2);
+    tiered.until_in_sync(2);
     tiered.cluster.node(next).start();
-    until_in_sync(tiered, 3);
+    tiered.until_in_sync(3);
     next
 }
 
 #[test]
 fn no_replica_skips_the_records_of_a_topic_that_keeps_them_on_its_disks() {
-    let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
-    let mut tiered = Tiered::start(3, &settings);
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    let mut tiered = Tiered::start(3, &FROM_LAST_TIERED);
+    tiered.create(&KEPT);
     tiered.write(batch(&[1, 2]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 1);
+    tiered.until_uploaded(1);
     let (leader, new) = (tiered.elected().id, rebuild_follower(&mut tiered));
-    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
+    tiered.set(&OFF);
     until("an empty bucket", || tiered.objects().is_empty());
     tiered.cluster.node(leader).stop();
     assert_eq!(first_segment(tiered.cluster.node(new)), Some(0));
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0]);
+    assert_eq!(tiered.offsets_from(0), [0]);
 }
 
 #[test]
@@ -422,7 +369,7 @@ fn a_new_replica_copies_the_leaders_part_of_a_lost_object() {
     for _ in 0..5 {
         tiered.write(large(300_000));
     }
-    assert_eq!(tiered.alter(&[OFFLOADED[0], ("local.retention.bytes", "500000")]), ErrorCode::NONE);
+    tiered.set(&[OFFLOADED[0], ("local.retention.bytes", "500000")]);
     until("local retention", || tiered.offset(EARLIEST_LOCAL) == 3);
     tiered.objects().iter().for_each(|object| std::fs::remove_file(object).unwrap());
     let new = rebuild_follower(&mut tiered);
@@ -437,28 +384,26 @@ fn a_follower_keeps_and_uploads_again_what_the_bucket_has_lost() {
         "log.initial.task.delay.ms=0",
     ];
     let mut tiered = Tiered::start(3, &settings);
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.create(&KEPT);
     tiered.write(batch(&[1]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    tiered.until_uploaded(0);
     let first = tiered.objects().remove(0);
     tiered.write(batch(&[2]));
-    let leader = tiered.elected().id;
-    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
-    let next = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+    let (leader, next) = (tiered.elected().id, tiered.first_follower());
     tiered.cluster.node(next).stop();
-    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.set(&OFFLOADED);
     tiered.until_offloaded();
     std::fs::remove_file(first).unwrap();
     tiered.cluster.node(next).start();
     until("the follower's report", || {
         assert_eq!(first_segment(tiered.cluster.node(next)), Some(0), "the last copy is gone");
-        metric(tiered.cluster.node(next), "milena_tier_damaged_partitions") > 0.0
+        metric(tiered.cluster.node(next).process(), "milena_tier_damaged_partitions") > 0.0
     });
-    until_in_sync(&tiered, 3);
+    tiered.until_in_sync(3);
     tiered.cluster.node(leader).stop();
     assert_eq!(tiered.elected().id, next);
     tiered.until_offloaded();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+    assert_eq!(tiered.offsets_from(0), [0, 1]);
 }
 
 #[test]
@@ -469,17 +414,16 @@ fn a_node_that_has_moved_to_another_disk_of_a_running_cluster_uploads_again() {
     let (node, copy) = (tiered.cluster.node(moved), other.path().join("copy"));
     let directory = node.directory().to_owned();
     node.stop();
-    assert!(Command::new("cp").arg("-a").args([&directory, &copy]).status().unwrap().success());
+    copy_directory(&directory, &copy);
     std::fs::remove_dir_all(&directory).unwrap();
     std::fs::rename(&copy, &directory).unwrap();
     let identity = || std::fs::read(directory.join("bucket-writer")).unwrap();
     let before = identity();
     node.start();
     until("its new identity", || identity() != before);
-    until_in_sync(&tiered, 3);
+    tiered.until_in_sync(3);
     tiered.cluster.node(moved % 3 + 1).stop();
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[1]));
 }
 
 /// Says that the original of a copied node will never run again.
@@ -489,18 +433,14 @@ fn confirm_copy(tiered: &mut Tiered) {
 
 /// A stopped node whose disk is from before offset 1, which the bucket has.
 fn with_an_old_copy_of_the_disk() -> Tiered {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    let mut tiered = Tiered::offloaded(batch(&[1]));
     let backup = tempfile::tempdir().unwrap();
     let (node, copy) = (tiered.cluster.node(1), backup.path().join("copy"));
     let directory = node.directory().to_owned();
     node.stop();
-    assert!(Command::new("cp").arg("-a").args([&directory, &copy]).status().unwrap().success());
+    copy_directory(&directory, &copy);
     node.start();
-    tiered.write(batch(&[2]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[2]));
     tiered.cluster.node(1).stop();
     std::fs::remove_dir_all(&directory).unwrap();
     std::fs::rename(&copy, &directory).unwrap();
@@ -515,7 +455,7 @@ fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() 
     confirm_copy(&mut tiered);
     until("the bucket's end", || list(&mut tiered.connect(), "t", -1, 11).offset.0 == 2);
     assert_eq!(tiered.write(batch(&[3])), 2);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 1, 2]);
 }
 
 #[test]
@@ -529,8 +469,7 @@ fn records_accepted_on_an_old_copy_of_the_disk_are_not_mistaken_for_uploaded_one
     tiered.set_store_away(false);
     until("a report", || tiered.problems().contains("has another record at offset 1"));
     assert_eq!((tiered.offset(EARLIEST_LOCAL), tiered.objects().len()), (1, 2));
-    let overwrite = [("milena.tier.overwrite.bucket", "true")];
-    assert_eq!(alter(&mut tiered.connect(), BROKER, "", &overwrite), ErrorCode::NONE);
+    tiered.allow_overwrite();
     tiered.until_offloaded();
     assert!(consume(&mut tiered.connect(), 1) == accepted);
     assert!(tiered.elected().directory().join("t-0/lost-records").exists());
@@ -541,25 +480,22 @@ fn replace_contents(from: &Path, to: &Path) {
     for path in std::fs::read_dir(to).unwrap().map(|entry| entry.unwrap().path()) {
         std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path)).unwrap();
     }
-    let mut copy = Command::new("cp");
-    assert!(copy.arg("-a").arg(from.join(".")).arg(to).status().unwrap().success());
+    copy_directory(from, to);
 }
 
 #[test]
 fn a_snapshot_deletes_nothing_by_settings_that_its_original_has_changed_since() {
     for outdated in [&OFF[..], &[OFFLOADED[0], ("retention.ms", "1")]] {
-        let mut tiered = Tiered::start(1, &[]);
-        tiered.create(outdated);
-        until("a flush", || tiered.output(&["tier", "flush"]).status.success());
+        let mut tiered = Tiered::with_topic(outdated);
+        until("a flush", || tiered.succeeds("tier flush"));
         let (node, snapshot) = (tiered.elected(), tempfile::tempdir().unwrap());
         let directory = node.directory().to_owned();
         node.process().pause();
         replace_contents(&directory, snapshot.path());
         node.process().resume();
-        assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
-        tiered.write(batch(&[1]));
-        tiered.until_offloaded();
-        tiered.run(&["tier", "flush"]);
+        tiered.set(&OFFLOADED);
+        tiered.offload(batch(&[1]));
+        tiered.run("tier flush");
         tiered.cluster.node(1).kill();
         replace_contents(snapshot.path(), &directory);
         tiered.cluster.node(1).start();
@@ -572,10 +508,7 @@ fn a_snapshot_deletes_nothing_by_settings_that_its_original_has_changed_since() 
 
 #[test]
 fn an_original_that_restarts_while_it_overwrites_the_bucket_adopts_nothing_of_its_snapshot() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
-    tiered.write(batch(&[1]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    let mut tiered = Tiered::uploaded();
     let (manifest, first) = (tiered.folder().join("manifest"), tiered.objects().remove(0));
     let (node, original) = (tiered.cluster.node(1), tempfile::tempdir().unwrap());
     let directory = node.directory().to_owned();
@@ -594,27 +527,22 @@ fn an_original_that_restarts_while_it_overwrites_the_bucket_adopts_nothing_of_it
     std::fs::write(&manifest, "damaged").unwrap();
     tiered.cluster.node(1).start();
     until("the conflict", || tiered.problems().contains("a second writer"));
-    let overwrite = [("milena.tier.overwrite.bucket", "true")];
-    assert_eq!(alter(&mut tiered.connect(), BROKER, "", &overwrite), ErrorCode::NONE);
+    tiered.allow_overwrite();
     until("the token", || !tiered.problems().contains("a second writer"));
     tiered.cluster.node(1).kill();
     std::fs::write(&manifest, stored).unwrap();
     tiered.cluster.node(1).start();
     let identity = || std::fs::read_to_string(directory.join("bucket-writer")).unwrap();
     until("the comparison", || {
-        tiered.output(&["tier", "flush"]).status.success()
-            && !identity().contains("\"distrusts_bucket\":true")
+        tiered.succeeds("tier flush") && !identity().contains("\"distrusts_bucket\":true")
     });
     assert_eq!((tiered.offset(EARLIEST), tiered.write(batch(&[3]))), (0, 1));
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+    assert_eq!(tiered.offsets_from(0), [0, 1]);
 }
 
 #[test]
 fn the_earlier_state_of_the_bucket_brings_back_what_a_snapshot_has_deleted() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    let mut tiered = Tiered::offloaded(batch(&[1]));
     let [original, versions] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let directory = tiered.cluster.node(1).directory().to_owned();
     tiered.cluster.node(1).stop();
@@ -634,5 +562,5 @@ fn the_earlier_state_of_the_bucket_brings_back_what_a_snapshot_has_deleted() {
     tiered.cluster.node(1).start();
     assert_eq!(tiered.write(batch(&[2])), 1);
     tiered.until_offloaded();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+    assert_eq!(tiered.offsets_from(0), [0, 1]);
 }

@@ -2,14 +2,12 @@
 
 use std::process::Command;
 
+use milena_harness::command::CommandLine;
 use milena_harness::milena;
-use milena_harness::process::broker::{
-    BROKER, alter, batch, create, large, produce_request, until,
-};
+use milena_harness::process::broker::{BROKER, alter, batch, create, large, until};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::PartitionIndex;
 
-use super::fixture::{OFFLOADED, Tiered, consume, metric, offsets};
+use super::fixture::{OFFLOADED, Tiered, write_to_each};
 use super::mock_s3::MockS3;
 
 fn start(store: &MockS3) -> Tiered {
@@ -25,10 +23,9 @@ fn an_upload_that_is_damaged_on_its_way_is_repeated() {
         store.bucket().ignores_checksums = ignores_checksums;
         store.bucket().corrupts_next_upload = true;
         let tiered = start(&store);
-        tiered.write(large(1000));
-        tiered.until_offloaded();
+        tiered.offload(large(1000));
         assert!(!store.bucket().corrupts_next_upload);
-        assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0]);
+        assert_eq!(tiered.offsets_from(0), [0]);
     }
 }
 
@@ -36,17 +33,13 @@ fn an_upload_that_is_damaged_on_its_way_is_repeated() {
 fn rejected_deletions_are_reported_and_stop_no_upload() {
     let store = MockS3::start();
     let mut tiered = start(&store);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[1]));
     store.bucket().rejects_deletes = true;
     tiered.delete_records(1);
     until("a report", || tiered.problems().contains("AccessDenied"));
-    tiered.write(batch(&[2]));
-    tiered.until_offloaded();
-    tiered.cluster.node(1).kill();
-    tiered.cluster.node(1).start();
-    tiered.write(batch(&[3]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[2]));
+    tiered.cluster.node(1).restart();
+    tiered.offload(batch(&[3]));
     store.bucket().rejects_deletes = false;
     until("the deletion", || store.object_count() == 2 && tiered.problems().is_empty());
 }
@@ -55,13 +48,10 @@ fn rejected_deletions_are_reported_and_stop_no_upload() {
 fn archived_objects_fail_the_health_check_before_anyone_reads_them() {
     let store = MockS3::start();
     let tiered = start(&store);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[1]));
     store.bucket().is_archived = true;
-    until("a failing health check", || {
-        tiered.health_failure().is_some_and(|it| it.contains("the object is archived"))
-    });
-    assert!(metric(tiered.elected(), "milena_tier_damaged_partitions") > 0.0);
+    tiered.until_unhealthy("the object is archived");
+    assert!(tiered.metric("milena_tier_damaged_partitions") > 0.0);
     store.bucket().is_archived = false;
     until("no problem", || tiered.problems().is_empty());
 }
@@ -70,12 +60,9 @@ fn archived_objects_fail_the_health_check_before_anyone_reads_them() {
 fn revoked_credentials_fail_the_health_check_of_an_idle_cluster() {
     let store = MockS3::start();
     let tiered = start(&store);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[1]));
     store.bucket().key_id = "other".to_owned();
-    until("a failing health check", || {
-        tiered.health_failure().is_some_and(|it| it.contains("the backup is broken"))
-    });
+    tiered.until_unhealthy("the backup is broken");
     store.bucket().key_id = "first".to_owned();
     until("a healthy cluster", || tiered.health_failure().is_none());
 }
@@ -88,8 +75,7 @@ fn keys_are_rotated_without_a_restart() {
     store.bucket().secret = "new".to_owned();
     let keys = [("milena.tier.access.key.id", "second"), ("milena.tier.secret.access.key", "new")];
     assert_eq!(alter(&mut tiered.connect(), BROKER, "", &keys), ErrorCode::NONE);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[1]));
 }
 
 /// A node reads its keys again before each save of the metadata, and sees this secret masked then.
@@ -98,8 +84,7 @@ fn requests_are_signed_with_the_secret_of_the_static_settings() {
     let store = MockS3::start();
     let tiered = start(&store);
     until("the metadata is saved", || store.bucket().objects.contains_key("cluster/metadata"));
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[1]));
     store.bucket().secret = "other".to_owned();
     tiered.write(batch(&[2]));
     until("a rejected signature", || tiered.problems().contains("SignatureDoesNotMatch"));
@@ -110,8 +95,7 @@ fn an_audit_takes_one_listing_and_at_most_seven_reads() {
     let store = MockS3::start();
     let tiered = start(&store);
     for _ in 0..4 {
-        tiered.write(batch(&[1]));
-        tiered.until_offloaded();
+        tiered.offload(batch(&[1]));
     }
     store.bucket().requests.clear();
     let is_listing = |(line, _): &(String, usize)| line.contains("prefix=topics");
@@ -128,14 +112,8 @@ fn a_broker_uploads_64_partitions_at_a_time() {
     let tiered = Tiered::start(1, &store.settings.each_ref().map(String::as_str));
     let mut connection = tiered.cluster.connect();
     assert_eq!(create(&mut connection, "t", 70, &[OFFLOADED[2]]), ErrorCode::NONE);
-    for index in 0..70 {
-        let mut request = produce_request("t", batch(&[1]), -1);
-        request.topic_data[0].partition_data[0].index = PartitionIndex(index);
-        until("a write", || {
-            connection.ask(&request, 9).responses[0].partition_responses[0].error_code.is_none()
-        });
-    }
-    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    write_to_each(&mut connection, 70, &batch(&[1]));
+    tiered.set(&OFFLOADED);
     until("the uploads", || store.bucket().stalled_count >= 64);
     store.bucket().requests.clear();
     until("several upload intervals", || store.bucket().requests.len() > 20);
@@ -151,7 +129,7 @@ fn a_restore_downloads_no_records() {
     let mut tiered = Tiered::start(1, &[url, key_id, secret, rarely]);
     tiered.create(&OFFLOADED);
     tiered.write(large(500_000));
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     let node = tiered.cluster.node(1);
     node.kill();
     std::fs::remove_dir_all(node.directory()).unwrap();

@@ -7,7 +7,7 @@ use milena_harness::process::cluster::describe;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 
-use super::fixture::{EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, offsets};
+use super::fixture::{EARLIEST, KEPT, LATEST_TIERED, OFF, OFFLOADED, Tiered};
 
 #[test]
 fn tiering_waits_for_its_feature_level() {
@@ -18,8 +18,7 @@ fn tiering_waits_for_its_feature_level() {
 
 #[test]
 fn contradictory_settings_are_rejected() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "1000")]);
+    let tiered = Tiered::with_topic(&[("remote.storage.enable", "true"), ("retention.ms", "1000")]);
     for configs in [
         &[("local.retention.ms", "1001")][..],
         &[("local.retention.ms", "-1")],
@@ -31,30 +30,27 @@ fn contradictory_settings_are_rejected() {
     ] {
         assert_eq!(tiered.alter(configs), ErrorCode::INVALID_CONFIG, "{configs:?}");
     }
-    assert_eq!(tiered.alter(&[("local.retention.ms", "1000")]), ErrorCode::NONE);
+    tiered.set(&[("local.retention.ms", "1000")]);
 }
 
 #[test]
 fn deleted_records_go_at_once_and_their_objects_follow() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
+    let tiered = Tiered::with_topic(&OFFLOADED);
     for _ in 0..2 {
-        tiered.write(batch(&[1, 2]));
-        tiered.until_offloaded();
+        tiered.offload(batch(&[1, 2]));
     }
     assert_eq!(tiered.delete_records(3), 3);
     assert_eq!(tiered.fetch(2).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!((tiered.offset(EARLIEST), tiered.offset(0)), (3, 3));
     until("one object", || tiered.objects().len() == 1);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 3)), [2]);
+    assert_eq!(tiered.offsets_from(3), [2]);
 }
 
 #[test]
 fn a_trim_to_the_end_of_the_bucket_survives_a_kill_before_the_manifest_has_it() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&[OFFLOADED[0], OFFLOADED[2]]);
+    let mut tiered = Tiered::with_topic(&KEPT);
     tiered.write(batch(&[1, 2]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 1);
+    tiered.until_uploaded(1);
     tiered.set_store_away(true);
     assert_eq!(tiered.delete_records(2), 2);
     let epochs = tiered.elected().directory().join("t-0/leader-epoch-checkpoint");
@@ -71,48 +67,39 @@ fn a_trim_to_the_end_of_the_bucket_survives_a_kill_before_the_manifest_has_it() 
 
 #[test]
 fn a_log_that_has_lost_the_start_of_its_tiers_is_not_taken_for_a_trimmed_one() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1, 2]));
-    tiered.until_offloaded();
+    let mut tiered = Tiered::offloaded(batch(&[1, 2]));
     let node = tiered.cluster.node(1);
     node.stop();
     std::fs::remove_file(node.directory().join("t-0/milena-tier-start")).unwrap();
     node.start();
     assert_eq!((tiered.write(batch(&[3])), tiered.offset(EARLIEST)), (2, 0));
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    assert_eq!(tiered.offsets_from(0), [0, 2]);
 }
 
 #[test]
 fn retention_removes_objects_by_time_and_by_size() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
+    let tiered = Tiered::with_topic(&OFFLOADED);
     for records in [large(1000), batch(&[now_ms()]), batch(&[now_ms()])] {
-        tiered.write(records);
-        tiered.until_offloaded();
+        tiered.offload(records);
     }
-    assert_eq!(tiered.alter(&[("retention.ms", "3600000")]), ErrorCode::NONE);
+    tiered.set(&[("retention.ms", "3600000")]);
     until("expiry by time", || tiered.objects().len() == 2);
     assert_eq!(tiered.offset(EARLIEST), 1);
-    assert_eq!(tiered.alter(&[("retention.bytes", "10")]), ErrorCode::NONE);
+    tiered.set(&[("retention.bytes", "10")]);
     until("expiry by size", || tiered.objects().len() == 1);
     assert_eq!(tiered.offset(EARLIEST), 2);
 }
 
 #[test]
 fn tiering_is_switched_off_and_on_again() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1, 2]));
-    tiered.until_offloaded();
-    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
-    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    let tiered = Tiered::offloaded(batch(&[1, 2]));
+    tiered.set(&OFF);
     until("an empty bucket", || tiered.objects().is_empty());
     assert_eq!((tiered.offset(EARLIEST), tiered.offset(LATEST_TIERED)), (2, -1));
     tiered.write(batch(&[3]));
-    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.set(&OFFLOADED);
     tiered.until_offloaded();
-    assert_eq!(offsets(&consume(&mut tiered.connect(), tiered.offset(EARLIEST))), [2]);
+    assert_eq!(tiered.offsets_from(tiered.offset(EARLIEST)), [2]);
 }
 
 #[test]
@@ -122,7 +109,7 @@ fn one_setting_tiers_every_new_topic_that_does_not_opt_out() {
     assert_eq!(create(&mut tiered.cluster.connect(), "plain", 1, &plain), ErrorCode::NONE);
     tiered.create(&[]);
     tiered.write(batch(&[now_ms()]));
-    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    tiered.until_uploaded(0);
     assert_eq!(std::fs::read_dir(tiered.bucket().join("topics")).unwrap().count(), 1);
 }
 
@@ -145,16 +132,12 @@ fn register_earlier_release(tiered: &Tiered) -> ErrorCode {
 
 #[test]
 fn a_switch_off_and_a_broker_of_an_earlier_release_exclude_each_other() {
-    let tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
-    tiered.write(batch(&[1]));
-    tiered.until_offloaded();
+    let tiered = Tiered::offloaded(batch(&[1]));
     tiered.set_store_away(true);
-    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
-    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    tiered.set(&OFF);
     assert_eq!(register_earlier_release(&tiered), ErrorCode::UNSUPPORTED_VERSION);
     tiered.set_store_away(false);
     until("the end of the switch-off", || register_earlier_release(&tiered).is_none());
-    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
-    assert_eq!(tiered.alter(&off), ErrorCode::INVALID_CONFIG);
+    tiered.set(&OFFLOADED);
+    assert_eq!(tiered.alter(&OFF), ErrorCode::INVALID_CONFIG);
 }

@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use milena_harness::process::broker::{batch, batch_with, list, now_ms, until};
-use milena_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
-use milena_protocol::record::BatchOptions;
+use milena_harness::command::{CommandLine, succeeded};
+use milena_harness::files::flip;
+use milena_harness::process::broker::{batch, fetch, fetch_request, list, until};
 
-use super::fixture::{EARLIEST, OFFLOADED, Tiered, consume, fetch, first_segment, offsets};
-use crate::bucket_restore::{Site, copy};
+use super::fixture::{EARLIEST, OFFLOADED, Tiered, first_segment, sequenced};
+use crate::bucket_restore::{Site, copy, problems};
 
 const TIER_START: &str = "t-0/milena-tier-start";
 
@@ -16,8 +16,7 @@ fn offloaded(nodes: usize) -> Tiered {
     let tiered = Tiered::start(nodes, &[]);
     tiered.create(&OFFLOADED);
     for timestamp in 0..2 {
-        tiered.write(batch(&[timestamp]));
-        tiered.until_offloaded();
+        tiered.offload(batch(&[timestamp]));
     }
     until("empty disks", || tiered.cluster.up().all(|node| first_segment(node) == Some(2)));
     tiered
@@ -35,8 +34,8 @@ fn a_rebuild_deletes_nothing_below_a_start_that_is_only_assumed() {
     }
     node.start();
     until("a checkpoint", || notes.exists() && tiered.problems().contains("milena tier rebuild"));
-    tiered.run(&["tier", "rebuild", &tiered.url()]);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+    succeeded(tiered.on_bucket("rebuild"));
+    assert_eq!(tiered.offsets_from(0), [0, 1]);
 }
 
 #[test]
@@ -45,11 +44,11 @@ fn a_rebuild_sets_aside_the_objects_below_the_noted_start() {
     let (first, manifest) = (tiered.objects().remove(0), tiered.folder().join("manifest"));
     let bytes = fs::read(&first).unwrap();
     tiered.delete_records(1);
-    tiered.run(&["tier", "flush"]);
+    tiered.run("tier flush");
     tiered.cluster.node(1).stop();
     fs::write(&first, &bytes).unwrap();
     fs::remove_file(manifest).unwrap();
-    tiered.output(&["tier", "rebuild", &tiered.url()]);
+    tiered.on_bucket("rebuild");
     assert_eq!(fs::read(first.with_extension("unused")).unwrap(), bytes);
 }
 
@@ -64,11 +63,12 @@ fn a_start_that_is_only_assumed_resets_no_consumer() {
     until("a report", || tiered.problems().contains("t-0"));
     let mut connection = tiered.elected().connect();
     let earliest = list(&mut connection, "t", EARLIEST, 11);
-    for code in [fetch(&mut connection, 0, 0).error_code, earliest.error_code] {
+    for code in [fetch(&mut connection, &fetch_request("t", 0, 0)).error_code, earliest.error_code]
+    {
         assert!(code.is_retriable(), "{code}");
     }
     tiered.set_store_away(false);
-    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+    assert_eq!(tiered.offsets_from(0), [0, 1]);
 }
 
 #[test]
@@ -76,8 +76,7 @@ fn a_gap_before_a_start_that_is_only_assumed_deletes_no_listed_object() {
     let mut tiered = offloaded(1);
     let manifest = tiered.folder().join("manifest");
     let (earlier, listed) = (fs::read(&manifest).unwrap(), tiered.objects());
-    tiered.write(batch(&[2]));
-    tiered.until_offloaded();
+    tiered.offload(batch(&[2]));
     let last = tiered.objects().into_iter().find(|it| !listed.contains(it)).unwrap();
     let node = tiered.cluster.node(1);
     node.stop();
@@ -94,9 +93,9 @@ fn a_gap_before_a_start_that_is_only_assumed_deletes_no_listed_object() {
 fn with_a_copy() -> Site {
     let site = Site::new();
     let original = site.start("original", &[]);
-    site.out(&original, "cluster features upgrade milena.version=3");
-    site.out(&original, "topic create t --config remote.storage.enable=true");
-    site.out(&original, "tier flush");
+    original.run("cluster features upgrade milena.version=3");
+    original.run("topic create t --config remote.storage.enable=true");
+    original.run("tier flush");
     original.stop();
     copy(&site, "original", "copy");
     site
@@ -109,7 +108,7 @@ fn a_copy_is_recognised_however_its_url_is_spelled() {
     for name in ["bucket/", "link"] {
         let url = format!("milena.tier.url=file://{}", site.path(name).display());
         let drill = site.start("copy", &[&url]);
-        until("a report", || site.problems(&drill).contains("the data directory is a copy"));
+        until("a report", || problems(&drill).contains("the data directory is a copy"));
         drill.stop();
     }
 }
@@ -120,44 +119,31 @@ fn a_damaged_bucket_writer_confirms_nothing_until_it_is_deleted() {
     let file = site.path("copy/bucket-writer");
     fs::write(&file, "").unwrap();
     let node = site.start("copy", &[]);
-    until("a report", || site.problems(&node).contains("bucket-writer cannot be read"));
+    until("a report", || problems(&node).contains("bucket-writer cannot be read"));
     fs::remove_file(file).unwrap();
-    site.out(&node, "tier flush");
+    node.run("tier flush");
 }
 
 #[test]
 fn retries_are_recognized_although_the_producer_states_in_the_bucket_are_damaged() {
-    let idempotent = |sequence| {
-        let options = BatchOptions {
-            producer_id: ProducerId(7),
-            producer_epoch: ProducerEpoch(0),
-            base_sequence: Sequence(sequence),
-            ..BatchOptions::default()
-        };
-        batch_with(options, &[now_ms()])
-    };
     for (intact_states, is_one_lost) in [(2, false), (0, false), (1, true)] {
-        let mut tiered = Tiered::start(1, &[]);
-        tiered.create(&OFFLOADED);
+        let mut tiered = Tiered::with_topic(&OFFLOADED);
         let mut objects = Vec::new();
         for sequence in 0..3 {
-            tiered.write(idempotent(sequence));
-            tiered.until_offloaded();
+            tiered.offload(sequenced(sequence));
             objects.extend(tiered.objects().into_iter().find(|object| !objects.contains(object)));
         }
         tiered.cluster.node(1).stop();
         fs::remove_dir_all(tiered.cluster.node(1).directory().join("t-0")).unwrap();
         for object in &objects[intact_states..] {
-            let mut bytes = fs::read(object).unwrap();
-            *bytes.last_mut().unwrap() ^= 1;
-            fs::write(object, bytes).unwrap();
+            flip(object, fs::read(object).unwrap().len() - 1, 1);
         }
         if is_one_lost {
             fs::remove_file(&objects[1]).unwrap();
         }
         tiered.cluster.node(1).start();
         for sequence in [0, 2, 3] {
-            assert_eq!(tiered.write(idempotent(sequence)), i64::from(sequence), "{intact_states}");
+            assert_eq!(tiered.write(sequenced(sequence)), i64::from(sequence), "{intact_states}");
         }
     }
 }

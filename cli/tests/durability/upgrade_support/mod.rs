@@ -1,19 +1,16 @@
 //! A cluster that is unpacked from a fixture, and requests to its coordinators.
 
-use std::process::Command;
-
-use milena_harness::milena;
-use milena_harness::process::broker::until;
-use milena_harness::process::cluster::free_ports;
+use milena_harness::command::{CommandLine, stderr, stdout};
+use milena_harness::files::unpack;
+use milena_harness::group_client::commit_request;
+use milena_harness::process::broker::until_some;
+use milena_harness::process::cluster::{free_ports, voters_setting};
 use milena_harness::process::{Connection, Process};
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::end_txn::EndTxnRequest;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
-use milena_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use milena_protocol::api::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -64,8 +61,7 @@ impl Fixture {
     /// Starts five brokers, of which the first three are voters.
     pub fn cluster(archive: &str) -> Self {
         let ports = free_ports(8);
-        let voters: Vec<_> =
-            (1..=3).map(|id| format!("{id}@127.0.0.1:{}", ports[4 + id])).collect();
+        let voters = voters_setting(ports[5..].iter().map(|port| format!("127.0.0.1:{port}")));
         let node = |id: usize| {
             let (mut roles, mut listeners) =
                 ("broker", format!("PLAINTEXT://127.0.0.1:{}", ports[id - 1]));
@@ -78,7 +74,7 @@ impl Fixture {
                 format!("process.roles={roles}"),
                 format!("listeners={listeners}"),
                 "controller.listener.names=CONTROLLER".to_owned(),
-                format!("controller.quorum.voters={}", voters.join(",")),
+                voters.clone(),
             ];
             (id.to_string(), settings)
         };
@@ -86,10 +82,7 @@ impl Fixture {
     }
 
     fn open(archive: &str, topic: &'static str, nodes: Vec<(String, Vec<String>)>) -> Self {
-        let root = tempfile::tempdir().unwrap();
-        let archive = format!("{}/tests/fixtures/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-        let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(root.path()).status();
-        assert!(unpacked.unwrap().success());
+        let root = unpack(archive);
         let mut fixture = Self { processes: Vec::new(), nodes, root, topic };
         fixture.restart();
         fixture
@@ -112,17 +105,11 @@ impl Fixture {
 
     /// Repeats a command until it succeeds, and returns its output.
     pub fn run(&self, line: &str) -> String {
-        let mut stdout = Vec::new();
-        until(line, || {
-            let mut command = Command::new(milena());
-            command.args(line.split_whitespace());
-            let output = command.env("MILENA_BOOTSTRAP", &self.processes[0].address).output();
-            let output = output.unwrap();
-            eprint!("{}", String::from_utf8_lossy(&output.stderr));
-            stdout = output.stdout;
-            output.status.success()
-        });
-        String::from_utf8_lossy(&stdout).into_owned()
+        until_some(line, || {
+            let output = self.processes[0].output(line);
+            eprint!("{}", stderr(&output));
+            output.status.success().then(|| stdout(&output))
+        })
     }
 
     /// Raises `milena.version` to 1.
@@ -145,15 +132,12 @@ impl Fixture {
         key: &str,
         send: impl Fn(&mut Connection) -> (ErrorCode, T),
     ) -> (ErrorCode, T) {
-        let mut result = None;
-        until(&format!("a response for {key}"), || {
+        until_some(&format!("a response for {key}"), || {
             let find = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
             let port = format!(":{}", self.processes[0].connect().ask(&find, 3).port);
             let coordinator = self.processes.iter().find(|it| it.address.ends_with(&port));
-            result = coordinator.map(|it| send(&mut it.connect()));
-            result.as_ref().is_some_and(|(code, _)| !RETRIABLE.contains(code))
-        });
-        result.unwrap()
+            Some(send(&mut coordinator?.connect())).filter(|(code, _)| !RETRIABLE.contains(code))
+        })
     }
 
     fn expect<T>(
@@ -190,14 +174,7 @@ impl Fixture {
     }
 
     pub fn commit(&self, group: &str, offset: i64) {
-        let partition =
-            OffsetCommitRequestPartition { committed_offset: Offset(offset), ..Default::default() };
-        let (name, partitions) = (self.topic.into(), vec![partition]);
-        let request = OffsetCommitRequest {
-            group_id: group.into(),
-            topics: vec![OffsetCommitRequestTopic { name, partitions, ..Default::default() }],
-            ..Default::default()
-        };
+        let request = commit_request(group, (self.topic, 0..1, offset), ("", -1));
         self.expect(GROUP, group, |it| {
             (it.ask(&request, 8).topics[0].partitions[0].error_code, ())
         });

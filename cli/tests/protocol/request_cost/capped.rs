@@ -99,20 +99,15 @@ impl CappedNode {
         result
     }
 
-    fn proc_file(&self, name: &str) -> String {
-        std::fs::read_to_string(format!("/proc/{}/{name}", self.rest.process.id())).unwrap()
-    }
-
     /// Returns the peak resident memory so far.
     pub fn peak_kib(&self) -> u64 {
-        let status = self.proc_file("status");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it runs");
-        line.split_whitespace().next().unwrap().parse().unwrap()
+        self.rest.process.memory_kib("VmHWM")
     }
 
     /// Returns the sum of `utime` and `stime`.
     fn cpu_ticks(&self) -> u64 {
-        let stat = self.proc_file("stat");
+        let stat =
+            std::fs::read_to_string(format!("/proc/{}/stat", self.rest.process.id())).unwrap();
         let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
         fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum()
     }

@@ -1,5 +1,9 @@
 //! Counts in requests to the controller.
 
+use milena_harness::process::broker::{
+    BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, alter_request, create_request, new_topic,
+};
+use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
 use milena_protocol::api::alter_partition_reassignments::*;
 use milena_protocol::api::create_acls::*;
 use milena_protocol::api::create_partitions::*;
@@ -13,23 +17,8 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::capped::{CappedNode, long_name, names, partitions};
 
-const BROKER: i8 = 4;
-const BROKER_LOGGER: i8 = 8;
-const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
-
-fn create_topics(names: impl Iterator<Item = Text>, num_partitions: i32) -> CreateTopicsRequest {
-    let topic = |name| CreateTopicsTopic {
-        name,
-        num_partitions,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    CreateTopicsRequest {
-        topics: names.map(topic).collect(),
-        timeout_ms: 20_000,
-        validate_only: false,
-    }
+fn create_topics(names: impl Iterator<Item = Text>, partitions: i32) -> CreateTopicsRequest {
+    create_request(names.map(|name| new_topic(&name, partitions, 1, &[])))
 }
 
 #[test]
@@ -63,11 +52,7 @@ fn topics_without_partitions_count_towards_the_limit() {
 #[test]
 fn elections_and_reassignments_are_limited() {
     let mut node = CappedNode::start(&[]);
-    let topic = ElectLeadersTopicPartitions {
-        topic: "t".into(),
-        partitions: partitions(250_001).collect(),
-    };
-    let elect = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
+    let elect = election("t".into(), 250_001);
     assert_eq!(node.request_cheaply(&elect, 2).error_code, ErrorCode::POLICY_VIOLATION);
     let cancel =
         |partition_index| AlterPartitionReassignmentsPartition { partition_index, replicas: None };
@@ -81,24 +66,19 @@ fn elections_and_reassignments_are_limited() {
 
 #[test]
 fn a_long_name_is_not_repeated_for_many_partitions() {
-    let topic = ElectLeadersTopicPartitions {
-        topic: long_name(),
-        partitions: partitions(50_000).collect(),
-    };
-    let elect = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
+    let elect = election(long_name(), 50_000);
     CappedNode::start(&[]).assert_disconnects(&elect, 2);
 }
 
+fn election(topic: Text, count: i32) -> ElectLeadersRequest {
+    let topic = ElectLeadersTopicPartitions { topic, partitions: partitions(count).collect() };
+    ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() }
+}
+
 fn alter(resource_type: i8, count: usize) -> IncrementalAlterConfigsRequest {
-    let resource = |resource_name| IncrementalAlterConfigsResource {
-        resource_type,
-        resource_name,
-        configs: Vec::new(),
-    };
-    IncrementalAlterConfigsRequest {
-        resources: names(count).map(resource).collect(),
-        validate_only: true,
-    }
+    let resources =
+        names(count).flat_map(|name| alter_request(resource_type, &name, &[]).resources);
+    IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: true }
 }
 
 #[test]
@@ -137,11 +117,8 @@ fn described_resources_that_need_not_exist_are_limited() {
 #[test]
 fn acl_filters_do_not_multiply_the_acls() {
     const ANY: i8 = 1;
-    let mut node = CappedNode::start(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "super.users=User:ANONYMOUS",
-        "http.authentication=optional",
-    ]);
+    let mut node =
+        CappedNode::start(&[AUTHORIZER, ANONYMOUS_ADMIN, "http.authentication=optional"]);
     let allow_read = |resource_name| CreateAclsCreation {
         resource_type: 2,
         resource_name,

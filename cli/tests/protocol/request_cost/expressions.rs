@@ -1,6 +1,7 @@
 //! Regular expressions that clients send.
 
-use milena_harness::process::broker::{alter, until};
+use milena_harness::group_client::first_heartbeat;
+use milena_harness::process::broker::{CLIENT_METRICS, alter, until};
 use milena_protocol::api::consumer_group_heartbeat::*;
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::error_code::ErrorCode;
@@ -14,12 +15,9 @@ fn wide_classes() -> String {
 
 fn join(member: &str, expression: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
-        group_id: "g".into(),
-        member_id: member.into(),
-        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: None,
         subscribed_topic_regex: Some(expression.into()),
-        topic_partitions: Some(Vec::new()),
-        ..Default::default()
+        ..first_heartbeat("g", member, &[])
     }
 }
 
@@ -90,7 +88,6 @@ fn a_complex_pattern_for_transactional_ids_is_rejected() {
 
 #[test]
 fn a_complex_pattern_for_clients_is_rejected() {
-    const CLIENT_METRICS: i8 = 16;
     let pattern = format!("client_id={}", wide_classes());
     let code = CappedNode::start(&[])
         .cheaply(|node| alter(&mut node.connection, CLIENT_METRICS, "all", &[("match", &pattern)]));

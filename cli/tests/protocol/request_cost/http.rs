@@ -3,11 +3,10 @@
 use std::io::{BufRead, BufReader, Write};
 
 use bytes::Bytes;
-use milena_harness::process::broker::produce;
+use milena_harness::process::broker::{compressed, produce};
 use serde_json::json;
 
 use super::capped::{CappedNode, long_name};
-use super::records::compressed;
 
 fn node_with(batch: Bytes) -> CappedNode {
     let mut node = CappedNode::start(&[]);

@@ -1,25 +1,12 @@
 //! Produce and Fetch.
 
-use bytes::Bytes;
 use milena_harness::process::broker::{
-    batch_with, fetch_partition, fetch_request, now_ms, produce_request,
+    batch_with, compressed, fetch_partition, fetch_request, now_ms, produce_in_transaction,
+    produce_request, transactional_options, write_abort_marker,
 };
-use milena_protocol::api::write_txn_markers::*;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
 use super::capped::{CappedNode, long_name};
-
-/// Builds a Zstandard batch of identical records.
-pub fn compressed(records: usize, value: &[u8], headers: &[(&str, Option<&[u8]>)]) -> Bytes {
-    let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
-    let mut builder = BatchBuilder::new(options);
-    for _ in 0..records {
-        builder.append(Timestamp(1), None, Some(value), headers);
-    }
-    builder.build().unwrap()
-}
 
 #[test]
 fn the_batches_of_a_request_share_a_limit_on_decompression() {
@@ -50,25 +37,10 @@ fn fetch_sessions_keep_a_topic_name_once() {
 #[test]
 fn a_fetch_lists_only_the_aborted_transactions_of_its_records() {
     let mut node = CappedNode::start(&["transaction.partition.verification.enable=false"]);
-    for producer_id in (1..=20).map(ProducerId) {
-        let options = BatchOptions {
-            producer_id,
-            producer_epoch: ProducerEpoch(0),
-            base_sequence: Sequence(0),
-            is_transactional: true,
-            ..Default::default()
-        };
-        let mut write = produce_request("t", batch_with(options, &[now_ms()]), -1);
-        write.transactional_id = Some("id".into());
-        assert!(node.ask(&write, 11).responses[0].partition_responses[0].error_code.is_none());
-        let partition_indexes = vec![PartitionIndex(0)];
-        let abort = WriteTxnMarkersMarker {
-            producer_id,
-            producer_epoch: ProducerEpoch(0),
-            topics: vec![WriteTxnMarkersTopic { name: "t".into(), partition_indexes }],
-            ..Default::default()
-        };
-        node.ask(&WriteTxnMarkersRequest { markers: vec![abort] }, 1);
+    for producer in 1..=20 {
+        let batch = batch_with(transactional_options(producer, 0, 0), &[now_ms()]);
+        assert!(produce_in_transaction(&mut node.connection, ("id", "t"), batch, 11).is_none());
+        write_abort_marker(&mut node.connection, "t", producer, 0);
     }
     for (max_bytes, expected) in [(1, 1), (1 << 20, 20)] {
         let mut request = fetch_request("t", 0, 0);

@@ -1,5 +1,6 @@
 //! Users, quotas, ACL presets and the explanation of a denial, over REST and on the command line.
 
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::until;
 use milena_harness::rest_client::Reply;
 use serde_json::{Value, json};
@@ -15,10 +16,6 @@ fn get(node: &AuditedNode, path: &str) -> Value {
     let response = call(node, ADMIN, "GET", path, &Value::Null);
     assert_eq!(response.status, 200, "{path}: {}", response.body);
     response.json()
-}
-
-fn run_json(node: &AuditedNode, line: &str) -> Value {
-    serde_json::from_str(&node.run(&format!("{line} --json"))).unwrap()
 }
 
 #[test]
@@ -39,7 +36,7 @@ fn a_user_is_created_gets_a_new_password_and_is_deleted() {
     ]);
     assert_eq!(get(&node, "/users/carol")["credentials"], credentials);
     assert_eq!(get(&node, "/users")["data"][0]["credentials"], credentials);
-    assert_eq!(run_json(&node, "user list")[0]["credentials"], credentials);
+    assert_eq!(node.json("user list")[0]["credentials"], credentials);
     assert_eq!(call(&node, ADMIN, "DELETE", "/users/carol", &Value::Null).status, 204);
     for method in ["GET", "DELETE"] {
         assert_eq!(call(&node, ADMIN, method, "/users/carol", &Value::Null).status, 404);
@@ -78,7 +75,7 @@ fn quotas_are_set_and_removed_as_the_command_line_shows_them() {
     let expected = json!({"clients": clients, "limits": {"producer_byte_rate": 1024.0}});
     let listed = &get(&node, "/quotas")["data"][0];
     assert_eq!(json!({"clients": listed["clients"], "limits": listed["limits"]}), expected);
-    assert_eq!(run_json(&node, "quota list"), json!([expected]));
+    assert_eq!(node.json("quota list"), json!([expected]));
     assert_eq!(alter(json!({"speed": 1}), false), 400);
     assert_eq!(alter(json!({"producer_byte_rate": null}), false), 204);
     assert_eq!(get(&node, "/quotas")["data"], json!([]));
@@ -88,7 +85,7 @@ fn quotas_are_set_and_removed_as_the_command_line_shows_them() {
 fn presets_create_the_same_acls_as_the_command_line() {
     let node = AuditedNode::start(&[]);
     let acls_of = |user: &str| {
-        let listed = run_json(&node, &format!("acl list {user}"));
+        let listed = node.json(&format!("acl list {user}"));
         listed.to_string().replace(&format!("User:{user}"), "")
     };
     node.run("acl add alice --producer --topic t --txn x --prefixed");
@@ -128,7 +125,7 @@ fn following_an_explanation_lifts_the_denial() {
     assert_eq!((&denial["is_allowed"], &denial["reason"]), (&json!(false), &json!("ACL")));
     assert_eq!(denial["acls_to_delete"], json!([denial["acl"]]));
     let check = "acl check alice write --topic orders --host 127.0.0.1";
-    let checked = run_json(&node, check);
+    let checked = node.json(check);
     for field in ["is_allowed", "rule", "acls_to_delete", "acl_to_create"] {
         assert_eq!(checked[0][field], denial[field], "{field}");
     }

@@ -2,16 +2,15 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::Authority;
 use milena_auth::sasl::plain;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
-use milena_harness::milena;
+use milena_harness::command::{CommandLine, milena_at, stdout_of};
 use milena_harness::process::broker::until;
-use milena_harness::rest_client::Reply;
-use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use milena_harness::process::cluster::metadata_request;
+use milena_harness::rest_client::{Reply, send_http};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use serde_json::json;
 
@@ -21,20 +20,14 @@ const FAILED: &str = "kafka_server_socket_server_metrics_failed_authentication_t
 /// A wrong password is forgiven after ten times this.
 const LONG_DELAY: &str = "connection.failed.authentication.delay.ms=3000";
 
-fn metadata_of(names: impl Iterator<Item = String>) -> MetadataRequest {
-    let topic =
-        |name: String| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
-    let topics = Some(names.map(topic).collect());
-    MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }
-}
-
 #[test]
 fn a_flood_of_denials_is_summarized_and_silences_no_other_principal() {
     let node = AuditedNode::start(&[]);
-    node.connect_as("alice").ask(&metadata_of((0..1000).map(|index| format!("t{index}"))), 12);
+    let names = (0..1000).map(|index| format!("t{index}"));
+    node.connect_as("alice").ask(&metadata_request(names, false), 12);
     let mut bob = node.connect_as("bob");
     for _ in 0..3 {
-        bob.ask(&metadata_of(["orders".to_owned()].into_iter()), 12);
+        bob.ask(&metadata_request(["orders"], false), 12);
     }
     let resource = "TOPIC:LITERAL:orders";
     node.until_event(&json!({"event": "denied", "principal": "User:bob", "resource": resource}));
@@ -76,10 +69,8 @@ fn failed_authentication_names_the_user_and_never_the_password() {
 #[test]
 fn a_rejected_token_is_audited_without_its_text() {
     let node = AuditedNode::start(&[]);
-    let address = node.process.http.as_ref().unwrap();
-    let mut client = TcpStream::connect(address).unwrap();
-    let headers = format!("Host: {address}\r\nConnection: close\r\nAuthorization: Bearer canary");
-    write!(client, "GET /metrics HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
+    let client =
+        send_http(&node.process, "Authorization: Bearer canary\r\n", ("GET", "/metrics"), "");
     assert_eq!(Reply::read(client).status, 401);
     let event = node.until_event(&json!({"event": "authentication_failed", "mechanism": "Bearer"}));
     assert!(!event.to_string().contains("canary"), "{event}");
@@ -164,10 +155,8 @@ fn an_outdated_scram_client_does_not_block_one_with_another_id() {
         connection.send(&SaslAuthenticateRequest { auth_bytes }, 2);
         connection
     });
-    let mut current = Command::new(milena());
-    current.args(["topic", "list", "--bootstrap", &node.process.listeners["SASL_PLAINTEXT"]]);
-    let output = current.arg("--command-config").arg(file).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let mut current = milena_at(&node.process.listeners["SASL_PLAINTEXT"], "topic list");
+    stdout_of(current.arg("--command-config").arg(file));
 }
 
 #[test]

@@ -9,10 +9,12 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::plain;
+use milena_harness::command::{CommandLine, joining};
 use milena_harness::milena;
-use milena_harness::process::broker::until;
+use milena_harness::process::broker::{until, until_some};
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::Reply;
+use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER, HTTP, SASL_LISTENERS};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use serde_json::{Value, json};
@@ -23,14 +25,14 @@ pub const ADMIN: &str = "";
 
 const SETTINGS: [&str; 11] = [
     "http.authentication=optional",
-    "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
-    "http.listeners=http://127.0.0.1:0",
+    SASL_LISTENERS,
+    HTTP,
     "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
     "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
      org.apache.kafka.common.security.plain.PlainLoginModule required \
      user_alice=\"canary-password\" user_bob=\"canary-password\";",
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "super.users=User:ANONYMOUS",
+    AUTHORIZER,
+    ANONYMOUS_ADMIN,
     "milena.audit.topic=audit",
     "offsets.topic.num.partitions=2",
     "transaction.state.log.num.partitions=2",
@@ -55,8 +57,8 @@ impl AuditedNode {
     }
 
     pub fn grow_with(&self, settings: &[&str], log: Stdio) -> Self {
-        let mut command = Command::new(milena());
-        command.env("MILENA_JOIN", &self.process.address).stderr(log);
+        let mut command = joining(&self.process.address);
+        command.stderr(log);
         Self::launch(command, tempfile::tempdir().unwrap(), settings)
     }
 
@@ -138,28 +140,16 @@ impl AuditedNode {
 
     /// Waits for an audit event with these fields.
     pub fn until_event(&self, fields: &Value) -> Value {
-        let mut found = None;
-        until(&fields.to_string(), || {
+        until_some(&fields.to_string(), || {
             let fields = fields.as_object().unwrap();
             let matches = |event: &Value| fields.iter().all(|(name, value)| event[name] == *value);
-            found = self.events().into_iter().find(matches);
-            found.is_some()
-        });
-        found.unwrap()
+            self.events().into_iter().find(matches)
+        })
     }
 
     pub fn metric(&self, series: &str) -> u64 {
         let page = self.call(ADMIN, "GET", "/metrics", "").body;
         page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok()).unwrap_or(0)
-    }
-
-    /// Runs a command as the super user, and returns its output.
-    pub fn run(&self, line: &str) -> String {
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).args(["--bootstrap", &self.process.address]);
-        let output = command.stdin(Stdio::null()).output().unwrap();
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
     }
 
     /// Sends the first message of a SASL mechanism, without reading the response.
@@ -175,5 +165,11 @@ impl AuditedNode {
         let mut connection = self.begin_sasl("PLAIN", plain::login(user, PASSWORD));
         assert!(connection.receive::<SaslAuthenticateRequest>(2).error_code.is_none());
         connection
+    }
+}
+
+impl CommandLine for AuditedNode {
+    fn command(&self, line: &str) -> Command {
+        self.process.command(line)
     }
 }

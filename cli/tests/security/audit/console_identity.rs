@@ -3,9 +3,11 @@
 use std::os::unix::fs::FileExt as _;
 
 use milena_client::dead_letters::NOTES_TOPIC;
-use milena_harness::process::broker::{create, large, produce, until};
+use milena_harness::command::CommandLine;
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{BROKER, create, describe_configs, large, produce, until};
 use milena_harness::process::cluster::topic;
-use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use milena_harness::settings::FAST_SCRUBBER;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
@@ -114,9 +116,7 @@ fn a_reassignment_and_its_throttle_run_as_the_caller() {
 
 #[test]
 fn health_reports_damage_without_naming_topics_that_the_caller_may_not_describe() {
-    let scrub =
-        ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];
-    let node = AuditedNode::start(&scrub);
+    let node = AuditedNode::start(&FAST_SCRUBBER);
     node.allow("alice", "DESCRIBE", "CLUSTER", "kafka-cluster");
     let mut admin = node.process.connect();
     create(&mut admin, "secret", 1, &[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
@@ -125,15 +125,12 @@ fn health_reports_damage_without_naming_topics_that_the_caller_may_not_describe(
     }
     let segment = node.directory.path().join("secret-0/00000000000000000000.log");
     std::fs::File::options().write(true).open(segment).unwrap().write_all_at(b"x", 999).unwrap();
-    let id = topic(&mut admin, "secret").partitions[0].leader_id;
-    let resource = DescribeConfigsResource {
-        resource_type: 4,
-        resource_name: id.to_string().into(),
-        configuration_keys: Some(vec!["milena.observations".into()]),
+    let id = topic(&mut admin, "secret").partitions[0].leader_id.to_string();
+    let observe = |connection: &mut Connection| {
+        format!("{:?}", describe_configs(connection, BROKER, &id, &["milena.observations"]))
     };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    until("the damage is found", || format!("{:?}", admin.ask(&request, 4)).contains("secret"));
-    let observations = format!("{:?}", node.connect_as("alice").ask(&request, 4));
+    until("the damage is found", || observe(&mut admin).contains("secret"));
+    let observations = observe(&mut node.connect_as("alice"));
     let report = node.connect_as("alice").ask(&DescribeNodeStatusRequest::default(), 0).report;
     let storage = node.call("alice", "GET", &format!("{}/storage", node.base), "").body;
     for text in [&*String::from_utf8_lossy(&report), &storage] {

@@ -4,8 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use milena_client::admin::Admin;
-use milena_client::client::{Client, ClientOptions};
+use milena_harness::client::with_admin;
 use milena_harness::process::broker::until;
 use serde_json::{Value, json};
 
@@ -108,11 +107,9 @@ fn create_secrets(node: &AuditedNode) {
     node.administer("/share-groups/classified-queue/offsets:alter", &reset);
     let path = "/console/topics/classified/dead-letters";
     until("a topic of dead-letter notes", || node.call(ADMIN, "POST", path, "").status == 200);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let client = Client::connect(ClientOptions::new(&node.process.address)).await.unwrap();
+    with_admin(&node.process.address, async |admin| {
         for id in ["classified-0", "classified-1"] {
-            Admin::new(client.clone()).fence_producer(id).await.unwrap();
+            admin.fence_producer(id).await.unwrap();
         }
     });
 }

@@ -1,6 +1,7 @@
 //! Requests that a node relays to another broker are authorized, filtered and audited as the
 //! caller's, although that broker sees the node.
 
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::until;
 use serde_json::{Value, json};
 

@@ -3,13 +3,15 @@
 use std::io::Read as _;
 use std::time::{Duration, Instant};
 
+use milena_harness::command::assert_contains;
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{POLL_PAUSE, create, fetch_request, large, produce, until};
+use milena_harness::process::broker::{
+    POLL_PAUSE, compressed, create, fetch_request, large, produce, until,
+};
+use milena_harness::process::cluster::metadata_request;
 use milena_protocol::api::Request;
 use milena_protocol::api::fetch::FetchRequest;
-use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
-use milena_protocol::ids::{NodeId, Timestamp};
-use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
+use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use super::caller_fixture::{ADMIN, AuditedNode};
@@ -19,14 +21,7 @@ const SMALL_BUDGET: &str = "milena.queued.max.response.bytes=20000000";
 
 /// A connection that has begun to receive a response of 16 MB, more than sockets buffer.
 fn with_unread_response(node: &AuditedNode) -> Connection {
-    let topic = |index| MetadataRequestTopic {
-        name: Some(format!("{index:0240}").into()),
-        ..Default::default()
-    };
-    let topics = Some((0..60_000).map(topic).collect());
-    let request =
-        MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-    with_unread(node, &request)
+    with_unread(node, &metadata_request((0..60_000).map(|index| format!("{index:0240}")), false))
 }
 
 /// A connection that has begun to receive the response to a request.
@@ -103,18 +98,14 @@ fn one_request_sends_back_a_limited_amount_and_the_next_continues() {
         || !node.call(ADMIN, "POST", DEAD_LETTERS, "").body.contains("limit of one request");
     assert!(!is_complete());
     until("the rest is sent", is_complete);
-    let page = node.call(ADMIN, "GET", DEAD_LETTERS, "").body;
-    assert!(page.contains("No pending dead letters"), "{page}");
+    assert_contains(&node.call(ADMIN, "GET", DEAD_LETTERS, "").body, &["No pending dead letters"]);
 }
 
 #[test]
 fn dead_letters_in_a_batch_above_the_limit_are_not_decompressed() {
     let node = with_dead_letters(0, 0);
-    let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
-    let mut batch = BatchBuilder::new(options);
-    batch.append(Timestamp(1), None, Some(&vec![0; 5 << 20]), &[]);
-    let produced = produce(&mut node.process.connect(), "dlq", batch.build().unwrap(), -1);
-    assert!(produced.error_code.is_none());
+    let batch = compressed(1, &vec![0; 5 << 20], &[]);
+    assert!(produce(&mut node.process.connect(), "dlq", batch, -1).error_code.is_none());
     let page = node.call(ADMIN, "POST", DEAD_LETTERS, "");
     assert!(page.status >= 400 && page.body.contains("the batch at offset 0"), "{}", page.body);
 }

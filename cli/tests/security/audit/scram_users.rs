@@ -4,11 +4,12 @@ use std::fs;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::until;
+use milena_harness::process::secure_node::SecureNode;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 
 use super::caller_fixture::AuditedNode;
-use crate::nodes::secure_nodes::SecureNode;
 
 /// The salt and the iteration count in a user's challenge.
 fn challenge(node: &AuditedNode, mechanism: &str, user: &str) -> (Vec<u8>, String) {
@@ -62,7 +63,7 @@ fn works_as_admin(node: &SecureNode, mechanism: &str, line: &str) -> bool {
     let Ok(properties) = fs::read_to_string(node.file("admin.properties")) else { return false };
     fs::write(node.file("other.properties"), properties.replace("SCRAM-SHA-256", mechanism))
         .unwrap();
-    node.succeeds("other.properties", line)
+    node.succeeds_as("other.properties", line)
 }
 
 #[test]

@@ -2,25 +2,22 @@
 
 use std::process::Command;
 
-use milena_harness::milena;
+use milena_harness::command::{CommandLine, milena_line, stdout_of, succeeded};
 use milena_harness::process::broker::until;
-
-use crate::nodes::secure_nodes::{SecureNode, stdout};
+use milena_harness::process::secure_node::SecureNode;
 
 /// A cluster with the tiered topic `orders`, to which the user `app` may produce.
 fn founder(url: &str) -> SecureNode {
     let node = SecureNode::founder(&["--set", &format!("milena.tier.url={url}")]);
     node.run("cluster features upgrade milena.version=3");
     node.run("topic create orders --config remote.storage.enable=true");
-    node.run(&format!("user add app --client-config={}", node.file("app.properties").display()));
+    node.add_user("app");
     node.run("acl add app --producer --topic orders");
     node
 }
 
 fn restore(url: &str) -> Command {
-    let mut command = Command::new(milena());
-    command.args(["restore", url, "--json"]);
-    command
+    milena_line(&format!("restore {url} --json"))
 }
 
 fn until_saved(url: &str) {
@@ -37,11 +34,11 @@ fn restoring_a_topic_needs_a_permission_that_the_audit_log_names() {
     let node = founder(&url);
     until_saved(&url);
     node.run("topic delete orders");
-    assert!(!node.succeeds("app.properties", "topic restore orders"));
+    assert!(!node.succeeds_as("app.properties", "topic restore orders"));
     until("the denial", || node.log().contains("api=CreateTopics operation=ALTER"));
     node.run("acl add app alter --cluster");
-    let restored = node.command("app.properties", "topic restore orders").output().unwrap();
-    assert_eq!(stdout(&restored), "orders restored\n");
+    let restored = node.output_as("app.properties", "topic restore orders");
+    assert_eq!(succeeded(restored), "orders restored\n");
 }
 
 #[test]
@@ -53,10 +50,10 @@ fn a_secure_cluster_is_restored_with_its_users_and_acls() {
     let access = |node: &SecureNode| [node.run("user list"), node.run("acl list")];
     let before = access(&old);
     old.kill();
-    let mut new = SecureNode::new();
+    let mut new = SecureNode::default();
     let mut command = restore(&url);
-    stdout(&command.args(["--fence-old-cluster", "--log-dir"]).arg(new.file("")).output().unwrap());
+    stdout_of(command.args(["--fence-old-cluster", "--log-dir"]).arg(new.file("")));
     new.start(&["--secure", "--set", &format!("milena.tier.url={url}")]);
     until("the same users and ACLs", || access(&new) == before);
-    assert!(new.succeeds("admin.properties", "topic describe orders"));
+    assert!(new.succeeds_as("admin.properties", "topic describe orders"));
 }

@@ -1,12 +1,10 @@
 //! `milena cluster ca rotate`.
 
-use std::process::Stdio;
-
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::until;
+use milena_harness::process::secure_node::{SecureNode, SteadyProducer};
 
-use crate::nodes::secure_nodes::{SecureNode, SteadyProducer};
-
-fn three_voters() -> [SecureNode; 3] {
+pub fn three_voters() -> [SecureNode; 3] {
     let first = SecureNode::founder(&[]);
     let (second, third) = (first.invite(&[]), first.invite(&[]));
     first.await_healthy(3, 3);
@@ -26,7 +24,7 @@ async fn no_record_fails_during_a_rotation_and_old_certificates_end() {
     remote.finish(&first, "remote");
     local.finish(&first, "local");
 
-    assert!(first.succeeds("old-ca.properties", "topic list"), "the old CA vouches for the new");
+    assert!(first.succeeds_as("old-ca.properties", "topic list"), "the old CA vouches for the new");
     assert!(!first.read("authority.pem").contains(&old_ca));
     assert_eq!(second.run("cluster ca certificate"), first.read("authority.pem"));
     until("the end of the old key's connection", || open.is_lost());
@@ -59,14 +57,11 @@ fn a_voter_that_missed_a_rotation_restores_the_quorum() {
 fn a_rotation_continues_after_all_nodes_and_the_command_were_killed() {
     let mut nodes = three_voters();
     let old_ca = nodes[0].read("authority.pem");
-    let mut rotate = nodes[0].command("local.properties", "cluster ca rotate");
-    let mut rotate = rotate.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let rotate = nodes[0].spawn("cluster ca rotate");
     until("the new CA", || nodes.iter().any(|node| node.read("authority.pem") != old_ca));
     nodes.iter_mut().for_each(SecureNode::kill);
-    // It may have finished.
-    let _ = rotate.kill();
-    rotate.wait().unwrap();
-    nodes.iter_mut().for_each(|node| node.spawn(&[]));
+    drop(rotate);
+    nodes.iter_mut().for_each(|node| node.launch(&[]));
     nodes.iter_mut().for_each(SecureNode::await_start);
     nodes[1].await_ca(2);
 }
@@ -76,11 +71,11 @@ fn a_lost_ca_key_is_reported_and_replaced() {
     let mut node = SecureNode::founder(&[]);
     node.await_ca(1);
     node.kill();
-    std::fs::remove_file(node.file("authority.key")).unwrap();
+    node.remove("authority.key");
     node.start(&["--secure"]);
     until("the warning", || node.run("cluster health").contains("no node has the CA's key"));
     assert!(node.run("cluster ca rotate").contains("rotate --finish"));
     node.run("cluster ca rotate --finish");
     node.await_ca(2);
-    assert!(node.succeeds("admin.properties", "topic list"));
+    assert!(node.succeeds_as("admin.properties", "topic list"));
 }

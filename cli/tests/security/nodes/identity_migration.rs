@@ -1,13 +1,13 @@
 //! Clusters whose nodes share one identity and all have the CA's key, as those of release 48073fed.
 
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
+use milena_harness::process::secure_node::{SecureNode, SteadyProducer};
 use openssl::hash::MessageDigest;
 use openssl::pkey::PKey;
 use openssl::x509::X509;
 use openssl::x509::extension::{BasicConstraints, KeyUsage};
-
-use crate::nodes::secure_nodes::{SecureNode, SteadyProducer};
 
 const RAISE: &str = "cluster features upgrade milena.version=2";
 
@@ -49,9 +49,8 @@ fn the_first_of_several_open_voters_rejects_secure_and_stays_in_its_cluster() {
     let directory = cluster.node(1).directory().to_owned();
     until("the voters are stored", || directory.join("quorum-voters").exists());
     cluster.node(1).kill();
-    let mut secure = SecureNode::new();
-    secure.spawn(&["--secure", "--set", &format!("log.dirs={}", directory.display())]);
-    let error = secure.await_exit();
+    let log_dirs = format!("log.dirs={}", directory.display());
+    let error = SecureNode::default().failed_start(&["--secure", "--set", &log_dirs]);
     assert!(error.contains("already has other nodes"), "{error}");
     cluster.node(1).start();
 }
@@ -94,8 +93,7 @@ fn the_rotation_of_a_ca_that_cannot_cross_sign_waits_for_the_clients() {
 #[test]
 fn the_shared_ca_cannot_be_rotated_online() {
     let node = SecureNode::founder_with_shared_identity();
-    let output = node.command("local.properties", "cluster ca rotate").output().unwrap();
-    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(RAISE));
+    node.assert_fails("cluster ca rotate", &[RAISE]);
 }
 
 #[test]
@@ -104,13 +102,13 @@ fn replacing_the_shared_ca_replaces_every_credential_of_the_administrator() {
     let jaas = |file: &str| file.lines().find(|it| it.starts_with("sasl.jaas")).unwrap().to_owned();
     let old = jaas(&node.read("admin.properties"));
     node.kill();
-    std::fs::remove_file(node.file("authority.key")).unwrap();
+    node.remove("authority.key");
     node.start(&["--secure"]);
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
         let new = node.read("admin.properties").replace("SCRAM-SHA-256", mechanism);
         for (file, is_valid) in [(new.replace(&jaas(&new), &old), false), (new, true)] {
             std::fs::write(node.file("probe.properties"), file).unwrap();
-            assert_eq!(node.succeeds("probe.properties", "topic list"), is_valid, "{mechanism}");
+            assert_eq!(node.succeeds_as("probe.properties", "topic list"), is_valid, "{mechanism}");
         }
     }
 }

@@ -13,9 +13,9 @@ use milena_auth::tls::{PinnedCa, pinned_client_config};
 use milena_broker::tools::{CA_PROTOCOL, CaRequest, CertificateRequest, SHARED_JOIN_PROTOCOL};
 use milena_client::admin::{Admin, ConfigChange, Resource};
 use milena_client::settings::{ClientSettings, PropertiesFile};
+use milena_harness::command::{CommandLine, assert_contains, failed, stderr};
 use milena_harness::process::broker::until;
-
-use crate::nodes::secure_nodes::SecureNode;
+use milena_harness::process::secure_node::SecureNode;
 
 /// Sends a request, and disconnects after the first byte of the response.
 fn send_and_disconnect(token: &JoinToken, protocol: &[u8], request: &[u8]) {
@@ -29,9 +29,7 @@ fn send_and_disconnect(token: &JoinToken, protocol: &[u8], request: &[u8]) {
 }
 
 fn assert_is_used_up_and_audited(node: &SecureNode, token: &JoinToken) {
-    let mut second = SecureNode::new();
-    second.spawn(&["--join", &token.to_string()]);
-    let output = second.await_exit();
+    let output = SecureNode::default().failed_start(&["--join", &token.to_string()]);
     assert!(output.contains("the token has already been used"), "{output}");
     let (log, id) = (node.log(), &token.secret.hash()[..16]);
     let has_event = |text: &str| log.lines().any(|line| line.contains(id) && line.contains(text));
@@ -66,20 +64,19 @@ fn long_lived_tokens_are_rejected_or_warned_of() {
     let node = SecureNode::founder(&[]);
     for (lifetime, is_issued, message) in [("48h", true, "warning"), ("200h", false, "7 days")] {
         let output = node.try_token(&["--valid-for", lifetime]);
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() == is_issued && stderr.contains(message), "{stderr}");
+        let error = stderr(&output);
+        assert!(output.status.success() == is_issued && error.contains(message), "{error}");
     }
 }
 
 #[test]
 fn users_without_alter_on_the_cluster_cannot_command_the_ca() {
     let node = SecureNode::founder(&[]);
-    node.run(&format!("user add app --client-config={}", node.file("app.properties").display()));
+    node.add_user("app");
     node.run("acl add app describe --cluster");
-    assert!(node.succeeds("app.properties", "cluster ca status"));
-    let output = node.command("app.properties", "cluster ca rotate").output().unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr).to_lowercase();
-    assert!(!output.status.success() && stderr.contains("authorization"), "{stderr}");
+    assert!(node.succeeds_as("app.properties", "cluster ca status"));
+    let error = failed(node.output_as("app.properties", "cluster ca rotate"));
+    assert_contains(&error.to_lowercase(), &["authorization"]);
 }
 
 #[test]
@@ -98,7 +95,7 @@ fn a_broker_renews_its_certificate_and_invites_others_without_the_cas_key() {
 /// Adds a user with Alter on the cluster, which registers a join token through the Kafka API.
 async fn token_of_new_user(node: &SecureNode, user: &str) -> String {
     let path = node.file(&format!("{user}.properties"));
-    node.run(&format!("user add {user} --client-config={}", path.display()));
+    node.add_user(user);
     node.run(&format!("acl add {user} alter --cluster"));
     let secret = JoinSecret::random(SystemTime::now(), Duration::from_secs(3600)).unwrap();
     let expires_at_ms = i64::try_from(secret.expires_at * 1000).unwrap();
@@ -125,10 +122,8 @@ async fn a_token_ends_with_the_password_or_the_permission_of_its_creator() {
         for command in commands {
             node.run(command);
         }
-        let mut joiner = SecureNode::new();
-        joiner.spawn(&["--join", &token]);
-        let output = joiner.await_exit();
+        let output = SecureNode::default().failed_start(&["--join", &token]);
         assert!(output.contains(reason), "{user}: {output}");
     }
-    SecureNode::new().start(&["--join", &of_other_user, "--set", "process.roles=broker"]);
+    SecureNode::default().start(&["--join", &of_other_user, "--set", "process.roles=broker"]);
 }

@@ -7,5 +7,3 @@ mod join_tokens;
 mod lost_files;
 mod node_removal;
 mod permissions;
-#[path = "../../../../testing/harness/src/process/secure_node.rs"]
-pub mod secure_nodes;

@@ -5,14 +5,14 @@ use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::{Authority, RequestedKey};
 use milena_auth::node_certificate::NodeKey;
+use milena_harness::command::{CommandLine, succeeded};
 use milena_harness::process::broker::until;
+use milena_harness::process::secure_node::SecureNode;
 use milena_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::api::broker_registration::BrokerRegistrationRequest;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-
-use crate::nodes::secure_nodes::{SecureNode, stdout};
 
 const BROKER: [&str; 2] = ["--set", "process.roles=broker"];
 
@@ -53,15 +53,14 @@ fn the_certificate_of_a_member_does_not_authenticate_over_http() {
 #[test]
 fn a_removed_node_returns_only_with_a_new_token() {
     let controller = SecureNode::founder(&[]);
-    let (mut node, token) = (SecureNode::new(), controller.token());
+    let (mut node, token) = (SecureNode::default(), controller.token());
     node.start(&[&["--join", &token], &BROKER[..]].concat());
-    let own_token = stdout(&node.try_token(&["--address", &controller.node_address()]));
+    let own_token = succeeded(node.try_token(&["--address", &controller.node_address()]));
     controller.run("cluster remove 2");
     assert!(node.await_exit().contains("was removed"));
-    std::fs::remove_file(node.file("removed")).unwrap();
+    node.remove("removed");
     for (token, reason) in [(token, "already been used"), (own_token, "not valid")] {
-        node.spawn(&[&["--join", &token], &BROKER[..]].concat());
-        let output = node.await_exit();
+        let output = node.failed_start(&[&["--join", &token], &BROKER[..]].concat());
         assert!(output.contains(reason), "{output}");
     }
     node.start(&[&["--join", &controller.token()], &BROKER[..]].concat());
@@ -76,8 +75,7 @@ async fn a_removed_voter_cannot_issue_itself_an_identity_and_a_rotation_is_reque
     until("the voter's copy of the key", || voter.file("authority.key").exists());
     let ca = Authority::read(&voter.read("authority.pem"), &voter.read("authority.key")).unwrap();
     let keystore = voter.read("node.pem");
-    let output = first.run("cluster remove 2");
-    assert!(output.contains("milena cluster ca rotate"), "{output}");
+    first.assert_prints("cluster remove 2", &["milena cluster ca rotate"]);
     until("the warning", || {
         first.run("cluster health").contains("removed node 2 had the CA's key")
     });

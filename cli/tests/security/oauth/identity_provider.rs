@@ -2,18 +2,16 @@
 
 use std::process::Command;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use milena_harness::process::{Connection, Process};
+use milena_harness::settings::SASL_LISTENERS;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::error_code::ErrorCode;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::json;
 
 use super::mock_server::Certificates;
+use crate::revocation::issuers::{self, tomorrow};
 
 /// A key set with one new key, and a token that this key has signed.
 #[derive(Clone)]
@@ -23,21 +21,12 @@ pub struct SigningKey {
 }
 
 impl SigningKey {
-    pub fn generate(kid: &str) -> Self {
-        let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_FIXED_SIGNING);
-        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
-        let key = EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).unwrap();
-        let (x, y) = key.public_key().as_ref()[1..].split_at(32);
-        let [x, y] = [x, y].map(|coordinate| URL_SAFE_NO_PAD.encode(coordinate));
-        let jwk = json!({ "kty": "EC", "crv": "P-256", "kid": kid, "x": x, "y": y });
-        let header = json!({ "alg": "ES256", "kid": kid });
-        let claims = json!({ "iss": "https://id.example", "aud": "kafka", "sub": "alice",
-            "iat": 1000, "exp": 4_102_444_800_u64 });
-        let signed =
-            [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        let signature = URL_SAFE_NO_PAD.encode(key.sign(&random, signed.as_bytes()).unwrap());
-        let key_set = json!({ "keys": [jwk] }).to_string();
-        Self { key_set, token: format!("{signed}.{signature}") }
+    pub fn generate(kid: &'static str) -> Self {
+        let key = issuers::SigningKey::new(kid);
+        Self {
+            key_set: json!({ "keys": [key.web_key()] }).to_string(),
+            token: key.issue("alice", tomorrow()),
+        }
     }
 }
 
@@ -60,9 +49,9 @@ impl OAuthBroker {
     pub fn start(command: Command, key_set_url: &str, settings: &[&str]) -> Self {
         let url = format!("sasl.oauthbearer.jwks.endpoint.url={key_set_url}");
         let common = [
-            "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+            SASL_LISTENERS,
             "sasl.enabled.mechanisms=OAUTHBEARER",
-            "sasl.oauthbearer.expected.issuer=https://id.example",
+            "sasl.oauthbearer.expected.issuer=issuer",
             "sasl.oauthbearer.expected.audience=kafka",
             url.as_str(),
         ];

@@ -1,40 +1,37 @@
 //! How a broker exports to an OpenTelemetry collector.
 
-use std::fs;
 use std::io::Read as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
 use milena_auth::tls::ClientAuth;
-use milena_harness::process::broker::until;
-use milena_harness::process::{NodeProcess, Process, add_serve_arguments};
+use milena_harness::background::Background;
+use milena_harness::command::assert_contains;
+use milena_harness::process::broker::{until, until_some};
+use milena_harness::process::{Process, add_serve_arguments};
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::otlp::read_points;
 
 use super::mock_server::{Certificates, MockServer, milena, response};
 
-/// A broker whose log is kept, with warnings. It is killed on drop.
+/// A broker whose log is kept, with warnings.
 struct LoggingBroker {
-    _node: NodeProcess,
-    directory: tempfile::TempDir,
+    node: Background,
+    _directory: tempfile::TempDir,
 }
 
 impl LoggingBroker {
     fn start(mut command: Command, settings: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        add_serve_arguments(&mut command, &directory.path().join("data"), settings);
-        let log = fs::File::create(directory.path().join("log")).unwrap();
-        let node = NodeProcess::spawn_with_output(command.stderr(log), Stdio::null()).unwrap();
-        Self { _node: node, directory }
+        add_serve_arguments(&mut command, directory.path(), settings);
+        Self { node: Background::spawn(&mut command), _directory: directory }
     }
 
     /// Waits until the log contains `text`, and returns the log.
     fn await_log(&self, text: &str) -> String {
-        let log = || fs::read_to_string(self.directory.path().join("log")).unwrap();
-        until(text, || log().contains(text));
-        log()
+        until_some(text, || Some(self.node.stderr()).filter(|log| log.contains(text)))
     }
 }
 
@@ -112,8 +109,7 @@ fn partial_success_is_logged() {
     let body = r#"{"partialSuccess":{"rejectedDataPoints":"3","errorMessage":"too old"}}"#;
     let collector = MockServer::start(None, move |_, _| response(200, &[], body));
     let broker = LoggingBroker::start(milena(), &[&endpoint_setting(&collector)]);
-    let log = broker.await_log("too old");
-    assert!(log.contains("partial success"), "{log}");
+    assert_contains(&broker.await_log("too old"), &["partial success"]);
 }
 
 #[test]

@@ -5,8 +5,10 @@ use std::fs;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::tls::ClientAuth;
+use milena_harness::command::outcome;
 use milena_harness::process::broker::until;
 use milena_harness::rest_client::Rest;
+use milena_harness::settings::AUTHORIZER;
 use serde_json::json;
 
 use super::mock_server::{Certificates, MockServer, Request, milena, redirect, response};
@@ -111,7 +113,7 @@ fn the_registry_is_used_only_for_users_who_may_read_schemas() {
     let settings = [
         &url_setting(&registry),
         PASSWORD,
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        AUTHORIZER,
         "super.users=User:ANONYMOUS;User:admin",
         "http.authentication=required",
         "listener.name.http.plain.sasl.jaas.config=\
@@ -125,9 +127,7 @@ fn the_registry_is_used_only_for_users_who_may_read_schemas() {
     rest.login = login("alice");
     for (topic, expected) in [("orders", "\\u{6}tea"), ("_schemas", DECODED)] {
         assert!(registry.requests().is_empty());
-        let mut grant = milena();
-        grant.args(["acl", "add", "--topic", topic, "User:alice", "READ", "-b"]);
-        assert!(grant.arg(&rest.process.address).output().unwrap().status.success());
+        rest.process.run(&format!("acl add --topic {topic} User:alice READ"));
         until(expected, || rest.call("GET", RECORDS, "").body.contains(expected));
     }
 }
@@ -143,8 +143,7 @@ fn a_command_reads_the_registry_of_its_client_properties() {
         let mut command = milena();
         command.args(["topic", "consume", "orders", "--exit", "--decode", "-b"]);
         command.arg(&rest.process.address).arg("--command-config").arg(file.path());
-        let output = command.output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+        outcome(command.output().unwrap()).1
     };
     let output = consume("canary");
     assert!(output.starts_with("{\"item\":\"tea\"}\n"), "{output}");

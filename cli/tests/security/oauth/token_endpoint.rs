@@ -3,6 +3,7 @@
 use std::fs;
 
 use milena_auth::tls::ClientAuth;
+use milena_harness::command::stderr;
 use serde_json::json;
 
 use super::identity_provider::{OAuthBroker, SigningKey, jaas_config};
@@ -55,7 +56,7 @@ impl Setup {
         let mut command = milena();
         command.args(["topic", "list", "--bootstrap", address.as_str(), "--command-config"]);
         let output = command.arg(path).output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+        let errors = stderr(&output);
         if output.status.success() { Ok(()) } else { Err(errors) }
     }
 }

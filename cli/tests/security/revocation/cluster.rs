@@ -7,10 +7,11 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use milena_harness::command::succeeded;
+use milena_harness::command::joining;
 use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
+use milena_harness::settings::AUTHORIZER;
 use milena_protocol::api::create_delegation_token::CreateDelegationTokenRequest;
 use serde_json::{Value, json};
 
@@ -62,7 +63,7 @@ impl TestCluster {
         let settings = [
             "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
             "http.listeners=https://127.0.0.1:0",
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            AUTHORIZER,
             "super.users=User:ANONYMOUS;User:admin",
             "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
             "delegation.token.secret.key=Xq3vT8nLw1ZbK6dYp0RsJ4mHc9GfE2uA7oNi5BtV",
@@ -82,10 +83,8 @@ impl TestCluster {
         let crl = format!("milena.ssl.crl.location={}", file("crl.pem"));
         let crl = self.file("crl.pem").exists().then_some(crl.as_str());
         let settings: Vec<&str> = settings.iter().copied().chain(crl).collect();
-        let mut command = Command::new(milena());
-        if let Some(first) = self.nodes.first() {
-            command.env("MILENA_JOIN", &first.address);
-        }
+        let first = self.nodes.first();
+        let command = first.map_or_else(|| Command::new(milena()), |it| joining(&it.address));
         let directory = self.file(&format!("node-{}", self.nodes.len()));
         self.nodes.push(Process::launch(command, &directory, &settings));
     }
@@ -112,9 +111,7 @@ impl TestCluster {
 
     /// Runs a command of `milena`, which must succeed, and returns what it printed.
     pub fn run(&self, line: &str) -> String {
-        let mut command = Command::new(milena());
-        command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", &self.nodes[0].address);
-        succeeded(command.output().unwrap())
+        self.nodes[0].run(line)
     }
 
     /// As [`Self::run`], authenticated with a password, through the second node.
@@ -154,7 +151,7 @@ impl TestCluster {
     /// Waits until the output of a command contains a text, whichever node it goes to.
     pub fn until_every_node_lists(&self, line: &str, text: &str) {
         for node in &self.nodes {
-            until(text, || self.run(&format!("{line} -b {}", node.address)).contains(text));
+            until(text, || node.run(line).contains(text));
         }
     }
 }

@@ -3,11 +3,13 @@
 
 use std::thread;
 
+use milena_harness::group_client::join_share_group;
 use milena_harness::process::Process;
-use milena_harness::process::broker::{batch, fetch_request, now_ms, produce, until};
+use milena_harness::process::broker::{
+    batch, fetch, fetch_request, now_ms, produce, until, until_some,
+};
 use milena_harness::process::cluster::topic;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
-use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::ids::NodeId;
 
 use super::cluster::{Issuers, TestCluster};
@@ -144,22 +146,19 @@ impl Row {
         cluster.run(&format!("acl add alice {ACLS}"));
         cluster.until_every_node_lists("acl list", "alice");
         let mut connection = cluster.nodes[0].connect();
-        let mut coordinator = NodeId::NONE;
         let request = FindCoordinatorRequest { key: "app-share".into(), ..Default::default() };
-        until("the groups have a coordinator", || {
+        let coordinator = until_some("the groups have a coordinator", || {
             let response = connection.ask(&request, 3);
-            coordinator = response.node_id;
-            response.error_code.is_none()
+            response.error_code.is_none().then_some(response.node_id)
         });
         for node in &cluster.nodes {
-            let mut connection = node.connect();
+            let (mut connection, request) = (node.connect(), fetch_request("app", 0, 0));
             until("the node serves the topic", || {
-                let response = connection.ask(&fetch_request("app", 0, 0), 12);
-                response.responses[0].partitions[0].error_code.is_none()
+                fetch(&mut connection, &request).error_code.is_none()
             });
         }
         let row = Self { credential, ending, cluster, coordinator };
-        row.create_share_group();
+        join_share_group(&mut row.node(coordinator).connect(), "app-share", "queue");
         row
     }
 
@@ -169,21 +168,6 @@ impl Row {
 
     fn leader_of(&self, name: &str) -> NodeId {
         topic(&mut self.cluster.nodes[0].connect(), name).partitions[0].leader_id
-    }
-
-    fn create_share_group(&self) {
-        let mut connection = self.node(self.coordinator).connect();
-        let mut heartbeat = ShareGroupHeartbeatRequest {
-            group_id: "app-share".into(),
-            member_id: "member".into(),
-            subscribed_topic_names: Some(vec!["queue".into()]),
-            ..Default::default()
-        };
-        until("the share group has its partition", || {
-            let response = connection.ask(&heartbeat, 1);
-            heartbeat.member_epoch = response.member_epoch;
-            response.assignment.is_some_and(|it| !it.topic_partitions.is_empty())
-        });
     }
 
     fn issue(&self, user: &str, issuers: &Issuers, expires_at_s: i64) -> Login {

@@ -2,17 +2,18 @@
 
 use std::thread;
 
+use milena_harness::command::succeeded;
 use milena_harness::process::broker::{now_ms, until};
+use milena_harness::process::secure_node::SecureNode;
 
 use super::ways::Way;
 use super::wire::{Kafka, Login};
-use crate::nodes::secure_nodes::{SecureNode, stdout};
 
 #[test]
 fn node_sessions_end_when_the_node_is_removed() {
     let first = SecureNode::founder(&[]);
     let second = first.invite(&[]);
-    let administer = |line| stdout(&first.output("admin.properties", line));
+    let administer = |line| succeeded(first.output_as("admin.properties", line));
     let identity = |node: &SecureNode| Login::Certificate(node.read("node.pem"));
     administer("topic create app --partitions 1 --replicas 2");
     let third = first.invite(&[]);

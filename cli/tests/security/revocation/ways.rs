@@ -8,14 +8,13 @@ use std::thread::sleep;
 use std::time::Instant;
 
 use milena_harness::process::Process;
-use milena_harness::process::broker::{POLL_PAUSE, TOPIC, fetch_request, records_of};
+use milena_harness::process::broker::{
+    POLL_PAUSE, TOPIC, alter_request, fetch_request, records_of,
+};
 use milena_harness::process::cluster::{describe, topic};
 use milena_protocol::api::Request;
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
-};
 use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use milena_protocol::api::share_fetch::{ShareFetchPartition, ShareFetchRequest, ShareFetchTopic};
 use milena_protocol::error_code::ErrorCode;
@@ -178,12 +177,8 @@ fn wait_in<R: Request + Send + 'static>(
 }
 
 fn may_alter_topic(connection: &mut Kafka) -> bool {
-    let resource = IncrementalAlterConfigsResource {
-        resource_type: TOPIC,
-        resource_name: "app".into(),
-        configs: Vec::new(),
-    };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: true };
+    let mut request = alter_request(TOPIC, "app", &[]);
+    request.validate_only = true;
     let deadline = Instant::now() + TIMEOUT;
     while let Some(response) = connection.call(&request, 1) {
         match response.responses[0].error_code {

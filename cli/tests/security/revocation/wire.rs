@@ -8,12 +8,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::oauthbearer;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
-use milena_harness::process::Process;
-use milena_protocol::api::header::{RequestHeader, ResponseHeader};
+use milena_harness::process::{Process, encode_request};
+use milena_protocol::api::header::ResponseHeader;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
-use milena_protocol::api::{Request, request_header_version, response_header_version};
-use milena_protocol::codec::{Reader, Writer};
+use milena_protocol::api::{Request, response_header_version};
+use milena_protocol::codec::Reader;
 use milena_protocol::message::Message;
 use openssl::pkey::PKey;
 use openssl::ssl::{Ssl, SslContext, SslMethod};
@@ -116,18 +116,7 @@ impl Kafka {
     }
 
     pub fn send<R: Request>(&mut self, request: &R, version: i16) -> Option<()> {
-        let mut writer = Writer::new();
-        writer.plain().extend_from_slice(&[0; 4]);
-        let header = RequestHeader {
-            api_key: R::NUMBER,
-            api_version: version,
-            correlation_id: 1,
-            client_id: Some("test".into()),
-        };
-        header.write(&mut writer, request_header_version::<R>(version));
-        request.write(&mut writer, version);
-        writer.patch_frame_length();
-        unless_closed(self.0.write_all(&writer.into_bytes().unwrap()))
+        unless_closed(self.0.write_all(&encode_request(request, version, 1)))
     }
 
     pub fn receive<R: Request>(&mut self, version: i16) -> Option<R::Response> {

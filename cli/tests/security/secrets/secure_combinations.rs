@@ -1,31 +1,31 @@
 //! `--secure` combined with a company's certificates, OAuth and more super users, and the files
 //! with which commands and clients authenticate.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Output, Stdio};
+use std::path::Path;
+use std::process::Command;
 
-use milena_harness::milena;
+use milena_harness::command::{CommandLine, assert_contains, failed, milena_line};
+use milena_harness::process::{Process, add_serve_arguments};
 use serde_json::json;
 
 use crate::revocation::issuers::{CertificateAuthority, SigningKey, tomorrow};
 
-const LISTENERS: &str = "listeners=SASL_SSL://127.0.0.1:0,NODES://127.0.0.1:0";
+const COMMON: [&str; 2] =
+    ["listeners=SASL_SSL://127.0.0.1:0,NODES://127.0.0.1:0", "http.listeners=https://127.0.0.1:0"];
 const WITH_CERTIFICATES: &str =
     "listeners=SASL_SSL://127.0.0.1:0,NODES://127.0.0.1:0,SSL://127.0.0.1:0";
 
 /// A home directory, in which a secure node and all commands run.
 struct Machine {
+    /// The first field, so that it is killed before its directory is removed.
+    node: Option<Process>,
     home: tempfile::TempDir,
-    node: Option<Child>,
-    /// The port of each listener; that of HTTP is under `https`.
-    ports: BTreeMap<String, String>,
 }
 
 impl Machine {
     fn new() -> Self {
-        Self { home: tempfile::tempdir().unwrap(), node: None, ports: BTreeMap::new() }
+        Self { home: tempfile::tempdir().unwrap(), node: None }
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) {
@@ -36,47 +36,19 @@ impl Machine {
         fs::read_to_string(self.home.path().join(name)).unwrap()
     }
 
-    fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).current_dir(self.home.path()).stdin(Stdio::null());
-        command.env_clear().env("HOME", self.home.path());
-        command
-    }
-
-    fn serve(&self, settings: &[&str]) -> Command {
-        let mut command = self.command("serve --secure --log-level error");
-        let common = ["log.dirs=data", LISTENERS, "http.listeners=https://127.0.0.1:0"];
-        command.args(common.iter().chain(settings).flat_map(|setting| ["--set", setting]));
-        command
-    }
-
     fn start(&mut self, settings: &[&str]) {
-        let node = self.serve(settings).stdout(Stdio::piped()).spawn().unwrap();
-        let banner = BufReader::new(self.node.insert(node).stdout.take().unwrap());
-        for line in banner.lines().map_while(Result::ok).take_while(|it| !it.contains(" started "))
-        {
-            let address = line.split_whitespace().find_map(|word| word.split_once("://"));
-            if let Some((name, address)) = address {
-                let port = address.rsplit(':').next().unwrap();
-                self.ports.entry(name.to_owned()).or_insert_with(|| port.to_owned());
-            }
-        }
-        assert!(self.ports.contains_key("SASL_SSL"), "the node has not started");
+        let settings = [&COMMON, settings].concat();
+        self.node = Some(Process::launch(self.command("--secure"), Path::new("data"), &settings));
     }
 
-    fn run(&self, line: &str) -> Output {
-        self.command(line).output().unwrap()
-    }
-
-    fn succeed(&self, line: &str) -> String {
-        let output = self.run(line);
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
+    fn port(&self, listener: &str) -> &str {
+        self.node.as_ref().unwrap().listeners[listener].rsplit(':').next().unwrap()
     }
 
     /// The status of a request that needs authentication.
     fn http_status(&self, options: &[&str]) -> String {
-        let url = format!("https://localhost:{}/v3/clusters", self.ports["https"]);
+        let address = self.node.as_ref().unwrap().http.as_ref().unwrap();
+        let url = format!("https://{}/v3/clusters", address.replace("127.0.0.1", "localhost"));
         let mut curl = Command::new("curl");
         curl.args(["-s", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}", &url]);
         let output = curl.args(options).current_dir(self.home.path()).output().unwrap();
@@ -105,21 +77,20 @@ impl Machine {
             "bootstrap.servers=127.0.0.1:{}\nsecurity.protocol=SSL\n\
              ssl.keystore.location=client.pem\nssl.truststore.location={trusted}\n\
              ssl.endpoint.identification.algorithm=\n",
-            self.ports[listener]
+            self.port(listener)
         );
         self.write("client.properties", properties);
-        let topic = self.run("topic list --command-config data/local.properties").stdout.len();
+        let topic = self.output("topic list --command-config data/local.properties").stdout.len();
         let line = format!("topic create t{topic} --command-config client.properties");
-        self.run(&line).status.success()
+        self.output(&line).status.success()
     }
 }
 
-impl Drop for Machine {
-    fn drop(&mut self) {
-        if let Some(node) = &mut self.node {
-            let _ = node.kill();
-            let _ = node.wait();
-        }
+impl CommandLine for Machine {
+    fn command(&self, line: &str) -> Command {
+        let mut command = milena_line(line);
+        command.current_dir(self.home.path()).env_clear().env("HOME", self.home.path());
+        command
     }
 }
 
@@ -127,10 +98,10 @@ impl Drop for Machine {
 fn clients_and_http_get_the_companys_certificate() {
     let mut machine = Machine::new();
     machine.start_with_company_ca(&[]);
-    machine.succeed("topic list --command-config data/admin.properties");
-    machine.succeed("user add app --client-config --command-config data/local.properties");
+    machine.run("topic list --command-config data/admin.properties");
+    machine.run("user add app --client-config --command-config data/local.properties");
     assert_eq!(machine.read("app.librdkafka-ca.pem"), machine.read("company.pem"));
-    machine.succeed("topic list --command-config app.properties");
+    machine.run("topic list --command-config app.properties");
     assert_eq!(machine.http_status(&["--cacert", "company.pem"]), "401");
 }
 
@@ -152,9 +123,6 @@ fn client_certificates_name_users_and_never_a_node() {
         assert_eq!(found, status, "{name}");
     }
     assert!(!machine.certificate_may_create(&ca.issue("app", tomorrow()), "SSL", "company.pem"));
-    let local = machine.read("data/local.properties");
-    let nodes = local.lines().find_map(|line| line.strip_prefix("bootstrap.servers=")).unwrap();
-    machine.ports.insert("NODES".to_owned(), nodes.rsplit(':').next().unwrap().to_owned());
     let may_create = |certificate: &str| {
         machine.certificate_may_create(certificate, "NODES", "data/authority.pem")
     };
@@ -177,18 +145,18 @@ fn bearer_tokens_name_users_and_never_a_node() {
         "bootstrap.servers=127.0.0.1:{}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n\
          sasl.oauthbearer.method=oidc\nsasl.oauthbearer.token.endpoint.url=file://{home}/token\n\
          ssl.ca.location=data/authority.pem\n",
-        machine.ports["SASL_SSL"]
+        machine.port("SASL_SSL")
     );
     machine.write("oauth.conf", properties);
     for (topic, user, status) in [("a", "ops", "200"), ("b", "CN=milena-node", "401")] {
         let token = key.issue(user, tomorrow());
         machine.write("token", &token);
-        let created = machine.run(&format!("topic create {topic} --command-config oauth.conf"));
+        let created = machine.output(&format!("topic create {topic} --command-config oauth.conf"));
         assert_eq!(created.status.success(), status == "200", "{created:?}");
         let options = ["--cacert", "data/authority.pem", "--oauth2-bearer", &token];
         assert_eq!(machine.http_status(&options), status, "{user}");
     }
-    machine.succeed("topic create c --command-config data/admin.properties");
+    machine.run("topic create c --command-config data/admin.properties");
 }
 
 #[test]
@@ -200,9 +168,9 @@ fn client_certificates_need_a_listener_and_a_ca() {
         ("ssl.client.auth=required", "add SSL://"),
         ("listener.name.ssl.ssl.client.auth=none", "remove it"),
     ] {
-        let output = machine.serve(&[setting]).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && error.contains(advice), "{setting}: {error}");
+        let mut command = machine.command("--secure");
+        add_serve_arguments(&mut command, Path::new("data"), &[&COMMON[..], &[setting]].concat());
+        assert_contains(&failed(command.output().unwrap()), &[advice]);
     }
 }
 
@@ -211,9 +179,9 @@ fn commands_find_a_node_with_any_data_directory() {
     let mut machine = Machine::new();
     machine.start(&[]);
     // Unlike other commands, this one connects to no default address if it finds no node.
-    machine.succeed("cluster token");
-    machine.succeed("topic create found");
-    assert!(machine.succeed("topic list --command-config data/admin.properties").contains("found"));
+    machine.run("cluster token");
+    machine.run("topic create found");
+    assert!(machine.run("topic list --command-config data/admin.properties").contains("found"));
 }
 
 #[test]
@@ -223,10 +191,10 @@ fn a_password_file_with_a_mark_gives_client_files_with_the_same_password() {
     let password = r#"p\u "ä=#\"#;
     machine.write("password", format!("\u{feff}{password}\rnext line"));
     let add = "user add app --password-file password --client-config";
-    machine.succeed(&format!("{add} --command-config data/local.properties"));
+    machine.run(&format!("{add} --command-config data/local.properties"));
     assert!(machine.read("app.librdkafka.conf").contains(&format!("sasl.password={password}\n")));
     for file in ["app.properties", "app.librdkafka.conf"] {
-        machine.succeed(&format!("topic list --command-config {file}"));
+        machine.run(&format!("topic list --command-config {file}"));
     }
 }
 
@@ -234,9 +202,9 @@ fn a_password_file_with_a_mark_gives_client_files_with_the_same_password() {
 fn a_command_with_an_address_does_not_use_the_credentials_of_the_node() {
     let mut machine = Machine::new();
     machine.start(&[]);
-    let line = format!("topic list --bootstrap 127.0.0.1:{}", machine.ports["NODES"]);
-    assert!(!machine.run(&format!("{line} --timeout 2")).status.success());
-    machine.succeed(&format!("{line} --command-config data/local.properties"));
+    let line = format!("topic list --bootstrap 127.0.0.1:{}", machine.port("NODES"));
+    assert!(!machine.output(&format!("{line} --timeout 2")).status.success());
+    machine.run(&format!("{line} --command-config data/local.properties"));
 }
 
 #[test]
@@ -247,7 +215,7 @@ fn a_certificate_for_http_leaves_clients_with_the_ca_of_the_cluster() {
     machine.write("server.pem", ca.issue("kafka", tomorrow()));
     machine.start(&["listener.name.http.ssl.keystore.location=server.pem"]);
     assert_eq!(machine.http_status(&["--cacert", "company.pem"]), "401");
-    machine.succeed("user add app --client-config --command-config data/local.properties");
+    machine.run("user add app --client-config --command-config data/local.properties");
     assert_eq!(machine.read("app.librdkafka-ca.pem"), machine.read("data/authority.pem"));
-    machine.succeed("topic list --command-config app.properties");
+    machine.run("topic list --command-config app.properties");
 }

@@ -1,14 +1,9 @@
 //! Security settings that Apache Kafka or an earlier release has stored as dynamic configuration.
 
-use std::path::Path;
-use std::process::Command;
-
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::metadata::snapshot;
 use milena_cluster::quorum::QuorumMembership;
-use milena_harness::milena;
-use milena_harness::process::Process;
-use milena_harness::process::broker::until;
+use milena_harness::process::{Process, failed_start};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
 const FORMATTED: &[u8] =
@@ -25,15 +20,6 @@ fn directory_with(broker: &str, key: &str, value: &str) -> tempfile::TempDir {
     directory
 }
 
-fn error_of_start(directory: &Path) -> String {
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let mut command = Command::new(milena());
-    command.stderr(log.reopen().unwrap());
-    let mut process = Process::attempt(command, directory, &[]);
-    until("the start fails", || process.ended().is_some_and(|status| !status.success()));
-    std::fs::read_to_string(log.path()).unwrap()
-}
-
 #[test]
 fn a_stored_custom_class_stops_the_start_until_it_is_removed_as_the_error_says() {
     let directory = directory_with("1", "principal.builder.class", "com.example.Builder");
@@ -41,13 +27,11 @@ fn a_stored_custom_class_stops_the_start_until_it_is_removed_as_the_error_says()
     let unset = "cluster config unset principal.builder.class --broker 1";
     // The first start receives the setting from the quorum, and the second finds it on its disk.
     for _ in 0..2 {
-        let error = error_of_start(directory.path());
+        let error = failed_start(directory.path(), &[]);
         assert!(error.contains(setting) && error.contains(unset), "{error}");
     }
     let process = Process::start(directory.path(), &[setting]);
-    let mut command = Command::new(milena());
-    let output = command.args(unset.split(' ')).args(["-b", &process.address]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    process.run(unset);
     assert!(process.stop().success());
     Process::start(directory.path(), &[]);
 }
@@ -55,7 +39,7 @@ fn a_stored_custom_class_stops_the_start_until_it_is_removed_as_the_error_says()
 #[test]
 fn a_stored_tls_setting_stops_the_start_unless_the_node_has_the_same_value() {
     let directory = directory_with("", "ssl.enabled.protocols", "TLSv1.3");
-    let error = error_of_start(directory.path());
+    let error = failed_start(directory.path(), &[]);
     assert!(error.contains("`milena cluster config unset ssl.enabled.protocols`"), "{error}");
     Process::start(directory.path(), &["ssl.enabled.protocols=TLSv1.3"]);
 }

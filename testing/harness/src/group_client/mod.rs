@@ -12,6 +12,10 @@ use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtoco
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use milena_protocol::api::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use milena_protocol::codec::Writer;
 use milena_protocol::consumer_protocol::{
@@ -19,12 +23,12 @@ use milena_protocol::consumer_protocol::{
     ConsumerProtocolSubscription,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
+use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
 use milena_protocol::message::Message;
-use milena_protocol::record::BatchOptions;
 
+use crate::poll::until;
 use crate::process::Connection;
-use crate::process::broker::{batch_with, produce_request};
+use crate::process::broker::{batch_with, produce_in_transaction, transactional_options};
 
 /// The setting that makes rebalances start immediately.
 pub const NO_DELAY: &str = "group.initial.rebalance.delay.ms=0";
@@ -52,15 +56,24 @@ pub fn commit(
 pub fn commit_each(
     connection: &mut Connection,
     group: &str,
+    offsets: (&str, Range<i32>, i64),
+    member: (&str, i32),
+) {
+    let response = connection.ask(&commit_request(group, offsets, member), 9);
+    assert!(response.topics[0].partitions.iter().all(|one| one.error_code.is_none()));
+}
+
+pub fn commit_request(
+    group: &str,
     (topic, partitions, offset): (&str, Range<i32>, i64),
     (member, epoch): (&str, i32),
-) {
+) -> OffsetCommitRequest {
     let partition = |index| OffsetCommitRequestPartition {
         partition_index: PartitionIndex(index),
         committed_offset: Offset(offset),
         ..Default::default()
     };
-    let request = OffsetCommitRequest {
+    OffsetCommitRequest {
         group_id: group.into(),
         member_id: member.into(),
         generation_id_or_member_epoch: epoch,
@@ -70,9 +83,19 @@ pub fn commit_each(
             ..Default::default()
         }],
         ..Default::default()
-    };
-    let response = connection.ask(&request, 9);
-    assert!(response.topics[0].partitions.iter().all(|one| one.error_code.is_none()));
+    }
+}
+
+/// Returns the committed offset of partition 0, or −1. `None` if this node is not the coordinator.
+pub fn committed_offset(connection: &mut Connection, group: &str, topic: &str) -> Option<i64> {
+    let (name, partition_indexes) = (topic.into(), vec![PartitionIndex(0)]);
+    let topics =
+        Some(vec![OffsetFetchRequestTopics { name, partition_indexes, ..Default::default() }]);
+    let group = OffsetFetchRequestGroup { group_id: group.into(), topics, ..Default::default() };
+    let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
+    let response = connection.ask(&request, 8).groups.remove(0);
+    let found = response.topics.first().filter(|_| response.error_code.is_none())?;
+    found.partitions.first().map(|partition| partition.committed_offset.0)
 }
 
 /// Commits an offset without membership.
@@ -143,33 +166,47 @@ pub fn join_consumers(
     topic: &str,
 ) -> ConsumerGroupHeartbeatResponse {
     find(connection, group, 0);
-    let request = ConsumerGroupHeartbeatRequest {
+    let response = connection.ask(&first_heartbeat(group, member, &[topic]), 1);
+    assert_eq!(response.error_code, ErrorCode::NONE);
+    response
+}
+
+/// Builds the heartbeat with which a member joins a consumer group.
+pub fn first_heartbeat(
+    group: &str,
+    member: &str,
+    topics: &[&str],
+) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest {
         group_id: group.into(),
         member_id: member.into(),
         rebalance_timeout_ms: 30_000,
-        subscribed_topic_names: Some(vec![topic.into()]),
+        subscribed_topic_names: Some(topics.iter().map(|topic| (*topic).into()).collect()),
         topic_partitions: Some(Vec::new()),
         ..Default::default()
+    }
+}
+
+/// Joins a share group as `member`, and waits until it has partitions of the topic.
+pub fn join_share_group(connection: &mut Connection, group: &str, topic: &str) {
+    let mut heartbeat = ShareGroupHeartbeatRequest {
+        group_id: group.into(),
+        member_id: "member".into(),
+        subscribed_topic_names: Some(vec![topic.into()]),
+        ..Default::default()
     };
-    let response = connection.ask(&request, 1);
-    assert_eq!(response.error_code, ErrorCode::NONE);
-    response
+    until("an assignment", || {
+        let response = connection.ask(&heartbeat, 1);
+        heartbeat.member_epoch = response.member_epoch;
+        response.assignment.is_some_and(|it| !it.topic_partitions.is_empty())
+    });
 }
 
 /// Writes a record to partition 0 of a topic in a transaction that stays open.
 pub fn write_in_open_transaction(connection: &mut Connection, id: &str, topic: &str, at: i64) {
     let (producer, epoch) = init_producer(connection, id);
-    let options = BatchOptions {
-        producer_id: producer,
-        producer_epoch: epoch,
-        base_sequence: Sequence(0),
-        is_transactional: true,
-        ..Default::default()
-    };
-    let mut request = produce_request(topic, batch_with(options, &[at]), -1);
-    request.transactional_id = Some(id.into());
-    let response = connection.ask(&request, 12);
-    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+    let batch = batch_with(transactional_options(producer.0, epoch.0, 0), &[at]);
+    assert_eq!(produce_in_transaction(connection, (id, topic), batch, 12), ErrorCode::NONE);
 }
 
 /// Initialises a transactional producer, which aborts its open transaction.

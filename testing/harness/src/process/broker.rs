@@ -1,6 +1,9 @@
 //! A broker with its own directory, and the requests that most tests need.
 
+use std::process::Command;
+
 use bytes::Bytes;
+use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::create_topics::{
     CreateTopicsConfig, CreateTopicsRequest, CreateTopicsTopic,
 };
@@ -8,6 +11,9 @@ use milena_protocol::api::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsTopic,
 };
 use milena_protocol::api::delete_topics::DeleteTopicsRequest;
+use milena_protocol::api::describe_configs::{
+    DescribeConfigsConfig, DescribeConfigsRequest, DescribeConfigsResource,
+};
 use milena_protocol::api::fetch::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
 };
@@ -20,21 +26,32 @@ use milena_protocol::api::list_offsets::{
 use milena_protocol::api::produce::{
     ProducePartitionData, ProducePartitionResponse, ProduceRequest, ProduceTopicData,
 };
+use milena_protocol::api::write_txn_markers::{
+    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
+};
 use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{
     LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
     Uuid,
 };
-use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
 use super::{Connection, Process};
-pub use crate::poll::{POLL_PAUSE, until};
+use crate::command::CommandLine;
+
+pub use crate::poll::{POLL_PAUSE, in_parallel, until, until_some};
 
 /// The resource type of a topic.
 pub const TOPIC: i8 = 2;
 /// The resource type of a broker.
 pub const BROKER: i8 = 4;
+/// The resource type of a broker's loggers.
+pub const BROKER_LOGGER: i8 = 8;
+/// The resource type of a subscription to client metrics.
+pub const CLIENT_METRICS: i8 = 16;
+/// The resource type of a group.
+pub const GROUP: i8 = 32;
 
 /// A broker with its own directory, and a connection to it.
 pub struct Broker {
@@ -49,6 +66,13 @@ impl Broker {
         let process = Process::start(directory.path(), settings);
         let connection = process.connect();
         Self { directory, process, connection }
+    }
+
+    /// Starts a broker with the topic `t` of one partition.
+    pub fn with_topic(configs: &[(&str, &str)]) -> Self {
+        let mut broker = Self::start(&[]);
+        assert_eq!(broker.create("t", configs), ErrorCode::NONE);
+        broker
     }
 
     /// Kills the process and starts a new one on the same directory.
@@ -69,9 +93,7 @@ impl Broker {
     }
 
     pub fn fetch(&mut self, topic: &str, offset: i64) -> FetchPartitionResponse {
-        let request = fetch_request(topic, offset, 0);
-        let response = self.connection.ask(&request, 12);
-        response.responses[0].partitions[0].clone()
+        fetch(&mut self.connection, &fetch_request(topic, offset, 0))
     }
 
     pub fn list(&mut self, topic: &str, timestamp: i64) -> ListOffsetsPartitionResponse {
@@ -79,31 +101,22 @@ impl Broker {
     }
 
     pub fn delete_records(&mut self, topic: &str, offset: i64) -> DeleteRecordsPartitionResult {
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic {
-                name: topic.into(),
-                partitions: vec![DeleteRecordsPartition {
-                    partition_index: PartitionIndex(0),
-                    offset: Offset(offset),
-                }],
-            }],
-            timeout_ms: 10_000,
-        };
-        self.connection.ask(&request, 2).topics[0].partitions[0].clone()
+        delete_records(&mut self.connection, topic, offset)
     }
 
     pub fn delete_topic(&mut self, topic: &str) -> ErrorCode {
-        let request = DeleteTopicsRequest {
-            topic_names: vec![topic.into()],
-            timeout_ms: 10_000,
-            ..Default::default()
-        };
-        self.connection.ask(&request, 4).responses[0].error_code
+        delete_topic(&mut self.connection, topic)
     }
 
     /// Sets configs of a topic, of a broker or, with an empty name, of all brokers.
     pub fn alter(&mut self, kind: i8, name: &str, configs: &[(&str, &str)]) -> ErrorCode {
         alter(&mut self.connection, kind, name, configs)
+    }
+}
+
+impl CommandLine for Broker {
+    fn command(&self, line: &str) -> Command {
+        self.process.command(line)
     }
 }
 
@@ -114,22 +127,51 @@ pub fn alter(
     name: &str,
     configs: &[(&str, &str)],
 ) -> ErrorCode {
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![IncrementalAlterConfigsResource {
-            resource_type: kind,
-            resource_name: name.into(),
-            configs: configs
-                .iter()
-                .map(|(name, value)| IncrementalAlterConfigsConfig {
-                    name: (*name).into(),
-                    config_operation: 0,
-                    value: Some((*value).into()),
-                })
-                .collect(),
-        }],
-        validate_only: false,
+    connection.ask(&alter_request(kind, name, configs), 1).responses[0].error_code
+}
+
+pub fn alter_request(
+    kind: i8,
+    name: &str,
+    configs: &[(&str, &str)],
+) -> IncrementalAlterConfigsRequest {
+    let config = |(name, value): &(&str, &str)| IncrementalAlterConfigsConfig {
+        name: (*name).into(),
+        config_operation: 0,
+        value: Some((*value).into()),
     };
-    connection.ask(&request, 1).responses[0].error_code
+    let resource = IncrementalAlterConfigsResource {
+        resource_type: kind,
+        resource_name: name.into(),
+        configs: configs.iter().map(config).collect(),
+    };
+    IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
+}
+
+/// Describes these configs of a resource, or all if `keys` is empty.
+pub fn describe_configs(
+    connection: &mut Connection,
+    kind: i8,
+    name: &str,
+    keys: &[&str],
+) -> Vec<DescribeConfigsConfig> {
+    let configuration_keys = Some(keys.iter().map(|key| (*key).into()).collect());
+    let resource = DescribeConfigsResource {
+        resource_type: kind,
+        resource_name: name.into(),
+        configuration_keys,
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    connection.ask(&request, 4).results.remove(0).configs
+}
+
+/// Builds the ApiVersions request of a client library.
+pub fn software(name: &str, version: &str) -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: name.into(),
+        client_software_version: version.into(),
+        ..Default::default()
+    }
 }
 
 pub fn create(
@@ -149,24 +191,48 @@ pub fn create_replicated(
     replication_factor: i16,
     configs: &[(&str, &str)],
 ) -> ErrorCode {
-    let request = CreateTopicsRequest {
-        topics: vec![CreateTopicsTopic {
-            name: name.into(),
-            num_partitions: partitions,
-            replication_factor,
-            configs: configs
-                .iter()
-                .map(|(name, value)| CreateTopicsConfig {
-                    name: (*name).into(),
-                    value: Some((*value).into()),
-                })
-                .collect(),
-            ..Default::default()
-        }],
-        timeout_ms: 10_000,
-        validate_only: false,
-    };
+    let request = create_request([new_topic(name, partitions, replication_factor, configs)]);
     connection.ask(&request, 7).topics[0].error_code
+}
+
+pub fn new_topic(
+    name: &str,
+    num_partitions: i32,
+    replication_factor: i16,
+    configs: &[(&str, &str)],
+) -> CreateTopicsTopic {
+    let config = |(name, value): &(&str, &str)| CreateTopicsConfig {
+        name: (*name).into(),
+        value: Some((*value).into()),
+    };
+    let (name, configs) = (name.into(), configs.iter().map(config).collect());
+    CreateTopicsTopic { name, num_partitions, replication_factor, configs, ..Default::default() }
+}
+
+pub fn create_request(topics: impl IntoIterator<Item = CreateTopicsTopic>) -> CreateTopicsRequest {
+    let topics = topics.into_iter().collect();
+    CreateTopicsRequest { topics, timeout_ms: 20_000, validate_only: false }
+}
+
+pub fn delete_topics_request(names: &[&str]) -> DeleteTopicsRequest {
+    let topic_names = names.iter().map(|name| (*name).into()).collect();
+    DeleteTopicsRequest { topic_names, timeout_ms: 10_000, ..Default::default() }
+}
+
+pub fn delete_topic(connection: &mut Connection, topic: &str) -> ErrorCode {
+    connection.ask(&delete_topics_request(&[topic]), 4).responses[0].error_code
+}
+
+pub fn delete_records(
+    connection: &mut Connection,
+    topic: &str,
+    offset: i64,
+) -> DeleteRecordsPartitionResult {
+    let partition =
+        DeleteRecordsPartition { partition_index: PartitionIndex(0), offset: Offset(offset) };
+    let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions: vec![partition] }];
+    let request = DeleteRecordsRequest { topics, timeout_ms: 10_000 };
+    connection.ask(&request, 2).topics.remove(0).partitions.remove(0)
 }
 
 pub fn produce_request(topic: &str, batch: Bytes, acks: i16) -> ProduceRequest {
@@ -193,6 +259,50 @@ pub fn produce(
 ) -> ProducePartitionResponse {
     let response = connection.ask(&produce_request(topic, batch, acks), 12);
     response.responses[0].partition_responses[0].clone()
+}
+
+/// Produces a transactional batch. From version 12 on, this adds the partition to the transaction.
+pub fn produce_in_transaction(
+    connection: &mut Connection,
+    (id, topic): (&str, &str),
+    batch: Bytes,
+    version: i16,
+) -> ErrorCode {
+    let request =
+        ProduceRequest { transactional_id: Some(id.into()), ..produce_request(topic, batch, -1) };
+    connection.ask(&request, version).responses[0].partition_responses[0].error_code
+}
+
+/// Writes an abort marker to partition 0, as a coordinator does.
+pub fn write_abort_marker(
+    connection: &mut Connection,
+    topic: &str,
+    id: i64,
+    epoch: i16,
+) -> ErrorCode {
+    let partition_indexes = vec![PartitionIndex(0)];
+    let marker = WriteTxnMarkersMarker {
+        producer_id: ProducerId(id),
+        producer_epoch: ProducerEpoch(epoch),
+        topics: vec![WriteTxnMarkersTopic { name: topic.into(), partition_indexes }],
+        ..Default::default()
+    };
+    let response = connection.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    response.markers[0].topics[0].partitions[0].error_code
+}
+
+/// Returns the first partition of the response.
+pub fn fetch(connection: &mut Connection, request: &FetchRequest) -> FetchPartitionResponse {
+    connection.ask(request, 12).responses.remove(0).partitions.remove(0)
+}
+
+/// Fetches from partition 0 as a `read_committed` consumer.
+pub fn fetch_committed(
+    connection: &mut Connection,
+    topic: &str,
+    offset: i64,
+) -> FetchPartitionResponse {
+    fetch(connection, &FetchRequest { isolation_level: 1, ..fetch_request(topic, offset, 0) })
 }
 
 /// Builds a fetch of up to 1 MiB from an offset of a partition.
@@ -267,19 +377,41 @@ pub fn batch_with(options: BatchOptions, timestamps: &[i64]) -> Bytes {
 
 /// Builds a batch of one record with a value of this size.
 pub fn large(value_bytes: usize) -> Bytes {
+    unkeyed(1, &vec![7; value_bytes])
+}
+
+/// Builds a batch of one record without a key.
+pub fn unkeyed(timestamp: i64, value: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
-    builder.append(Timestamp(1), None, Some(&vec![7; value_bytes]), &[]);
+    builder.append(Timestamp(timestamp), None, Some(value), &[]);
     builder.build().unwrap()
 }
 
-pub fn idempotent(producer_id: i64, epoch: i16, sequence: i32) -> Bytes {
-    let options = BatchOptions {
+/// Builds a Zstandard batch of identical records.
+pub fn compressed(records: usize, value: &[u8], headers: &[(&str, Option<&[u8]>)]) -> Bytes {
+    let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
+    let mut builder = BatchBuilder::new(options);
+    for _ in 0..records {
+        builder.append(Timestamp(1), None, Some(value), headers);
+    }
+    builder.build().unwrap()
+}
+
+pub fn idempotent_options(producer_id: i64, epoch: i16, sequence: i32) -> BatchOptions {
+    BatchOptions {
         producer_id: ProducerId(producer_id),
         producer_epoch: ProducerEpoch(epoch),
         base_sequence: Sequence(sequence),
         ..Default::default()
-    };
-    batch_with(options, &[1])
+    }
+}
+
+pub fn transactional_options(producer_id: i64, epoch: i16, sequence: i32) -> BatchOptions {
+    BatchOptions { is_transactional: true, ..idempotent_options(producer_id, epoch, sequence) }
+}
+
+pub fn idempotent(producer_id: i64, epoch: i16, sequence: i32) -> Bytes {
+    batch_with(idempotent_options(producer_id, epoch, sequence), &[1])
 }
 
 pub fn corrupted(batch: &Bytes) -> Bytes {

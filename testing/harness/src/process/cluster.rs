@@ -4,18 +4,24 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use milena_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use milena_protocol::api::describe_quorum::{
     DescribeQuorumPartition, DescribeQuorumPartitionResponse, DescribeQuorumRequest,
     DescribeQuorumTopic,
 };
-use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataTopic};
+use milena_protocol::api::metadata::{
+    MetadataPartition, MetadataRequest, MetadataRequestTopic, MetadataTopic,
+};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
-use super::broker::until;
+use super::broker::{create_replicated, in_parallel, produce, until, until_some};
 use super::new_mount::in_new_mount;
-use super::{Connection, Process, moment};
+use super::{Connection, Process, moment, serve};
+use crate::background::Background;
 use crate::binary::milena;
+use crate::command::{CommandLine, milena_at, stdout};
 
 /// Longer than the leader delays a request to become a voter while another voter change is in
 /// progress.
@@ -51,13 +57,31 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 }
 
 impl Node {
-    fn untold(id: i32, join: Option<String>, more: &[&str]) -> Self {
-        let mut settings: Vec<String> = more.iter().map(|setting| (*setting).to_owned()).collect();
-        if !more.iter().any(|setting| setting.starts_with("listeners=")) {
-            settings.push(format!("listeners=PLAINTEXT://127.0.0.1:{}", free_ports(1)[0]));
-        }
+    fn new(id: i32, mut settings: Vec<String>, more: &[&str]) -> Self {
+        settings.extend(more.iter().map(|setting| (*setting).to_owned()));
         let directory = tempfile::tempdir().expect("a directory");
-        Self { id, directory, settings, join, process: None }
+        Self { id, directory, settings, join: None, process: None }
+    }
+
+    /// Creates a node that has no settings of a cluster.
+    fn unconfigured(id: i32, join: Option<String>, more: &[&str]) -> Self {
+        let mut node = Self { join, ..Self::new(id, Vec::new(), more) };
+        if !more.iter().any(|setting| setting.starts_with("listeners=")) {
+            node.settings.push(format!("listeners=PLAINTEXT://127.0.0.1:{}", free_ports(1)[0]));
+        }
+        node
+    }
+
+    /// Creates a broker and controller that finds the others by the setting `quorum`.
+    fn combined(id: i32, ports: &[u16], quorum: &str, more: &[&str]) -> Self {
+        let &[client, controller] = ports else { panic!("a node has two ports") };
+        let settings = vec![
+            format!("node.id={id}"),
+            format!("listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}"),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            quorum.to_owned(),
+        ];
+        Self::new(id, settings, more)
     }
 
     pub fn is_up(&self) -> bool {
@@ -91,10 +115,16 @@ impl Node {
         self.process = Some(Process::launch(command, self.directory.path(), &settings));
     }
 
-    /// Starts the node without waiting for it to serve. Its output goes to a file.
-    pub fn attempt(&self, said: std::fs::File) -> std::process::Child {
+    /// Starts the node without waiting for it to serve.
+    pub fn spawn(&self) -> Background {
         let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
-        Process::attempted(self.directory(), &settings, said)
+        Background::spawn(&mut serve(self.directory(), &settings))
+    }
+
+    /// Kills the node and starts it again.
+    pub fn restart(&mut self) {
+        self.kill();
+        self.start();
     }
 
     /// Omits the address to join from later starts.
@@ -147,24 +177,28 @@ impl Cluster {
     /// As [`Self::start`], with the data directories below `parent`.
     pub fn start_in(parent: &Path, count: usize, more: &[&str]) -> Self {
         let ports = free_ports(2 * count);
-        let (client, quorum) = ports.split_at(count);
-        let ids = 1..=count as i32;
-        let voters: Vec<String> =
-            ids.clone().zip(quorum).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
-        let node = |(id, (client, quorum)): (i32, (&u16, &u16))| {
-            let mut settings = vec![
-                format!("node.id={id}"),
-                format!("listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{quorum}"),
-                "controller.listener.names=CONTROLLER".to_owned(),
-                format!("controller.quorum.voters={}", voters.join(",")),
-            ];
-            settings.extend(more.iter().map(|setting| (*setting).to_owned()));
-            let directory = tempfile::tempdir_in(parent).expect("a directory");
-            Node { id, directory, settings, join: None, process: None }
+        let voters = voters_setting(ports.chunks(2).map(|own| format!("127.0.0.1:{}", own[1])));
+        let node = |(id, ports)| Node {
+            directory: tempfile::tempdir_in(parent).expect("a directory"),
+            ..Node::combined(id, ports, &voters, more)
         };
-        let nodes = ids.zip(client.iter().zip(quorum)).map(node).collect();
-        let mut cluster = Self { nodes };
+        let mut cluster = Self { nodes: (1..).zip(ports.chunks(2)).map(node).collect() };
         cluster.start_all();
+        cluster
+    }
+
+    /// As [`Self::start`], and waits until every broker knows all others.
+    pub fn live(count: usize, more: &[&str]) -> Self {
+        let cluster = Self::start(count, more);
+        cluster.until_live(&Vec::from_iter(1..=count as i32));
+        cluster
+    }
+
+    /// Starts one node, lets others join it, and waits until all are voters.
+    pub fn grown(count: usize, more: &[&str]) -> Self {
+        let mut cluster = Self::alone(more);
+        cluster.grow(count - 1, more);
+        cluster.until_voters(&Vec::from_iter(1..=count as i32));
         cluster
     }
 
@@ -173,10 +207,8 @@ impl Cluster {
     pub fn split(controllers: usize, brokers: usize, key: FindBy, more: &[&str]) -> Self {
         let ports = free_ports(controllers + brokers);
         let (quorum, client) = ports.split_at(controllers);
-        let voters: Vec<String> =
-            (1..).zip(quorum).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
         let servers: Vec<String> = quorum.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let voters = format!("controller.quorum.voters={}", voters.join(","));
+        let voters = voters_setting(servers.clone());
         let found = match key {
             FindBy::Voters => voters.clone(),
             FindBy::BootstrapServers => {
@@ -190,16 +222,14 @@ impl Cluster {
             } else {
                 ("broker", "PLAINTEXT", &found)
             };
-            let mut settings = vec![
+            let settings = vec![
                 format!("process.roles={role}"),
                 format!("node.id={id}"),
                 format!("listeners={name}://127.0.0.1:{port}"),
                 "controller.listener.names=CONTROLLER".to_owned(),
                 quorum.clone(),
             ];
-            settings.extend(more.iter().map(|setting| (*setting).to_owned()));
-            let directory = tempfile::tempdir().expect("a directory");
-            Node { id, directory, settings, join: None, process: None }
+            Node::new(id, settings, more)
         };
         let nodes = (1..).zip(quorum.iter().chain(client)).map(node).collect();
         let mut cluster = Self { nodes };
@@ -210,25 +240,15 @@ impl Cluster {
     /// Creates stopped nodes that all list each other as the controllers.
     pub fn listed(count: usize, more: &[&str]) -> Self {
         let ports = free_ports(2 * count);
-        let (client, quorum) = ports.split_at(count);
-        let servers: Vec<String> = quorum.iter().map(|port| format!("localhost:{port}")).collect();
-        let node = |(id, (client, quorum)): (i32, (&u16, &u16))| {
-            let mut settings = vec![
-                format!("node.id={id}"),
-                format!("listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{quorum}"),
-                "controller.listener.names=CONTROLLER".to_owned(),
-                format!("controller.quorum.bootstrap.servers={}", servers.join(",")),
-            ];
-            settings.extend(more.iter().map(|setting| (*setting).to_owned()));
-            let directory = tempfile::tempdir().expect("a directory");
-            Node { id, directory, settings, join: None, process: None }
-        };
-        Self { nodes: (1..).zip(client.iter().zip(quorum)).map(node).collect() }
+        let servers: Vec<_> = ports.chunks(2).map(|own| format!("localhost:{}", own[1])).collect();
+        let servers = format!("controller.quorum.bootstrap.servers={}", servers.join(","));
+        let node = |(id, ports)| Node::combined(id, ports, &servers, more);
+        Self { nodes: (1..).zip(ports.chunks(2)).map(node).collect() }
     }
 
     /// Starts one node without any configuration, not even an id.
     pub fn alone(more: &[&str]) -> Self {
-        let mut cluster = Self { nodes: vec![Node::untold(1, None, more)] };
+        let mut cluster = Self { nodes: vec![Node::unconfigured(1, None, more)] };
         cluster.start_all();
         cluster
     }
@@ -239,7 +259,7 @@ impl Cluster {
         let server = self.up().next().expect("a running node").address();
         let known = self.nodes.len() as i32;
         let ids = (1..=count as i32).map(|place| known + place);
-        self.nodes.extend(ids.map(|id| Node::untold(id, Some(server.clone()), more)));
+        self.nodes.extend(ids.map(|id| Node::unconfigured(id, Some(server.clone()), more)));
         self.start_all();
         for node in self.nodes.iter_mut().skip(known as usize) {
             let meta = std::fs::read_to_string(node.directory().join("meta.properties"));
@@ -247,9 +267,7 @@ impl Cluster {
             let id = meta.lines().find_map(|line| line.strip_prefix("node.id="));
             node.id = id.and_then(|id| id.parse().ok()).expect("an id");
         }
-        let mut ids: Vec<i32> = self.nodes.iter().map(|node| node.id).collect();
-        ids.sort_unstable();
-        self.until_live(&ids);
+        self.until_live(&sorted_ids(self.nodes.iter().map(|node| NodeId(node.id))));
     }
 
     /// Adds controller-only nodes with an id and an address to join.
@@ -259,7 +277,7 @@ impl Cluster {
         self.nodes.extend((known + 1..=known + count as i32).map(|id| {
             let id_setting = format!("node.id={id}");
             let settings = ["process.roles=controller", &id_setting];
-            Node::untold(id, Some(server.clone()), &settings)
+            Node::unconfigured(id, Some(server.clone()), &settings)
         }));
         self.start_all();
     }
@@ -295,20 +313,17 @@ impl Cluster {
 
     /// Starts all stopped nodes at the same time, because none of them can start alone.
     pub fn start_all(&mut self) {
-        std::thread::scope(|scope| {
-            for node in self.nodes.iter_mut().filter(|node| !node.is_up()) {
-                scope.spawn(|| node.start());
-            }
-        });
+        in_parallel(self.nodes.iter_mut().filter(|node| !node.is_up()), Node::start);
+    }
+
+    pub fn kill_all(&mut self) {
+        self.nodes.iter_mut().filter(|node| node.is_up()).for_each(Node::kill);
     }
 
     /// Starts these nodes at the same time, each in a new mount.
     pub fn start_in_new_mounts(&mut self, ids: &[i32]) {
-        std::thread::scope(|scope| {
-            for node in self.nodes.iter_mut().filter(|node| ids.contains(&node.id)) {
-                scope.spawn(|| node.start_in_new_mount());
-            }
-        });
+        let nodes = self.nodes.iter_mut().filter(|node| ids.contains(&node.id));
+        in_parallel(nodes, Node::start_in_new_mount);
     }
 
     /// Starts these nodes in turn, with a pause in between. Returns once all serve.
@@ -373,24 +388,109 @@ impl Cluster {
         for node in self.brokers() {
             let mut connection = node.connect();
             until("the live brokers", || {
-                let mut live: Vec<i32> = describe(&mut connection)
-                    .brokers
-                    .iter()
-                    .map(|broker| broker.broker_id.0)
-                    .collect();
-                live.sort_unstable();
-                live == ids
+                sorted_ids(describe(&mut connection).brokers.iter().map(|it| it.broker_id)) == ids
             });
         }
     }
+
+    /// Returns the address of a running broker.
+    pub fn address(&self) -> &str {
+        &self.brokers().next().expect("a running broker").process().address
+    }
+
+    /// Creates a topic, and waits until every broker knows it.
+    #[track_caller]
+    pub fn create(&self, name: &str, partitions: i32, replicas: i16, configs: &[(&str, &str)]) {
+        let code = create_replicated(&mut self.connect(), name, partitions, replicas, configs);
+        assert_eq!(code, ErrorCode::NONE, "{name}");
+        self.until_known(name);
+    }
+
+    /// As [`Self::create`], with retries for a cluster that may have no active controller yet.
+    pub fn until_created(&self, name: &str, partitions: i32, replicas: i16) {
+        until("the topic is created", || {
+            let code = create_replicated(&mut self.connect(), name, partitions, replicas, &[]);
+            matches!(code, ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)
+        });
+        self.until_known(name);
+    }
+
+    pub fn until_known(&self, name: &str) {
+        for mut connection in self.brokers().map(Node::connect) {
+            until("the topic is known", || topic(&mut connection, name).error_code.is_none());
+        }
+    }
+
+    /// Returns the partitions of a topic, as a running broker sees them.
+    pub fn partitions(&self, name: &str) -> Vec<MetadataPartition> {
+        topic(&mut self.connect(), name).partitions
+    }
+
+    /// Returns partition 0 of a topic, or one without replicas if the topic is unknown.
+    pub fn partition(&self, name: &str) -> MetadataPartition {
+        self.partitions(name).into_iter().next().unwrap_or_default()
+    }
+
+    /// Waits until every broker sees this many in-sync replicas in each partition of a topic.
+    pub fn until_in_sync(&self, name: &str, count: usize) {
+        for mut connection in self.brokers().map(Node::connect) {
+            until(&format!("{count} in-sync replicas of {name}"), || {
+                let partitions = topic(&mut connection, name).partitions;
+                !partitions.is_empty() && partitions.iter().all(|it| it.isr_nodes.len() == count)
+            });
+        }
+    }
+
+    /// Waits until a running node leads partition 0 of a topic.
+    pub fn leader(&self, name: &str) -> &Node {
+        until_some("a running leader", || {
+            let id = self.partition(name).leader_id;
+            self.up().find(|node| node.id == id.0)
+        })
+    }
+
+    /// Produces to partition 0 with `acks=all` until it is acknowledged, and returns the offset.
+    pub fn write(&self, name: &str, batch: Bytes) -> i64 {
+        until_some("an acknowledgement", || {
+            let response = produce(&mut self.leader(name).connect(), name, batch.clone(), -1);
+            response.error_code.is_none().then_some(response.base_offset.0)
+        })
+    }
+
+    pub fn until_healthy(&self) {
+        until("a healthy cluster", || self.succeeds("cluster health"));
+    }
+
+    /// Waits until the health check fails with this text.
+    pub fn until_reported(&self, text: &str) {
+        until(&format!("health reports: {text}"), || {
+            let health = self.output("cluster health --json");
+            !health.status.success() && stdout(&health).contains(text)
+        });
+    }
+}
+
+impl CommandLine for Cluster {
+    fn command(&self, line: &str) -> Command {
+        milena_at(self.address(), line)
+    }
+}
+
+/// Builds `controller.quorum.voters` from these addresses, with ids starting at 1.
+pub fn voters_setting(addresses: impl IntoIterator<Item = String>) -> String {
+    let voters: Vec<String> = (1..).zip(addresses).map(|(id, at)| format!("{id}@{at}")).collect();
+    format!("controller.quorum.voters={}", voters.join(","))
+}
+
+pub fn sorted_ids(ids: impl IntoIterator<Item = NodeId>) -> Vec<i32> {
+    let mut ids: Vec<i32> = ids.into_iter().map(|id| id.0).collect();
+    ids.sort_unstable();
+    ids
 }
 
 /// Returns the sorted ids of the metadata quorum's voters.
 pub fn voters(connection: &mut Connection) -> Vec<i32> {
-    let described = quorum(connection);
-    let mut ids: Vec<i32> = described.current_voters.iter().map(|it| it.replica_id.0).collect();
-    ids.sort_unstable();
-    ids
+    sorted_ids(quorum(connection).current_voters.iter().map(|it| it.replica_id))
 }
 
 /// Describes the cluster as a node sees it.
@@ -421,11 +521,14 @@ pub fn topic(connection: &mut Connection, name: &str) -> MetadataTopic {
 }
 
 fn ask_for(connection: &mut Connection, name: &str, may_make: bool) -> MetadataTopic {
-    let topic = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
-    let request = MetadataRequest {
-        topics: Some(vec![topic]),
-        allow_auto_topic_creation: may_make,
-        ..Default::default()
-    };
-    connection.ask(&request, 12).topics.remove(0)
+    connection.ask(&metadata_request([name], may_make), 12).topics.remove(0)
+}
+
+pub fn metadata_request(
+    names: impl IntoIterator<Item = impl AsRef<str>>,
+    allow_auto_topic_creation: bool,
+) -> MetadataRequest {
+    let names = names.into_iter().map(|name| Some(name.as_ref().into()));
+    let topics = names.map(|name| MetadataRequestTopic { name, ..Default::default() }).collect();
+    MetadataRequest { topics: Some(topics), allow_auto_topic_creation, ..Default::default() }
 }

@@ -3,27 +3,31 @@
 pub mod broker;
 pub mod cluster;
 pub mod new_mount;
+pub mod secure_node;
+pub mod shell;
 pub mod small_disk;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use bytes::Bytes;
 use milena_programs::node::NodeAddresses;
-pub use milena_programs::node::{NodeProcess, add_serve_arguments};
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::header::{RequestHeader, ResponseHeader};
 use milena_protocol::api::{Request, request_header_version, response_header_version};
 use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::message::Message;
 
+use crate::background::Background;
 use crate::binary::milena;
-use crate::command::{milena_at, succeeded};
-use crate::poll::until;
+use crate::command::{CommandLine, joining, milena_at};
+use crate::poll::until_some;
+
+pub use milena_programs::node::{NodeProcess, add_serve_arguments};
 
 /// How long to wait for a response.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -37,6 +41,12 @@ pub fn serve(directory: &Path, settings: &[&str]) -> Command {
     let mut command = Command::new(milena());
     add_serve_arguments(&mut command, directory, settings);
     command
+}
+
+/// Returns the standard error of a start that must fail.
+#[track_caller]
+pub fn failed_start(directory: &Path, settings: &[&str]) -> String {
+    Background::spawn(serve(directory, settings).args(["--log-level", "error"])).error()
 }
 
 /// A broker process, killed on drop.
@@ -55,20 +65,27 @@ impl Process {
         Self::launch(Command::new(milena()), directory, settings)
     }
 
+    /// Starts a node that joins the cluster at an address.
+    pub fn join(address: &str, directory: &Path, settings: &[&str]) -> Self {
+        Self::launch(joining(address), directory, settings)
+    }
+
     /// Starts a broker using a command whose last word is the broker binary.
     pub fn launch(command: Command, directory: &Path, settings: &[&str]) -> Self {
         let mut process = Self::attempt(command, directory, settings);
         let NodeAddresses { listeners, http } =
             process.node.wait_until_ready().expect("the broker starts");
-        // A controller-only node has no client listener.
-        let address = listeners.get("PLAINTEXT").or_else(|| listeners.get("CONTROLLER"));
+        // Secure and controller-only nodes have no plaintext listener for clients.
+        let names = ["PLAINTEXT", "SASL_SSL", "CONTROLLER"];
+        let address = names.iter().find_map(|name| listeners.get(*name));
         let address = address.expect("the screen names the listener").clone();
         Self { address, http, listeners, ..process }
     }
 
     /// Starts a broker that is expected to fail.
     pub fn attempt(mut command: Command, directory: &Path, settings: &[&str]) -> Self {
-        Self::arguments(&mut command, directory, settings);
+        add_serve_arguments(&mut command, directory, settings);
+        command.args(["--log-level", "error"]);
         let node = NodeProcess::spawn(&mut command).expect("the binary runs");
         Self { node, address: String::new(), http: None, listeners: BTreeMap::new() }
     }
@@ -80,21 +97,16 @@ impl Process {
         process.kill();
     }
 
-    /// Starts a broker that may fail to start. Its output goes to a file.
-    pub fn attempted(directory: &Path, settings: &[&str], said: std::fs::File) -> Child {
-        let mut command = Command::new(milena());
-        Self::arguments(&mut command, directory, settings);
-        command.stdout(Stdio::null()).stderr(said).spawn().expect("the broker starts")
-    }
-
-    fn arguments(command: &mut Command, directory: &Path, settings: &[&str]) {
-        add_serve_arguments(command, directory, settings);
-        command.args(["--log-level", "error"]);
-    }
-
     /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.node.id()
+    }
+
+    /// Returns a size in `/proc/PID/status`, such as `VmRSS`, or `VmHWM` for its peak.
+    pub fn memory_kib(&self, field: &str) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap();
+        let line = status.lines().find(|line| line.starts_with(field)).expect("it runs");
+        line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 
     /// Kills the process with SIGKILL.
@@ -105,12 +117,12 @@ impl Process {
     /// Stops the process with SIGTERM and waits for its exit status.
     pub fn stop(mut self) -> ExitStatus {
         self.signal("TERM");
-        let mut ended = None;
-        until("it ends", || {
-            ended = self.ended();
-            ended.is_some()
-        });
-        ended.expect("it has ended")
+        self.until_exit()
+    }
+
+    /// Waits until the process exits by itself.
+    pub fn until_exit(&mut self) -> ExitStatus {
+        until_some("the process exits", || self.ended())
     }
 
     /// Pauses the process with SIGSTOP until it is resumed or killed.
@@ -135,7 +147,7 @@ impl Process {
     /// Runs a command against this broker, which must succeed. Returns its standard output.
     #[track_caller]
     pub fn run(&self, line: &str) -> String {
-        succeeded(milena_at(&self.address, line).output().expect("the binary runs"))
+        CommandLine::run(self, line)
     }
 
     /// Opens a connection.
@@ -149,10 +161,13 @@ impl Process {
     }
 
     fn connect_to(&self, address: &str) -> Connection {
-        let stream = TcpStream::connect(address).expect("the broker listens");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        stream.set_nodelay(true).expect("no delay");
-        Connection { stream, correlation_id: 0 }
+        Connection::open(address).expect("the broker listens")
+    }
+}
+
+impl CommandLine for Process {
+    fn command(&self, line: &str) -> Command {
+        milena_at(&self.address, line)
     }
 }
 
@@ -172,6 +187,7 @@ impl Connection {
     pub fn open(address: &str) -> Option<Self> {
         let stream = TcpStream::connect(address).ok()?;
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        stream.set_nodelay(true).expect("no delay");
         Some(Self { stream, correlation_id: 0 })
     }
 
@@ -195,18 +211,7 @@ impl Connection {
 
     fn request<R: Request>(&mut self, request: &R, version: i16) -> Bytes {
         self.correlation_id += 1;
-        let mut writer = Writer::new();
-        writer.plain().extend_from_slice(&[0; 4]);
-        let header = RequestHeader {
-            api_key: R::NUMBER,
-            api_version: version,
-            correlation_id: self.correlation_id,
-            client_id: Some("test".into()),
-        };
-        header.write(&mut writer, request_header_version::<R>(version));
-        request.write(&mut writer, version);
-        writer.patch_frame_length();
-        writer.into_bytes().expect("a request that can be written")
+        encode_request(request, version, self.correlation_id)
     }
 
     /// Returns the correlation id of the last request.
@@ -241,11 +246,18 @@ impl Connection {
         response
     }
 
+    /// Returns whether the broker responds to ApiVersions, instead of closing the connection.
+    pub fn is_served(&mut self) -> bool {
+        self.send(&ApiVersionsRequest::default(), 0);
+        // The error code follows the correlation id.
+        self.frame().is_some_and(|frame| frame[4..6] == [0, 0])
+    }
+
     /// Sends requests back to back for the given duration.
     pub fn work_for(&mut self, span: Duration) {
         let began = std::time::Instant::now();
         while began.elapsed() < span {
-            assert!(self.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+            assert!(self.is_served());
         }
     }
 
@@ -254,4 +266,17 @@ impl Connection {
         self.send(request, version);
         self.receive::<R>(version)
     }
+}
+
+/// Encodes the frame of a request of the client `test`.
+pub fn encode_request<R: Request>(request: &R, version: i16, correlation_id: i32) -> Bytes {
+    let mut writer = Writer::new();
+    writer.plain().extend_from_slice(&[0; 4]);
+    let client_id = Some("test".into());
+    let header =
+        RequestHeader { api_key: R::NUMBER, api_version: version, correlation_id, client_id };
+    header.write(&mut writer, request_header_version::<R>(version));
+    request.write(&mut writer, version);
+    writer.patch_frame_length();
+    writer.into_bytes().expect("a request that can be written")
 }

@@ -1,6 +1,5 @@
 //! Nodes that run with `--secure`, and clients of them.
 
-use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
@@ -11,30 +10,34 @@ use std::thread::JoinHandle;
 use milena_client::client::{Client, ClientOptions};
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::settings::{ClientSettings, PropertiesFile};
-use milena_harness::milena;
-use milena_harness::process::broker::{POLL_PAUSE, until};
-use milena_harness::process::cluster::free_ports;
-use milena_harness::process::{NodeProcess, serve};
 
-/// A node whose ports stay the same when it restarts.
+use super::broker::{POLL_PAUSE, until};
+use super::cluster::free_ports;
+use super::serve;
+use crate::background::Background;
+use crate::command::{CommandLine, milena_line, succeeded};
+
+/// A node whose ports stay the same when it restarts. Commands use its certificate.
 pub struct SecureNode {
+    process: Option<Background>,
     root: tempfile::TempDir,
     pub client_port: u16,
     pub node_port: u16,
     pub http_port: u16,
-    process: Option<NodeProcess>,
 }
 
-impl SecureNode {
-    pub fn new() -> Self {
+impl Default for SecureNode {
+    fn default() -> Self {
         let [client_port, node_port, http_port] = free_ports(3)[..] else { unreachable!() };
         let root = tempfile::tempdir().unwrap();
         Self { root, client_port, node_port, http_port, process: None }
     }
+}
 
+impl SecureNode {
     /// The first node of a new cluster.
     pub fn founder(arguments: &[&str]) -> Self {
-        let mut node = Self::new();
+        let mut node = Self::default();
         node.start(&[&["--secure"], arguments].concat());
         node
     }
@@ -46,7 +49,7 @@ impl SecureNode {
 
     /// The first node of a cluster that was created with a setting, and without `--secure`.
     pub fn founder_that_was_open(setting: &str) -> Self {
-        let mut node = Self::new();
+        let mut node = Self::default();
         let listeners = "listeners=PLAINTEXT://127.0.0.1:0";
         node.start(&["--set", listeners, "--set", "http.listeners=", "--set", setting]);
         node.kill();
@@ -56,7 +59,7 @@ impl SecureNode {
 
     /// Another node, which joins through this one.
     pub fn invite(&self, arguments: &[&str]) -> Self {
-        let mut node = Self::new();
+        let mut node = Self::default();
         node.start(&[&["--join", &self.token()], arguments].concat());
         node
     }
@@ -70,9 +73,14 @@ impl SecureNode {
         std::fs::read_to_string(self.file(name)).unwrap()
     }
 
+    pub fn remove(&self, name: &str) {
+        std::fs::remove_file(self.file(name)).unwrap();
+    }
+
     /// The output of its latest run.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.root.path().join("log")).unwrap()
+        let process = self.process.as_ref().expect("a node that has run");
+        process.stdout() + &process.stderr()
     }
 
     pub fn node_address(&self) -> String {
@@ -89,81 +97,77 @@ impl SecureNode {
         command
     }
 
-    pub fn spawn(&mut self, arguments: &[&str]) {
-        let log = File::create(self.root.path().join("log")).unwrap();
-        let mut command = self.serve(arguments);
-        command.stderr(log.try_clone().unwrap());
-        self.process = Some(NodeProcess::spawn_with_output(&mut command, log).unwrap());
+    /// Starts the node without waiting for it.
+    pub fn launch(&mut self, arguments: &[&str]) {
+        self.process = Some(Background::spawn(&mut self.serve(arguments)));
     }
 
     pub fn await_start(&mut self) {
-        until("the start", || {
-            assert!(!self.has_exited(), "{}", self.log());
-            self.log().contains("  started  ")
-        });
+        self.process.as_mut().unwrap().until_started();
     }
 
     pub fn start(&mut self, arguments: &[&str]) {
-        self.spawn(arguments);
+        self.launch(arguments);
         self.await_start();
     }
 
     /// Waits until the process ends by itself. Returns its output.
     pub fn await_exit(&mut self) -> String {
-        until("the end of the process", || self.has_exited());
+        self.process.as_mut().unwrap().exit_code();
         self.log()
     }
 
-    fn has_exited(&mut self) -> bool {
-        self.process.as_mut().unwrap().exit_status().unwrap().is_some()
+    /// Returns the output of a start that ends by itself.
+    pub fn failed_start(&mut self, arguments: &[&str]) -> String {
+        self.launch(arguments);
+        self.await_exit()
     }
 
     pub fn kill(&mut self) {
-        self.process = None;
+        self.process.iter_mut().for_each(Background::kill);
     }
 
     pub fn try_token(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(milena());
-        command.args(["cluster", "token", "--log-dir"]).arg(self.file("")).args(arguments);
-        command.output().unwrap()
+        milena_line("cluster token --log-dir").arg(self.file("")).args(arguments).output().unwrap()
     }
 
     pub fn token(&self) -> String {
-        stdout(&self.try_token(&[])).trim().to_owned()
+        succeeded(self.try_token(&[])).trim().to_owned()
     }
 
     /// A command that authenticates with this file of the data directory.
-    pub fn command(&self, properties: &str, line: &str) -> Command {
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).arg("--command-config").arg(self.file(properties));
+    pub fn command_as(&self, properties: &str, line: &str) -> Command {
+        let mut command = milena_line(line);
+        command.arg("--command-config").arg(self.file(properties));
         command
     }
 
-    pub fn output(&self, properties: &str, line: &str) -> Output {
-        self.command(properties, line).output().unwrap()
+    pub fn output_as(&self, properties: &str, line: &str) -> Output {
+        self.command_as(properties, line).output().unwrap()
     }
 
-    pub fn succeeds(&self, properties: &str, line: &str) -> bool {
-        self.output(properties, line).status.success()
+    pub fn succeeds_as(&self, properties: &str, line: &str) -> bool {
+        self.output_as(properties, line).status.success()
     }
 
-    /// Runs a command with this node's certificate. Returns its standard output.
-    pub fn run(&self, line: &str) -> String {
-        stdout(&self.output("local.properties", line))
+    /// Adds a user whose client settings are in `NAME.properties`.
+    pub fn add_user(&self, name: &str) {
+        let file = self.file(&format!("{name}.properties"));
+        self.run(&format!("user add {name} --client-config={}", file.display()));
     }
 
     pub fn await_healthy(&self, brokers: usize, voters: usize) {
         let health = format!("cluster health --brokers {brokers} --voters {voters}");
-        until("a healthy cluster", || self.succeeds("local.properties", &health));
+        until("a healthy cluster", || self.succeeds(&health));
     }
 
     /// Waits until every node has a certificate of the CA with this generation, and no other CA or
     /// shared identity is accepted.
     pub fn await_ca(&self, generation: u64) {
         until("the certificates of all nodes", || {
-            let output = self.command("local.properties", "cluster ca status --json").output();
+            let output = self.output("cluster ca status --json");
             let status: serde_json::Value =
-                serde_json::from_slice(&output.unwrap().stdout).unwrap_or_default();
+                serde_json::from_slice(&output.stdout).unwrap_or_default();
             let is_done = |node: &serde_json::Value| {
                 node["signed_by"] == generation && node["is_up_to_date"] == true
             };
@@ -199,22 +203,10 @@ impl SecureNode {
     }
 }
 
-impl Drop for SecureNode {
-    fn drop(&mut self) {
-        self.kill();
-        if std::thread::panicking() {
-            eprintln!(
-                "{}",
-                std::fs::read_to_string(self.root.path().join("log")).unwrap_or_default()
-            );
-        }
+impl CommandLine for SecureNode {
+    fn command(&self, line: &str) -> Command {
+        self.command_as("local.properties", line)
     }
-}
-
-/// The standard output of a command that must succeed.
-pub fn stdout(output: &Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// `milena topic produce` with records that keep coming.
@@ -228,7 +220,7 @@ impl SteadyProducer {
     /// Creates the topic, and returns once it has records.
     pub fn start(node: &SecureNode, properties: &str, topic: &str, replicas: usize) -> Self {
         node.run(&format!("topic create {topic} --partitions 3 --replicas {replicas}"));
-        let mut command = node.command(properties, &format!("topic produce {topic}"));
+        let mut command = node.command_as(properties, &format!("topic produce {topic}"));
         let mut process = command.stdin(Stdio::piped()).spawn().unwrap();
         let mut input = process.stdin.take().unwrap();
         let is_over = Arc::new(AtomicBool::new(false));

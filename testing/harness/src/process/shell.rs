@@ -5,21 +5,13 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-pub use milena_harness::command::succeeded;
-use milena_harness::milena;
-use milena_harness::process::Process;
+use super::Process;
+use crate::binary::milena;
+use crate::command::{CommandLine, feed, milena_line};
+use crate::settings::{ANONYMOUS_ADMIN, AUTHORIZER, PLAIN_USERS, SASL_LISTENERS};
 
-const SETTINGS: &[&str] = &[
-    "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
-    "sasl.enabled.mechanisms=PLAIN",
-    "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
-     org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=\"pw\";",
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "super.users=User:ANONYMOUS",
-];
-const BOB: &str = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
-                   sasl.username=bob\nsasl.password=pw\n";
-
+/// A node, and the working directory of its commands. The administrator does not authenticate;
+/// `alice` and `bob` do.
 pub struct Shell {
     pub node: Process,
     directory: tempfile::TempDir,
@@ -32,20 +24,40 @@ impl Shell {
 
     /// Starts a node with further settings, which last until a restart.
     pub fn start_with(settings: &[&str]) -> Self {
-        let settings = [SETTINGS, settings].concat();
-        let directory = tempfile::tempdir().unwrap();
-        let data = directory.path().join("data");
-        fs::create_dir(&data).unwrap();
-        Self { node: Process::launch(Command::new(milena()), &data, &settings), directory }
+        Self::launch(tempfile::tempdir().unwrap(), settings)
+    }
+
+    /// Starts a node, and runs `topic create` with these arguments.
+    pub fn with_topic(arguments: &str) -> Self {
+        let shell = Self::start();
+        shell.run(&format!("topic create {arguments}"));
+        shell
+    }
+
+    fn launch(directory: tempfile::TempDir, settings: &[&str]) -> Self {
+        let mut command = Command::new(milena());
+        command.stderr(File::create(directory.path().join("log")).unwrap());
+        let sasl = [SASL_LISTENERS, "sasl.enabled.mechanisms=PLAIN", PLAIN_USERS];
+        let settings = [&sasl[..], &[AUTHORIZER, ANONYMOUS_ADMIN], settings].concat();
+        let node = Process::launch(command, &directory.path().join("data"), &settings);
+        Self { node, directory }
     }
 
     /// Stops the node, lets `change` modify its data directory, and starts it again.
     pub fn restart(self, change: impl FnOnce(&Path)) -> Self {
-        let Self { node, directory } = self;
-        let data = directory.path().join("data");
-        assert!(node.stop().success());
-        change(&data);
-        Self { node: Process::launch(Command::new(milena()), &data, SETTINGS), directory }
+        assert!(self.node.stop().success());
+        change(&self.directory.path().join("data"));
+        Self::launch(self.directory, &[])
+    }
+
+    pub fn kill_and_restart(self) -> Self {
+        self.node.kill();
+        Self::launch(self.directory, &[])
+    }
+
+    /// Returns what the node has logged since its start.
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.directory.path().join("log")).unwrap()
     }
 
     /// Writes a file into the working directory of the commands.
@@ -55,48 +67,26 @@ impl Shell {
         path
     }
 
-    fn command(&self, line: &str, address: &str) -> Command {
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).args(["--bootstrap-server", address]);
-        command.current_dir(self.directory.path());
+    /// Runs a command as a user. Its standard input is the line `from USER`.
+    pub fn output_as(&self, user: &str, line: &str) -> Output {
+        let properties = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
+             sasl.username={user}\nsasl.password=pw\n"
+        );
+        let mut command = self.command_at(&self.node.listeners["SASL_PLAINTEXT"], line);
+        command.arg("--command-config").arg(self.write("user.properties", properties));
+        feed(&mut command, format!("from {user}\n").as_bytes())
+    }
+
+    fn command_at(&self, address: &str, line: &str) -> Command {
+        let mut command = milena_line(line);
+        command.args(["--bootstrap-server", address]).current_dir(self.directory.path());
         command
     }
-
-    pub fn run(&self, line: &str) -> Output {
-        self.command(line, &self.node.address).output().unwrap()
-    }
-
-    pub fn run_with_input(&self, line: &str, input: impl AsRef<[u8]>) -> Output {
-        let input = File::open(self.write("input", input)).unwrap();
-        self.command(line, &self.node.address).stdin(input).output().unwrap()
-    }
-
-    pub fn run_as_bob(&self, line: &str) -> Output {
-        let mut command = self.command(line, &self.node.listeners["SASL_PLAINTEXT"]);
-        command.arg("--command-config").arg(self.write("bob.properties", BOB));
-        command.stdin(File::open(self.write("input", "from bob\n")).unwrap()).output().unwrap()
-    }
-
-    /// Runs a command that must succeed, and returns its standard output.
-    pub fn out(&self, line: &str) -> String {
-        succeeded(self.run(line))
-    }
 }
 
-/// Asserts that a command has failed with this exit code and all of these messages.
-#[track_caller]
-pub fn assert_failed(output: &Output, code: i32, messages: &[&str]) {
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{error}");
-    for message in messages {
-        assert!(error.contains(message), "no {message:?} in: {error}");
+impl CommandLine for Shell {
+    fn command(&self, line: &str) -> Command {
+        self.command_at(&self.node.address, line)
     }
-}
-
-/// Returns a text with CRLF and a byte-order mark, in UTF-8 and both byte orders of UTF-16.
-pub fn windows_files(text: &str) -> [Vec<u8>; 3] {
-    let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    [text.into_bytes(), little, big]
 }

@@ -97,16 +97,38 @@ pub fn call(node: &Node, method: &str, path: &str, body: &str) -> Reply {
 
 /// Sends a JSON request with an authentication header to a node of a cluster.
 pub fn call_as(login: &str, node: &Node, method: &str, path: &str, body: &str) -> Reply {
-    let address = node.process().http.clone().expect("a node that serves HTTP");
+    Reply::read(send_http(node.process(), login, (method, path), body))
+}
+
+/// Sends a GET request without authentication.
+pub fn http_get(process: &Process, path: &str) -> Reply {
+    Reply::read(send_http(process, "", ("GET", path), ""))
+}
+
+/// Returns the value of a series, or 0 if the node does not export it.
+pub fn metric(process: &Process, series: &str) -> f64 {
+    let page = http_get(process, "/metrics").body;
+    let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    value.map_or(0.0, |value| value.parse().unwrap())
+}
+
+/// Sends a JSON request with further header lines, without reading the response.
+pub fn send_http(
+    process: &Process,
+    headers: &str,
+    (method, path): (&str, &str),
+    body: &str,
+) -> TcpStream {
+    let address = process.http.clone().expect("a node that serves HTTP");
     let mut stream = TcpStream::connect(&address).expect("the node listens");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{login}\
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
     stream.write_all(&[head.as_bytes(), body.as_bytes()].concat()).expect("it is read");
-    Reply::read(stream)
+    stream
 }
 
 /// Queries a node for the URL path of its cluster.

@@ -1,0 +1,16 @@
+//! Settings that many tests give their nodes.
+
+pub const HTTP: &str = "http.listeners=http://127.0.0.1:0";
+pub const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+/// Lets clients that do not authenticate administer a node that has an authorizer.
+pub const ANONYMOUS_ADMIN: &str = "super.users=User:ANONYMOUS";
+/// A listener without authentication, and `SASL_PLAINTEXT`.
+pub const SASL_LISTENERS: &str = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0";
+/// The users `alice` and `bob` of the listener `SASL_PLAINTEXT`, whose password is `pw`.
+pub const PLAIN_USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+    org.apache.kafka.common.security.plain.PlainLoginModule required \
+    user_alice=\"pw\" user_bob=\"pw\";";
+/// Makes the scrubber find damage within a second.
+pub const FAST_SCRUBBER: [&str; 2] =
+    ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];
