@@ -27,11 +27,6 @@ struct ElectionStats {
     mean_ms: u64,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// When an argument is unknown, the simulation does not run, or too many elections need a second
-/// round.
 pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     let (mut elections, mut is_json) = (ELECTIONS, false);
     let mut rest = arguments.iter();

@@ -68,10 +68,6 @@ struct PlantedBugResult {
 
 const USAGE: &str = "usage: cargo xtask mutants [--seeds N] [--suite NAME] [--json]";
 
-/// Runs the command.
-///
-/// # Errors
-/// When an argument is unknown, a simulation does not run, or a bug is not found.
 pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     let (mut requested, mut wanted, mut is_json) = (None, None, false);
     let mut rest = arguments.iter();

@@ -198,10 +198,6 @@ struct SimulationStats {
     found: Vec<String>,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// When an argument is unknown, a simulation does not run, or finds a violation.
 pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     let arguments = SimArguments::parse(arguments)?;
     let mut suites = arguments.suites();

@@ -54,9 +54,6 @@ impl Options {
 }
 
 /// Runs the trial from each release to the release build, or to `MILENA_BIN`.
-///
-/// # Errors
-/// When the arguments are invalid, a release cannot be built, or a trial fails.
 pub fn command(root: &Path, arguments: &[String]) -> TaskResult {
     let usage = || TaskError::new(format!("{USAGE}\nreleases: {}", RELEASES.join(", ")));
     let options = Options::parse(arguments).ok_or_else(usage)?;

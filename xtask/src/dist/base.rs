@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 
+use super::failure::cannot;
 use super::product::ReleaseBuild;
 use super::tree::FileTree;
 
@@ -18,9 +19,6 @@ const PROGRAMS: [(&str, &str, &str); 2] = [
 ];
 
 /// Adds the shells, the tools, the CA bundle and their licences.
-///
-/// # Errors
-/// When the packages cannot be downloaded.
 pub fn add(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
     // The legacy paths link to the merged /usr.
     for name in ["bin", "sbin", "lib"] {
@@ -47,7 +45,7 @@ pub fn add(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
 fn add_ca_bundle(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
     let files = download_package("ca-certificates", &product.out)?;
     let folder = files.join("usr/share/ca-certificates/mozilla");
-    let reading = || TaskError::context(format!("cannot read {}", folder.display()));
+    let reading = || cannot("read", &folder);
     let entries = fs::read_dir(&folder).map_err(reading())?;
     let mut paths: Vec<PathBuf> = entries.filter_map(Result::ok).map(|it| it.path()).collect();
     paths.sort();
@@ -64,7 +62,7 @@ fn add_ca_bundle(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
 /// Downloads a Debian package and returns the directory of its files.
 fn download_package(package: &str, out: &Path) -> TaskResult<PathBuf> {
     let folder = out.join("base").join(package);
-    let making = || TaskError::context(format!("cannot make {}", folder.display()));
+    let making = || cannot("make", &folder);
     if folder.exists() {
         fs::remove_dir_all(&folder).map_err(making())?;
     }

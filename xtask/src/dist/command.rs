@@ -16,10 +16,6 @@ type PackageWriter = fn(&ReleaseBuild) -> TaskResult<PathBuf>;
 const KINDS: [(&str, PackageWriter); 3] =
     [("tarball", tarball::write), ("debian", debian::write), ("image", image::write)];
 
-/// Runs the command with its arguments.
-///
-/// # Errors
-/// When a package cannot be written, or does not work.
 pub fn command(root: &Path, arguments: &[String]) -> TaskResult {
     let mut source = None;
     let mut is_tried = false;

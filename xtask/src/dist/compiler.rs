@@ -7,6 +7,7 @@ use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
+use super::failure::cannot;
 use super::training;
 
 /// How long a build may take.
@@ -24,9 +25,6 @@ pub struct Compiler<'a> {
 
 impl<'a> Compiler<'a> {
     /// Installs what a statically linked binary needs.
-    ///
-    /// # Errors
-    /// When musl or its Rust target cannot be installed.
     pub fn for_packages(root: &'a Path) -> TaskResult<Self> {
         let target = static_target();
         packages::musl()?;
@@ -35,18 +33,12 @@ impl<'a> Compiler<'a> {
     }
 
     /// Links with the libraries of this machine.
-    ///
-    /// # Errors
-    /// When `rustc` does not run.
     pub fn for_host(root: &'a Path) -> TaskResult<Self> {
         let query = ExternalProgram::new("rustc", LIMIT).args(["--print", "host-tuple"]);
         Ok(Self { root, target: query.run_for_stdout()?.trim().to_owned() })
     }
 
     /// Records `milena.profdata` in `out`, and returns the path of a binary optimized with it.
-    ///
-    /// # Errors
-    /// When a build or the training fails.
     pub fn train_and_optimize(&self, out: &Path) -> TaskResult<PathBuf> {
         // Found first, because the instrumented build takes long.
         let (profdata, profile) = (training::find_profdata()?, out.join("milena.profdata"));
@@ -55,14 +47,9 @@ impl<'a> Compiler<'a> {
     }
 
     /// Returns the path of a binary that is optimized with a recorded profile.
-    ///
-    /// # Errors
-    /// When the profile cannot be read, or the build fails.
     pub fn optimize(&self, profile: &Path) -> TaskResult<PathBuf> {
         // The compiler runs in a different directory for each dependency.
-        let absolute = profile.canonicalize();
-        let absolute =
-            absolute.map_err(TaskError::context(format!("cannot read {}", profile.display())))?;
+        let absolute = profile.canonicalize().map_err(cannot("read", profile))?;
         self.build(&format!("-Cprofile-use={} {HOT_CUTOFF}", absolute.display()))
     }
 

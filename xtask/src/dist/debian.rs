@@ -21,9 +21,6 @@ const PLACEHOLDER_ADDRESS: &str = "packages@milena.example";
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// Writes the package.
-///
-/// # Errors
-/// When a file is missing.
 pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
     let files = files(product)?;
     let control = control(product, &files)?;

@@ -35,9 +35,6 @@ const TOOLS: [&str; 7] = [
 const RUN: &str = "etc/kafka/docker/run";
 
 /// Writes the image.
-///
-/// # Errors
-/// When a file is missing, or the base cannot be downloaded.
 pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
     let layer = files(product)?.archive(product.changed_at)?;
     let mut layout = OciLayout::default();

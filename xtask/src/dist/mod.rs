@@ -10,6 +10,7 @@ pub mod command;
 mod compiler;
 mod debian;
 mod documents;
+mod failure;
 mod image;
 mod notices;
 pub mod optimize;

@@ -10,6 +10,8 @@ use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 use serde::Deserialize;
 
+use super::failure::cannot;
+
 const LIMIT: Duration = Duration::from_secs(120);
 /// The prefixes of licence files.
 const NAMES: [&str; 4] = ["LICENSE", "LICENCE", "COPYING", "NOTICE"];
@@ -61,9 +63,6 @@ struct DependencyKind {
 }
 
 /// Lists all third-party crates in the binary for a target, with their licences.
-///
-/// # Errors
-/// When Cargo cannot list them.
 pub fn of(root: &Path, target: &str) -> TaskResult<String> {
     let said = ExternalProgram::new(env!("CARGO"), LIMIT)
         .args(["metadata", "--format-version", "1", "--filter-platform", target])
@@ -82,15 +81,13 @@ pub fn of(root: &Path, target: &str) -> TaskResult<String> {
     // A build dependency, but the library that it compiles is linked.
     if let Some(package) = metadata.packages.iter().find(|it| it.name == "openssl-src") {
         let path = Path::new(&package.manifest_path).with_file_name("openssl/LICENSE.txt");
-        let text = fs::read_to_string(&path)
-            .map_err(TaskError::context(format!("cannot read {}", path.display())))?;
+        let text = fs::read_to_string(&path).map_err(cannot("read", &path))?;
         let version = package.version.rsplit('+').next().unwrap_or_default();
         texts.entry(text).or_default().push(format!("OpenSSL {version} (Apache-2.0)"));
     }
     for (file, title) in VENDORED {
         let path = root.join(file);
-        let text = fs::read_to_string(&path)
-            .map_err(TaskError::context(format!("cannot read {}", path.display())))?;
+        let text = fs::read_to_string(&path).map_err(cannot("read", &path))?;
         texts.entry(text).or_default().push(title.to_owned());
     }
     let mut notices = "Milena contains these libraries, under their licences:\n".to_owned();

@@ -7,16 +7,14 @@ use std::path::Path;
 use milena_programs::check::{TaskError, TaskResult};
 
 use super::compiler::Compiler;
+use super::failure::cannot;
 
 const USAGE: &str = "usage: cargo xtask optimize [--profile FILE]";
 
 /// Writes `target/optimized/milena`.
-///
-/// # Errors
-/// When a build or the training fails.
 pub fn command(root: &Path, arguments: &[String]) -> TaskResult {
     let out = root.join("target/optimized");
-    let failed = || TaskError::context(format!("cannot write to {}", out.display()));
+    let failed = || cannot("write to", &out);
     fs::create_dir_all(&out).map_err(failed())?;
     let built = match arguments {
         [] => Compiler::for_host(root)?.train_and_optimize(&out)?,

@@ -9,6 +9,7 @@ use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 
 use super::compiler::{Compiler, static_target};
+use super::failure::cannot;
 use super::notices;
 
 /// How long a command may take.
@@ -46,25 +47,20 @@ pub struct ReleaseBuild {
 
 impl ReleaseBuild {
     /// Uses the given static binary, or builds one.
-    ///
-    /// # Errors
-    /// When a compiler is missing or fails.
     pub fn of(root: &Path, source: BinarySource<'_>) -> TaskResult<Self> {
         let out = root.join("target/dist");
-        fs::create_dir_all(&out)
-            .map_err(TaskError::context(format!("cannot make {}", out.display())))?;
+        fs::create_dir_all(&out).map_err(cannot("make", &out))?;
         let binary = match source {
             BinarySource::File(path) => path.to_owned(),
             BinarySource::Plain => Compiler::for_packages(root)?.build("")?,
             BinarySource::Profile(profile) => Compiler::for_packages(root)?.optimize(profile)?,
             BinarySource::Training => Compiler::for_packages(root)?.train_and_optimize(&out)?,
         };
-        let binary = fs::read(&binary)
-            .map_err(TaskError::context(format!("cannot read {}", binary.display())))?;
+        let binary = fs::read(&binary).map_err(cannot("read", &binary))?;
         let program = out.join("milena");
         fs::write(&program, &binary)
             .and_then(|()| fs::set_permissions(&program, Permissions::from_mode(0o755)))
-            .map_err(TaskError::context(format!("cannot write {}", program.display())))?;
+            .map_err(cannot("write", &program))?;
         Ok(Self {
             root: root.to_owned(),
             out,
@@ -84,8 +80,7 @@ impl ReleaseBuild {
     /// Writes a package and returns its path.
     pub fn write(&self, name: &str, bytes: &[u8]) -> TaskResult<PathBuf> {
         let path = self.out.join(name);
-        fs::write(&path, bytes)
-            .map_err(TaskError::context(format!("cannot write {}", path.display())))?;
+        fs::write(&path, bytes).map_err(cannot("write", &path))?;
         Ok(path)
     }
 }

@@ -9,9 +9,6 @@ use super::product::ReleaseBuild;
 use super::tree::{FileTree, gzip};
 
 /// Writes the tarball.
-///
-/// # Errors
-/// When a file is missing.
 pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
     let name = format!("milena-{}-linux-{}", product.version, std::env::consts::ARCH);
     let mut tree = FileTree::default();

@@ -14,6 +14,8 @@ use milena_programs::node::{NodeProcess, add_serve_arguments};
 use milena_programs::ports::free_port;
 use milena_programs::program::ExternalProgram;
 
+use super::failure::cannot;
+
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(600);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -31,13 +33,10 @@ struct Training<'a> {
 }
 
 /// Trains an instrumented binary and writes the merged profile to `profile`.
-///
-/// # Errors
-/// When a node or a workload fails.
 pub fn record(binary: &Path, profdata: &Path, profile: &Path) -> TaskResult {
     let training = Training { binary, directory: profile.with_extension("training") };
     let directory = &training.directory;
-    let failed = || TaskError::context(format!("cannot recreate {}", directory.display()));
+    let failed = || cannot("recreate", directory);
     if directory.exists() {
         fs::remove_dir_all(directory).map_err(failed())?;
     }
@@ -117,8 +116,7 @@ impl Training<'_> {
         command.args(arguments).arg("--log-level=error").env(PROFILE_VARIABLE, self.counters());
         // A secure node would register itself in the user's home directory.
         command.env("XDG_STATE_HOME", &self.directory);
-        let mut node = NodeProcess::spawn(&mut command)
-            .map_err(TaskError::context(format!("cannot run {}", self.binary.display())))?;
+        let mut node = NodeProcess::spawn(&mut command).map_err(cannot("run", self.binary))?;
         let started = node.wait_until_ready().map(|_| node);
         started.ok_or_else(|| TaskError::new(format!("the {name} node did not start")))
     }

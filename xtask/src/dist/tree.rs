@@ -9,6 +9,8 @@ use flate2::{Compression, GzBuilder};
 use milena_programs::check::{TaskError, TaskResult};
 use tar::{Builder, EntryType, Header};
 
+use super::failure::cannot;
+
 /// The owner of most files: root.
 const ROOT: u64 = 0;
 
@@ -52,8 +54,7 @@ impl FileTree {
 
     /// Adds a copy of a local file.
     pub fn copy(&mut self, path: &str, mode: u32, source: &Path) -> TaskResult {
-        let bytes = fs::read(source)
-            .map_err(TaskError::context(format!("cannot read {}", source.display())))?;
+        let bytes = fs::read(source).map_err(cannot("read", source))?;
         self.file(path, mode, bytes);
         Ok(())
     }
@@ -95,9 +96,6 @@ impl FileTree {
 
     /// Builds the tar archive. All files get this modification time, in seconds since the Unix
     /// epoch.
-    ///
-    /// # Errors
-    /// When a path is too long.
     pub fn archive(&self, changed_at: u64) -> TaskResult<Vec<u8>> {
         let mut archive = Builder::new(Vec::new());
         for (path, entry) in &self.entries {
@@ -141,9 +139,6 @@ impl FileTree {
 }
 
 /// Compresses bytes with gzip, without a file name or timestamp.
-///
-/// # Errors
-/// Never, since it writes to memory.
 pub fn gzip(bytes: &[u8]) -> TaskResult<Vec<u8>> {
     let mut packer = GzBuilder::new().write(Vec::new(), Compression::best());
     let packed = packer.write_all(bytes).and_then(|()| packer.finish());

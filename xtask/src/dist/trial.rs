@@ -13,9 +13,6 @@ const LINT_LIMIT: Duration = Duration::from_secs(600);
 
 /// Tests packages, each given with the name of its trial, in separate namespaces. The kernel
 /// removes their mounts, networks and processes afterwards.
-///
-/// # Errors
-/// When a package does not work, or the machine lacks a tool.
 pub fn run(root: &Path, packages: &[(&str, PathBuf)]) -> TaskResult {
     packages::container_tools()?;
     for (kind, package) in packages {
