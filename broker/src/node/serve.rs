@@ -5,6 +5,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::LocalBoxFuture;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::BrokerEpoch;
@@ -57,6 +59,25 @@ impl Node {
     /// its work and syncs its logs; a second such future aborts that. `on_ready` is called once
     /// clients are served.
     pub async fn serve_until<F: Future<Output = io::Result<()>>>(
+        self,
+        stop: impl Fn() -> F,
+        on_ready: impl FnOnce(&StartupBanner),
+    ) -> Result<(), ServeError> {
+        self.serve_boxed(&|| stop().boxed_local(), Box::new(on_ready)).await
+    }
+
+    /// An async function is compiled in each crate that polls it. The box keeps the start-up and
+    /// the connections' tasks in this crate, with its optimization level.
+    #[inline(never)]
+    fn serve_boxed<'a, 'stop: 'a>(
+        self,
+        stop: &'a dyn Fn() -> LocalBoxFuture<'stop, io::Result<()>>,
+        on_ready: Box<dyn FnOnce(&StartupBanner) + 'a>,
+    ) -> LocalBoxFuture<'a, Result<(), ServeError>> {
+        self.join_and_serve(stop, on_ready).boxed_local()
+    }
+
+    async fn join_and_serve<F: Future<Output = io::Result<()>>>(
         self,
         stop: impl Fn() -> F,
         on_ready: impl FnOnce(&StartupBanner),
