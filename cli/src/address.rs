@@ -6,17 +6,11 @@ use std::net::Ipv6Addr;
 const PORT: u16 = 9092;
 
 /// Parses one address and adds the default port if it has none.
-///
-/// # Errors
-/// When it is not an address.
 pub fn with_port(text: &str) -> Result<String, String> {
     with_default_port(text, PORT)
 }
 
 /// As [`with_port`], for a protocol with another default port.
-///
-/// # Errors
-/// When it is not an address.
 pub fn with_default_port(text: &str, port: u16) -> Result<String, String> {
     if text.contains('@') || milena_auth::redact::may_contain_secret(text) {
         return Err(
@@ -42,9 +36,6 @@ pub fn with_default_port(text: &str, port: u16) -> Result<String, String> {
 }
 
 /// Parses addresses separated by commas, and adds the default port where there is none.
-///
-/// # Errors
-/// When one of them is not an address, or the list is empty.
 pub fn bootstrap(text: &str) -> Result<String, String> {
     let given = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     let addresses: Vec<String> = given.map(with_port).collect::<Result<_, _>>()?;

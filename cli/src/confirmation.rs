@@ -5,7 +5,7 @@ use std::io::{BufRead, IsTerminal, Write};
 use clap::Args;
 
 use crate::connect::Connect;
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The option of commands that ask before they delete or overwrite something.
 #[derive(Args, Clone, Copy, Debug)]
@@ -17,10 +17,7 @@ pub struct Confirmation {
 
 impl Confirmation {
     /// Asks a question about a cluster, such as `Delete topic a`, and adds which cluster that is.
-    ///
-    /// # Errors
-    /// When the user does not agree.
-    pub fn confirm(self, connect: &Connect, question: &str) -> Result<(), CliError> {
+    pub fn confirm(self, connect: &Connect, question: &str) -> CliResult {
         if !self.is_needed() {
             return Ok(());
         }
@@ -28,10 +25,7 @@ impl Confirmation {
     }
 
     /// Asks a question that concerns no cluster.
-    ///
-    /// # Errors
-    /// When the user does not agree.
-    pub fn confirm_locally(self, question: &str) -> Result<(), CliError> {
+    pub fn confirm_locally(self, question: &str) -> CliResult {
         if !self.is_needed() {
             return Ok(());
         }
@@ -56,7 +50,7 @@ impl Confirmation {
 /// # Errors
 /// When something else is typed, or the command does not run in a terminal. The error then names
 /// `argument`, which replaces the phrase.
-pub fn confirm(words: &str, argument: &str, out: &mut dyn Write) -> Result<(), CliError> {
+pub fn confirm(words: &str, argument: &str, out: &mut dyn Write) -> CliResult {
     let input = std::io::stdin();
     if !input.is_terminal() {
         return Err(CliError::Cannot(format!(

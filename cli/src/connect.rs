@@ -1,6 +1,8 @@
 //! The options for connecting to a broker, and the timeouts of a command.
 
+use std::io;
 use std::path::PathBuf;
+use std::pin::{Pin, pin};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -14,7 +16,7 @@ use milena_client::settings::{
 
 use crate::address::bootstrap;
 use crate::local_node;
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 use crate::time::timeout_seconds;
 use crate::wait_notice::await_first_response;
 
@@ -96,7 +98,7 @@ impl Connect {
     /// # Errors
     /// When no broker responds, or the one that does cannot join its cluster because no controller
     /// is active.
-    pub async fn client(&self) -> Result<Client, CliError> {
+    pub async fn client(&self) -> CliResult<Client> {
         let settings = self.settings()?;
         let mut security = settings.security()?;
         // Only a node's `local.properties` has this key, and the node replaces the files in it.
@@ -122,12 +124,13 @@ impl Connect {
         connected.map_err(CliError::of_first_connection)
     }
 
+    pub async fn admin(&self) -> CliResult<Admin> {
+        Ok(Admin::new(self.client().await?))
+    }
+
     /// Resolves the connection settings. If nothing selects a cluster, they are those of the local
     /// secure node, if there is one.
-    ///
-    /// # Errors
-    /// When a file cannot be read, or the options conflict.
-    pub fn settings(&self) -> Result<ClientSettings, CliError> {
+    pub fn settings(&self) -> CliResult<ClientSettings> {
         let named = NamedCluster {
             bootstrap: self.bootstrap.clone(),
             file: self.command_config.clone(),
@@ -148,7 +151,7 @@ impl Connect {
     ///
     /// # Errors
     /// As [`Self::settings`].
-    pub fn cluster_name(&self) -> Result<String, CliError> {
+    pub fn cluster_name(&self) -> CliResult<String> {
         let settings = self.settings()?;
         let brokers = settings.bootstrap().unwrap_or(THIS_MACHINE);
         Ok(match settings.file.as_ref().and_then(|file| file.profile.as_ref()) {
@@ -169,7 +172,14 @@ impl Connect {
 }
 
 /// Runs a command to completion on its own runtime.
-pub fn block_on<T>(command: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(command)
+pub fn block_on<T>(command: impl Future<Output = CliResult<T>>) -> CliResult<T> {
+    let mut result = None;
+    run_to_completion(pin!(async { result = Some(command.await) }))?;
+    result.expect("the command has completed")
+}
+
+/// Not generic, so that the runtime's scheduler is compiled once rather than once per command.
+fn run_to_completion(command: Pin<&mut dyn Future<Output = ()>>) -> io::Result<()> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command);
+    Ok(())
 }

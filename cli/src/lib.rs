@@ -46,6 +46,15 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use clap::builder::FalseyValueParser;
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use milena_broker::monitoring::logging;
+use milena_broker::os::{descriptors, service_manager};
+use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
+use milena_broker::settings::ConfigSources;
+use milena_client::settings::ProfileName;
+use milena_http::StartupServer;
+
 use crate::acl::AclCommand;
 use crate::bench::BenchCommand;
 use crate::client::ClientCommand;
@@ -57,7 +66,7 @@ use crate::lock::Lock;
 use crate::log_dump::LogCommand;
 use crate::manifest::apply::{self, Apply};
 use crate::manifest::export::{self, Export};
-use crate::output::{CliError, print_failure, print_stderr};
+use crate::output::{CliError, CliResult, print_failure, print_stderr};
 use crate::profile::ProfileCommand;
 use crate::quorum::QuorumCommand;
 use crate::quota::QuotaCommand;
@@ -72,14 +81,6 @@ use crate::txn::TxnCommand;
 use crate::user::UserCommand;
 use crate::watch::Watch;
 use crate::zookeeper::ZooKeeperCommand;
-use clap::builder::FalseyValueParser;
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-use milena_broker::monitoring::logging;
-use milena_broker::os::{descriptors, service_manager};
-use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
-use milena_broker::settings::ConfigSources;
-use milena_client::settings::ProfileName;
-use milena_http::StartupServer;
 
 #[cfg(target_env = "musl")]
 #[global_allocator]
@@ -355,61 +356,52 @@ pub fn main() -> ExitCode {
     }
     // Locked for each write only, because a broker's threads log to it too.
     let out = || std::io::stdout().lock();
-    let result = match line.command {
-        None => serve(line.serve, began),
-        Some(Command::Serve(serve_line)) => serve(line.serve.followed_by(serve_line), began),
+    exit_code_of(match line.command {
+        None => serve(line.serve, began).map_err(CliError::Cannot),
+        Some(Command::Serve(later)) => {
+            serve(line.serve.followed_by(later), began).map_err(CliError::Cannot)
+        }
         Some(Command::Config(ConfigCommand::Explain(mut explain))) => {
             explain.config = explain.config.or(line.serve.config);
             explain.set = [line.serve.set, explain.set].concat();
-            return exit_code_of(config_explain::run(explain, &mut out()));
+            config_explain::run(explain, &mut out())
         }
         Some(Command::Watch(_)) if has_broker_option_before("watch") => {
             print_failure("pass the broker's options to its own command: milena watch -- milena …");
             return ExitCode::from(2);
         }
-        Some(Command::Watch(watch)) => return exit_code_of(watch::run(&watch)),
-        Some(Command::Debug(debug)) => return exit_code_of(debug::run(&debug, &mut out())),
-        Some(Command::Topic(command)) => return exit_code_of(topic::run(command, &mut out())),
-        Some(Command::Group(command)) => return exit_code_of(group::run(command, &mut out())),
-        Some(Command::Client(command)) => return exit_code_of(client::run(command, &mut out())),
-        Some(Command::Acl(command)) => return exit_code_of(acl::run(command, &mut out())),
-        Some(Command::Apply(command)) => return exit_code_of(apply::run(&command, &mut out())),
-        Some(Command::Export(command)) => return exit_code_of(export::run(&command, &mut out())),
+        Some(Command::Watch(watch)) => watch::run(&watch),
+        Some(Command::Debug(debug)) => debug::run(&debug, &mut out()),
+        Some(Command::Topic(command)) => topic::run(command, &mut out()),
+        Some(Command::Group(command)) => group::run(command, &mut out()),
+        Some(Command::Client(command)) => client::run(command, &mut out()),
+        Some(Command::Acl(command)) => acl::run(command, &mut out()),
+        Some(Command::Apply(command)) => apply::run(&command, &mut out()),
+        Some(Command::Export(command)) => export::run(&command, &mut out()),
         Some(Command::Completion(shell)) => {
-            return exit_code_of(shell_docs::print_completion(&shell, Line::command(), &mut out()));
+            shell_docs::print_completion(&shell, Line::command(), &mut out())
         }
-        Some(Command::Man(man)) => {
-            return exit_code_of(shell_docs::write_man_pages(&man, Line::command(), &mut out()));
-        }
-        Some(Command::Txn(command)) => return exit_code_of(txn::run(command, &mut out())),
-        Some(Command::Lock(lock)) => {
-            return lock::run(&lock).map_or_else(|error| exit_code_of(Err(error)), ExitCode::from);
-        }
-        Some(Command::LockGuard(guard)) => {
-            let code = lock::guard::run(&guard);
-            return code.map_or_else(|error| exit_code_of(Err(error)), ExitCode::from);
-        }
-        Some(Command::Zookeeper(command)) => {
-            return exit_code_of(zookeeper::run(command, &mut out()));
-        }
-        Some(Command::User(command)) => return exit_code_of(user::run(command, &mut out())),
-        Some(Command::Quota(command)) => return exit_code_of(quota::run(command, &mut out())),
-        Some(Command::Token(command)) => return exit_code_of(token::run(command, &mut out())),
-        Some(Command::Bench(command)) => return exit_code_of(bench::run(command, &mut out())),
-        Some(Command::Log(command)) => return exit_code_of(log_dump::run(command, &mut out())),
-        Some(Command::Profile(command)) => return exit_code_of(profile::run(command, &mut out())),
-        Some(Command::Tier(command)) => return exit_code_of(tier::run(command, &mut out())),
-        Some(Command::Restore(line)) => return exit_code_of(restore::run(&line, &mut out())),
-        Some(Command::Quorum(command)) => return exit_code_of(quorum::run(command, &mut out())),
-        Some(Command::Cluster(command)) => return exit_code_of(cluster::run(command, &mut out())),
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            print_failure(message);
-            ExitCode::FAILURE
-        }
-    }
+        Some(Command::Man(man)) => shell_docs::write_man_pages(&man, Line::command(), &mut out()),
+        Some(Command::Txn(command)) => txn::run(command, &mut out()),
+        Some(Command::Lock(lock)) => return exit_code_of_child(lock::run(&lock)),
+        Some(Command::LockGuard(guard)) => return exit_code_of_child(lock::guard::run(&guard)),
+        Some(Command::Zookeeper(command)) => zookeeper::run(command, &mut out()),
+        Some(Command::User(command)) => user::run(command, &mut out()),
+        Some(Command::Quota(command)) => quota::run(command, &mut out()),
+        Some(Command::Token(command)) => token::run(command, &mut out()),
+        Some(Command::Bench(command)) => bench::run(command, &mut out()),
+        Some(Command::Log(command)) => log_dump::run(command, &mut out()),
+        Some(Command::Profile(command)) => profile::run(command, &mut out()),
+        Some(Command::Tier(command)) => tier::run(command, &mut out()),
+        Some(Command::Restore(line)) => restore::run(&line, &mut out()),
+        Some(Command::Quorum(command)) => quorum::run(command, &mut out()),
+        Some(Command::Cluster(command)) => cluster::run(command, &mut out()),
+    })
+}
+
+/// Returns the exit code of a command that passes on that of another process.
+fn exit_code_of_child(result: CliResult<u8>) -> ExitCode {
+    result.map_or_else(|error| exit_code_of(Err(error)), ExitCode::from)
 }
 
 /// Returns whether a broker-only option precedes the command. The parsed values do not show this,
@@ -422,7 +414,7 @@ fn has_broker_option_before(command: &str) -> bool {
 }
 
 /// Returns the exit code of a client command. A closed pipe, as after `head`, is not a failure.
-fn exit_code_of(result: Result<(), CliError>) -> ExitCode {
+fn exit_code_of(result: CliResult) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is_closed_pipe() => ExitCode::SUCCESS,

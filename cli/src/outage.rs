@@ -4,7 +4,7 @@ use milena_admin::health::outage::{self, RequestFailure};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 pub use milena_admin::health::outage::{ControllerOutage, quorum};
 
@@ -13,7 +13,7 @@ pub use milena_admin::health::outage::{ControllerOutage, quorum};
 pub async fn await_controller<T, E: RequestFailure>(
     admin: &Admin,
     asked: impl Future<Output = Result<T, E>>,
-) -> Result<T, CliError>
+) -> CliResult<T>
 where
     CliError: From<E>,
 {

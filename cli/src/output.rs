@@ -3,18 +3,21 @@
 use std::fmt;
 use std::io::{self, Write};
 
+use milena_admin::OperationError;
+use milena_admin::brokers::format_broker_error;
+use milena_admin::reassignment::MigrationError;
 use milena_client::ClientError;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use serde::Serialize;
-
-use milena_admin::OperationError;
-use milena_admin::brokers::format_broker_error;
-pub use milena_admin::format::counts::{counted, format_count};
-pub use milena_admin::format::size::format_bytes;
-use milena_admin::reassignment::MigrationError;
+use serde_json::{Map, Value};
 
 use crate::denial;
+
+pub use milena_admin::format::counts::{counted, format_count};
+pub use milena_admin::format::size::format_bytes;
+
+pub type CliResult<T = ()> = Result<T, CliError>;
 
 /// Why a command failed.
 #[derive(Debug)]
@@ -162,7 +165,7 @@ pub fn print_failure(what: impl fmt::Display) {
 
 /// Reports the brokers that did not respond, and fails if there are any. `missing` describes what
 /// the output lacks.
-pub fn ensure_complete(failures: &[(NodeId, String)], missing: &str) -> Result<(), CliError> {
+pub fn ensure_complete(failures: &[(NodeId, String)], missing: &str) -> CliResult {
     for (node_id, why) in failures {
         print_failure(format_args!("broker {node_id} does not respond, so {missing}: {why}"));
     }
@@ -247,6 +250,13 @@ fn general_step(code: ErrorCode) -> Option<&'static str> {
 pub fn write_json(value: &impl Serialize, out: &mut impl Write) -> io::Result<()> {
     serde_json::to_writer_pretty(&mut *out, value)?;
     writeln!(out)
+}
+
+/// Builds a JSON object. `collect` would compile another sort for each kind of iterator.
+pub fn json_object(fields: impl IntoIterator<Item = (impl ToString, Value)>) -> Map<String, Value> {
+    let mut object = Map::new();
+    object.extend(fields.into_iter().map(|(name, value)| (name.to_string(), value)));
+    object
 }
 
 #[cfg(test)]

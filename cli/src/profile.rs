@@ -17,7 +17,7 @@ use serde_json::json;
 
 use crate::address::bootstrap;
 use crate::confirmation::Confirmation;
-use crate::output::{CliError, write_json};
+use crate::output::{CliError, CliResult, json_object, write_json};
 use crate::table::Table;
 
 /// The properties whose values are shown. All others may be secrets.
@@ -118,10 +118,7 @@ pub struct Remove {
 }
 
 /// Runs a profile command.
-///
-/// # Errors
-/// When a file cannot be read or written, or there is no such profile.
-pub fn run(command: ProfileCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: ProfileCommand, out: &mut impl Write) -> CliResult {
     let profiles = Profiles::of(&Environment::of_process());
     match command {
         ProfileCommand::Add(arguments) => add(&profiles, &arguments, out),
@@ -136,7 +133,7 @@ pub fn run(command: ProfileCommand, out: &mut impl Write) -> Result<(), CliError
     }
 }
 
-fn add(profiles: &Profiles, arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
+fn add(profiles: &Profiles, arguments: &Add, out: &mut impl Write) -> CliResult {
     let Add { name, from, bootstrap: named, replace } = arguments;
     let existing = profiles.all()?.remove(name);
     if existing.is_some() && !replace {
@@ -181,12 +178,12 @@ fn add(profiles: &Profiles, arguments: &Add, out: &mut impl Write) -> Result<(),
 }
 
 /// Writes a file that only this user may read.
-fn replace_file(path: &Path, text: &str) -> Result<(), CliError> {
+fn replace_file(path: &Path, text: &str) -> CliResult {
     let written = private_file::replace(path, text);
     written.map_err(|error| CliError::Cannot(format!("{}: {error}", path.display())))
 }
 
-fn list(profiles: &Profiles, is_json: bool, out: &mut impl Write) -> Result<(), CliError> {
+fn list(profiles: &Profiles, is_json: bool, out: &mut impl Write) -> CliResult {
     let current = profiles.current()?;
     let mut table = Table::new(&["PROFILE", "BROKERS", "USER", "IN USE"]);
     let mut told = Vec::new();
@@ -222,12 +219,7 @@ fn user(settings: &ClientSettings) -> Option<String> {
     jaas.login().map(|(user, _)| user.to_owned())
 }
 
-fn show(
-    profiles: &Profiles,
-    name: ProfileName,
-    is_json: bool,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+fn show(profiles: &Profiles, name: ProfileName, is_json: bool, out: &mut impl Write) -> CliResult {
     let path = profiles.find(&name)?;
     let file = PropertiesFile { profile: Some(name.clone()), path: path.clone() };
     let settings = ClientSettings::read(file)?;
@@ -238,8 +230,7 @@ fn show(
         (key.as_str(), if is_shown { value.as_str() } else { "[hidden]" })
     });
     if is_json {
-        let properties: serde_json::Map<_, _> =
-            shown.map(|(key, value)| (key.to_owned(), value.into())).collect();
+        let properties = json_object(shown.map(|(key, value)| (key, value.into())));
         let told = json!({
             "name": name.to_string(), "file": path, "user": user(&settings),
             "properties": properties,
@@ -256,11 +247,7 @@ fn show(
     Ok(out.write_all(text.as_bytes())?)
 }
 
-fn select(
-    profiles: &Profiles,
-    name: Option<&ProfileName>,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+fn select(profiles: &Profiles, name: Option<&ProfileName>, out: &mut impl Write) -> CliResult {
     let Some(name) = name else {
         private_file::remove(&profiles.current_file()?)?;
         return Ok(writeln!(out, "no profile is in use")?);
@@ -270,11 +257,7 @@ fn select(
     Ok(writeln!(out, "{name} is in use: commands connect to this cluster by default")?)
 }
 
-fn remove(
-    profiles: &Profiles,
-    names: &[ProfileName],
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+fn remove(profiles: &Profiles, names: &[ProfileName], out: &mut impl Write) -> CliResult {
     for name in names {
         let path = profiles.find(name)?;
         if profiles.current()?.as_ref() == Some(name) {

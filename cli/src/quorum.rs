@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use milena_broker::os::WallClock;
+use milena_broker::tools::{BootstrapRecord, DIRECTORY, FatalError, OfflineMetadata};
 use milena_protocol::ids::{NodeId, Timestamp};
 use milena_storage::{DirectoryOptions, LogDirectory, OpenDirectoryError, RealDisk};
 use serde_json::json;
 
 use crate::confirmation;
-use crate::output::{CliError, counted, format_count, write_json};
-use milena_broker::os::WallClock;
-use milena_broker::tools::{BootstrapRecord, DIRECTORY, FatalError, OfflineMetadata};
+use crate::output::{CliError, CliResult, counted, format_count, write_json};
 
 /// The default size of a segment of the metadata log.
 const SEGMENT_BYTES: u32 = 1 << 30;
@@ -45,10 +45,7 @@ pub struct Recover {
 }
 
 /// Runs a recovery command for a quorum that has lost its majority.
-///
-/// # Errors
-/// When the directory is in use or damaged, or the user does not confirm.
-pub fn run(command: QuorumCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: QuorumCommand, out: &mut impl Write) -> CliResult {
     let QuorumCommand::Recover(arguments) = command;
     let place = StoppedNode::open(&arguments.log_dir)?;
     let now = WallClock.now();
@@ -99,7 +96,7 @@ struct StoppedNode {
 }
 
 impl StoppedNode {
-    fn open(path: &Path) -> Result<Self, CliError> {
+    fn open(path: &Path) -> CliResult<Self> {
         let shown = path.display();
         let no_data = |why: &str| {
             Err(CliError::Cannot(format!("{shown} is not a data directory with metadata: {why}")))
@@ -131,7 +128,7 @@ impl StoppedNode {
         Ok(Self { directory, node, cluster_id: value("cluster.id").unwrap_or_default() })
     }
 
-    fn write(&self, remains: &OfflineMetadata, out: &mut impl Write) -> Result<(), CliError> {
+    fn write(&self, remains: &OfflineMetadata, out: &mut impl Write) -> CliResult {
         let image = remains.image();
         let partitions: usize = image.topics().map(|topic| topic.partitions().count()).sum();
         let voters: Vec<String> = remains.voters.ids().map(|id| id.to_string()).collect();
@@ -186,7 +183,7 @@ impl StoppedNode {
         })
     }
 
-    fn recover(&self, remains: OfflineMetadata, now: Timestamp) -> Result<(), CliError> {
+    fn recover(&self, remains: OfflineMetadata, now: Timestamp) -> CliResult {
         remains.make_only_voter(now).map_err(usage)?;
         // The node must not look for other voters at its next start.
         Ok(BootstrapRecord::forget_servers(self.directory.path())?)

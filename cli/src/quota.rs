@@ -5,14 +5,14 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::format::setting::parse_quota;
-use milena_client::admin::{Admin, QuotaEntity, QuotaSubject};
+use milena_client::admin::{QuotaEntity, QuotaSubject};
 use milena_protocol::collect::CollectBTree;
 use serde_json::{Value, json};
 
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, format_bytes, write_json};
+use crate::output::{CliError, CliResult, counted, format_bytes, json_object, write_json};
 use crate::setting::setting;
 use crate::table::Table;
 
@@ -121,7 +121,7 @@ impl LimitedClients {
             (QuotaSubject::Ip, &self.ip, self.default_ip),
         ];
         let named = parts.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
-        QuotaEntity(named.map(|(subject, name, _)| (subject, name.clone())).collect())
+        QuotaEntity(named.map(|(subject, name, _)| (subject, name.clone())).collect_btree())
     }
 }
 
@@ -135,10 +135,7 @@ fn limit(text: &str) -> Result<(String, f64), String> {
 }
 
 /// Runs a quota command.
-///
-/// # Errors
-/// When no broker responds, or a broker rejects the request.
-pub fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: QuotaCommand, out: &mut impl Write) -> CliResult {
     block_on(async {
         match command {
             QuotaCommand::List(List { shared }) => list(&shared, out).await,
@@ -161,8 +158,8 @@ async fn remove(
     entity: &QuotaEntity,
     limits: Vec<String>,
     out: &mut impl Write,
-) -> Result<(), CliError> {
-    let admin = Admin::new(shared.connect.client().await?);
+) -> CliResult {
+    let admin = shared.connect.admin().await?;
     let there = admin.quotas_of(entity).await?;
     let missing = limits.iter().find(|limit| !there.contains_key(*limit));
     if there.is_empty() || missing.is_some() {
@@ -176,8 +173,8 @@ async fn remove(
     shared.alter(entity, &changes, false, out).await
 }
 
-async fn list(shared: &Shared, out: &mut impl Write) -> Result<(), CliError> {
-    let admin = Admin::new(shared.connect.client().await?);
+async fn list(shared: &Shared, out: &mut impl Write) -> CliResult {
+    let admin = shared.connect.admin().await?;
     let quotas = admin.quotas().await?;
     if shared.json {
         let each = quotas
@@ -205,8 +202,8 @@ impl Shared {
         changes: &[(String, Option<f64>)],
         dry_run: bool,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
-        let admin = Admin::new(self.connect.client().await?);
+    ) -> CliResult {
+        let admin = self.connect.admin().await?;
         await_controller(&admin, admin.alter_quotas(entity, changes, dry_run)).await?;
         if self.json {
             let limits: BTreeMap<&str, Option<f64>> =
@@ -227,8 +224,7 @@ impl Shared {
 
 /// Converts an entity to a JSON object of names by entity type. Null stands for the default.
 fn entity_json(entity: &QuotaEntity) -> Value {
-    let parts = entity.0.iter().map(|(subject, name)| (subject.name().to_owned(), json!(name)));
-    Value::Object(parts.collect())
+    json_object(entity.0.iter().map(|(subject, name)| (subject.name(), json!(name)))).into()
 }
 
 /// Formats a limit with its unit.

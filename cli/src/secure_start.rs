@@ -24,9 +24,6 @@ pub enum JoinTarget {
 
 impl JoinTarget {
     /// Parses a token or an address, adding the default port if the address has none.
-    ///
-    /// # Errors
-    /// When it is neither.
     pub fn parse(text: &str) -> Result<Self, String> {
         if JoinToken::is_meant(text.trim()) {
             return match text.parse() {
@@ -39,9 +36,6 @@ impl JoinTarget {
 }
 
 /// Loads a node's configuration, first setting up security if requested.
-///
-/// # Errors
-/// When the configuration is invalid, or security cannot be set up.
 pub fn load(
     sources: &ConfigSources,
     is_secure: bool,

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Command};
 use clap_complete::Shell;
 
-use crate::output::{CliError, counted};
+use crate::output::{CliError, CliResult, counted};
 
 /// The arguments of `milena completion`.
 #[derive(Args, Clone, Debug)]
@@ -27,18 +27,14 @@ pub fn print_completion(
     arguments: &Completion,
     mut root: Command,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     // The generator panics if a write fails, as it does on a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut root, "milena", &mut script);
     Ok(out.write_all(&script)?)
 }
 
-pub fn write_man_pages(
-    arguments: &Man,
-    root: Command,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+pub fn write_man_pages(arguments: &Man, root: Command, out: &mut impl Write) -> CliResult {
     let directory = &arguments.directory;
     let mut root = root.disable_help_subcommand(true);
     root.build();

@@ -21,9 +21,6 @@ pub struct StopSignals {
 
 impl StopSignals {
     /// Handles both signals in a task of the current runtime.
-    ///
-    /// # Errors
-    /// When the handlers cannot be installed.
     pub fn listen() -> io::Result<Arc<Self>> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;

@@ -13,9 +13,6 @@ pub fn now() -> Timestamp {
 }
 
 /// Parses a duration such as `15m` or `1h30m`, or in ISO 8601, such as `PT1H30M`.
-///
-/// # Errors
-/// When the text is not a duration. The message explains the syntax.
 pub fn span(text: &str) -> Result<Duration, String> {
     parse_duration(text).ok_or_else(|| {
         format!("{text:?} is not a duration; use a value such as 90s, 15m, 1h30m or 7d")
@@ -23,9 +20,6 @@ pub fn span(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a number of seconds, or a duration of whole seconds.
-///
-/// # Errors
-/// For any other text.
 pub fn seconds(text: &str) -> Result<u64, String> {
     let whole = || span(text).ok().filter(|it| it.subsec_nanos() == 0).map(|it| it.as_secs());
     let seconds = text.parse().ok().or_else(whole);
@@ -33,9 +27,6 @@ pub fn seconds(text: &str) -> Result<u64, String> {
 }
 
 /// Like [`seconds`], from one second to one day.
-///
-/// # Errors
-/// For any other text.
 pub fn timeout_seconds(text: &str) -> Result<u64, String> {
     let seconds = Some(seconds(text)?).filter(|seconds| (1..=86_400).contains(seconds));
     seconds.ok_or_else(|| "use 1..=86400 seconds, or a duration from 1s to 1d".to_owned())

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, write_json};
+use crate::output::{CliError, CliResult, write_json};
 use crate::table::Table;
 use crate::time::{now, span};
 
@@ -106,10 +106,7 @@ struct Shared {
 }
 
 /// Runs a delegation token command.
-///
-/// # Errors
-/// When no broker responds, or a broker rejects the request.
-pub fn run(command: TokenCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: TokenCommand, out: &mut impl Write) -> CliResult {
     block_on(async {
         match command {
             TokenCommand::Create(arguments) => create(&arguments, out).await,
@@ -133,7 +130,7 @@ pub fn run(command: TokenCommand, out: &mut impl Write) -> Result<(), CliError> 
     })
 }
 
-async fn create(arguments: &Create, out: &mut impl Write) -> Result<(), CliError> {
+async fn create(arguments: &Create, out: &mut impl Write) -> CliResult {
     let admin = arguments.shared.admin().await?;
     let renewers: Vec<&str> = arguments.renewers.iter().map(String::as_str).collect();
     let created = admin.create_token(arguments.owner.as_deref(), &renewers, arguments.max_lifetime);
@@ -155,7 +152,7 @@ async fn create(arguments: &Create, out: &mut impl Write) -> Result<(), CliError
     Ok(())
 }
 
-async fn list(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
+async fn list(arguments: &List, out: &mut impl Write) -> CliResult {
     let admin = arguments.shared.admin().await?;
     let owners: Vec<&str> = arguments.owners.iter().map(String::as_str).collect();
     let tokens = admin.tokens(&owners).await?;
@@ -181,7 +178,7 @@ async fn list(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
 
 /// Finds a token by its id. Requests identify a token by its secret, which users should not have to
 /// type.
-async fn find(admin: &Admin, id: &str) -> Result<DelegationToken, CliError> {
+async fn find(admin: &Admin, id: &str) -> CliResult<DelegationToken> {
     let found = admin.tokens(&[]).await?.into_iter().find(|token| token.id == id);
     found.ok_or_else(|| {
         CliError::Cannot(format!(
@@ -192,16 +189,11 @@ async fn find(admin: &Admin, id: &str) -> Result<DelegationToken, CliError> {
 }
 
 impl Shared {
-    async fn admin(&self) -> Result<Admin, CliError> {
-        Ok(Admin::new(self.connect.client().await?))
+    async fn admin(&self) -> CliResult<Admin> {
+        self.connect.admin().await
     }
 
-    fn print_expiry(
-        &self,
-        token: &str,
-        expires_at: Timestamp,
-        out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    fn print_expiry(&self, token: &str, expires_at: Timestamp, out: &mut impl Write) -> CliResult {
         if self.json {
             let told = json!({ "token": token, "expires_at": timestamp::write(expires_at) });
             return Ok(write_json(&told, out)?);

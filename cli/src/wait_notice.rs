@@ -8,7 +8,7 @@ use milena_client::admin::Admin;
 use tokio::time::timeout;
 
 use crate::outage;
-use crate::output::{CliError, print_failure};
+use crate::output::{CliResult, print_failure};
 
 /// How long to wait before printing a notice.
 const NOTICE_DELAY: Duration = Duration::from_millis(1500);
@@ -25,7 +25,7 @@ pub async fn await_replicas<T>(
     admin: &Admin,
     what: &str,
     awaited: impl Future<Output = T>,
-) -> Result<T, CliError> {
+) -> CliResult<T> {
     let notice =
         || format!("still waiting for {what}; `milena cluster health` shows what is wrong");
     await_with_notice(admin, notice, awaited).await
@@ -40,7 +40,7 @@ pub async fn await_first_response<T>(
     admin: &Admin,
     address: &str,
     awaited: impl Future<Output = T>,
-) -> Result<T, CliError> {
+) -> CliResult<T> {
     let notice = || {
         format!(
             "still waiting for {address}: a node serves clients once it has joined its cluster, \
@@ -54,7 +54,7 @@ async fn await_with_notice<T>(
     admin: &Admin,
     notice: impl FnOnce() -> String,
     awaited: impl Future<Output = T>,
-) -> Result<T, CliError> {
+) -> CliResult<T> {
     let mut awaited = pin!(awaited);
     if let Ok(outcome) = timeout(NOTICE_DELAY, &mut awaited).await {
         return Ok(outcome);

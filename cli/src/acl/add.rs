@@ -4,11 +4,10 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::acls::{check_denials, find_mistake, parse_principal};
-use milena_client::admin::Admin;
 
 use super::arguments::Rights;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, next_step_of, print_failure, print_stderr};
+use crate::output::{CliError, CliResult, next_step_of, print_failure, print_stderr};
 
 /// The arguments of `milena acl add`.
 #[derive(Args, Clone, Debug)]
@@ -22,7 +21,7 @@ pub struct Add {
     connect: Connect,
 }
 
-pub fn run(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Add, out: &mut impl Write) -> CliResult {
     let acls = arguments.permissions.entries(&arguments.principal)?;
     if acls.is_empty() {
         let message = "specify operations, such as `read`, or use --producer or --consumer";
@@ -33,7 +32,7 @@ pub fn run(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
         print_stderr(format_args!("warning: {mistake}"));
     }
     let results = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         Ok(admin.create_acls(&acls).await?)
     })?;
     let mut refusals = Vec::new();

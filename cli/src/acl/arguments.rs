@@ -9,7 +9,7 @@ use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, Acl
 use milena_protocol::acl::CLUSTER_NAME;
 use serde_json::{Value, json};
 
-use crate::output::{CliError, write_json};
+use crate::output::{CliError, CliResult, write_json};
 use crate::table::Table;
 
 /// The resources that the ACLs apply to.
@@ -92,7 +92,7 @@ impl Rights {
     ///
     /// # Errors
     /// When a resource is missing or does not support an operation.
-    pub fn entries(&self, principal: &str) -> Result<Vec<Acl>, CliError> {
+    pub fn entries(&self, principal: &str) -> CliResult<Vec<Acl>> {
         let grant = Grant {
             principal,
             resources: self.resources.named(),
@@ -117,7 +117,7 @@ pub fn operation(text: &str) -> Result<AclOperation, String> {
 }
 
 /// Prints ACLs as a table. ACLs that differ only in their operation share a row.
-pub fn write_table(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
+pub fn write_table(acls: &[Acl], out: &mut impl Write) -> CliResult {
     let mut rows: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for acl in acls {
         let Acl { resource_type, resource_name, pattern, principal, host, .. } = acl;
@@ -142,7 +142,7 @@ pub fn write_table(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
 }
 
 /// Prints ACLs as JSON, with the same fields as the REST API.
-pub fn write_acls_json(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
+pub fn write_acls_json(acls: &[Acl], out: &mut impl Write) -> CliResult {
     Ok(write_json(&acls.iter().map(acl_json).collect::<Vec<_>>(), out)?)
 }
 

@@ -10,11 +10,12 @@ use milena_admin::acls::{
 };
 use milena_client::admin::{AclOperation, AclResourceType, Admin, Resource};
 use milena_cluster::authorization::StandardAuthorizer;
+use milena_protocol::collect::CollectBTree as _;
 use serde_json::json;
 
 use super::arguments::{Resources, acl_json, operation};
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, print_stderr, write_json};
+use crate::output::{CliError, CliResult, print_stderr, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena acl check`.
@@ -47,7 +48,7 @@ struct CheckedRight<'a> {
 }
 
 /// Reads `super.users` and `allow.everyone.if.no.acl.found` from a broker.
-async fn rules(admin: &Admin) -> Result<(StandardAuthorizer, String), CliError> {
+async fn rules(admin: &Admin) -> CliResult<(StandardAuthorizer, String)> {
     let node = admin.client().metadata().brokers.keys().next().copied();
     let settings = match node {
         Some(node) => admin.describe_configs(&Resource::Broker(node), false).await,
@@ -72,7 +73,7 @@ async fn rules(admin: &Admin) -> Result<(StandardAuthorizer, String), CliError> 
     Ok((rules.map_err(|invalid| CliError::Cannot(invalid.to_string()))?, super_users))
 }
 
-pub fn run(arguments: &Check, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
     let resources = arguments.resources.named();
     if resources.is_empty() {
         let message = "specify the resource, such as --topic NAME or --cluster";
@@ -82,7 +83,7 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> Result<(), CliError> {
         check_operations(*resource_type, &arguments.operations).map_err(CliError::Usage)?;
     }
     let (all_rules, super_users) = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let (authorizer, super_users) = rules(&admin).await?;
         let mut all_rules = Vec::new();
         for resource in &resources {
@@ -91,11 +92,11 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> Result<(), CliError> {
         Ok((all_rules, super_users))
     })?;
     let principals: BTreeSet<&str> = match &arguments.principal {
-        Some(principal) => BTreeSet::from([principal.as_str()]),
+        Some(principal) => std::iter::once(principal.as_str()).collect_btree(),
         None => {
             let super_users = super_users.split(';').map(str::trim).filter(|it| !it.is_empty());
             let acls = all_rules.iter().flat_map(AccessRules::acls);
-            super_users.chain(acls.map(|acl| acl.principal.as_str())).collect()
+            super_users.chain(acls.map(|acl| acl.principal.as_str())).collect_btree()
         }
     };
     let mut rights = Vec::new();
@@ -124,7 +125,7 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 /// Prints the changes that would allow each denied operation.
-fn write_remedies(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
+fn write_remedies(rights: &[CheckedRight<'_>], out: &mut impl Write) -> CliResult {
     for right in rights.iter().filter(|right| !right.decision.is_allowed) {
         writeln!(
             out,
@@ -141,7 +142,7 @@ fn write_remedies(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(
     Ok(())
 }
 
-fn write_permissions(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
+fn write_permissions(rights: &[CheckedRight<'_>], out: &mut impl Write) -> CliResult {
     if rights.is_empty() {
         writeln!(
             out,
@@ -166,10 +167,7 @@ fn write_permissions(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Resul
     Ok(table.write("", out)?)
 }
 
-fn write_permissions_json(
-    rights: &[CheckedRight<'_>],
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+fn write_permissions_json(rights: &[CheckedRight<'_>], out: &mut impl Write) -> CliResult {
     let rights = rights.iter().map(|right| {
         json!({
             "principal": right.principal,

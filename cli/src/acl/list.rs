@@ -4,11 +4,11 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::acls::parse_principal;
-use milena_client::admin::{Acl, AclFilter, AclPatternFilter, Admin};
+use milena_client::admin::{Acl, AclFilter, AclPatternFilter};
 
 use super::arguments::{Resources, write_acls_json, write_table};
 use crate::connect::{Connect, block_on};
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// The arguments of `milena acl list`.
 #[derive(Args, Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct List {
     connect: Connect,
 }
 
-pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     let everywhere = AclFilter { principal: arguments.principal.clone(), ..Default::default() };
     let resources = arguments.resources.named();
     let filters: Vec<AclFilter> = if resources.is_empty() {
@@ -40,14 +40,14 @@ pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
         resources.into_iter().map(filter).collect()
     };
     let mut acls: Vec<Acl> = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let mut acls = Vec::new();
         for filter in &filters {
             acls.extend(admin.describe_acls(filter).await?);
         }
         Ok(acls)
     })?;
-    acls.sort();
+    acls.sort_unstable();
     acls.dedup();
     if arguments.json {
         return write_acls_json(&acls, out);

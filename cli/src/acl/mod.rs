@@ -10,7 +10,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The ACL subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -47,10 +47,7 @@ Examples:
 }
 
 /// Runs an ACL command.
-///
-/// # Errors
-/// When no broker responds, or a broker rejects the request.
-pub fn run(command: AclCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: AclCommand, out: &mut impl Write) -> CliResult {
     match command {
         AclCommand::List(arguments) => list::run(&arguments, out),
         AclCommand::Add(arguments) => add::run(&arguments, out),

@@ -4,12 +4,12 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::acls::parse_principal;
-use milena_client::admin::{AclFilter, AclOperation, AclPatternFilter, Admin};
+use milena_client::admin::{AclFilter, AclOperation, AclPatternFilter};
 
 use super::arguments::Rights;
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The arguments of `milena acl remove`.
 #[derive(Args, Clone, Debug)]
@@ -26,20 +26,20 @@ pub struct Remove {
     confirmation: Confirmation,
 }
 
-pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
     let filters = arguments.filters()?;
     let which = if arguments.permissions.resources.named().is_empty() { "all" } else { "the" };
     let question = format!("Remove {which} matching ACLs of {}", arguments.principal);
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let results = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         Ok(admin.delete_acls(&filters).await?)
     })?;
     let mut removed = Vec::new();
     for result in results {
         removed.extend(result.map_err(|refused| refused.of("ACLs"))?);
     }
-    removed.sort();
+    removed.sort_unstable();
     removed.dedup();
     if removed.is_empty() {
         return Err(CliError::Cannot(
@@ -53,7 +53,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 impl Remove {
-    fn filters(&self) -> Result<Vec<AclFilter>, CliError> {
+    fn filters(&self) -> CliResult<Vec<AclFilter>> {
         let Self { principal, permissions: rights, .. } = self;
         if rights.producer || rights.consumer {
             return Ok(rights.entries(principal)?.iter().map(AclFilter::only).collect());

@@ -13,7 +13,7 @@ use super::meter::{BenchMeter, ProgressLine};
 use super::report::BenchReport;
 use super::target::{Target, count};
 use super::usage::ProcessUsage;
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// The arguments of `milena bench consume`.
 #[derive(Args, Clone, Debug)]
@@ -36,13 +36,13 @@ pub struct Consume {
     once: bool,
 }
 
-pub async fn run(arguments: &Consume) -> Result<(BenchReport, bool), CliError> {
+pub async fn run(arguments: &Consume) -> CliResult<(BenchReport, bool)> {
     let target = &arguments.target;
     let client = target.connect.client().await?;
     client.topic(&target.topic, false).await?;
     let meter = BenchMeter::new();
     let count = arguments.consumers.max(1);
-    let mut tasks: JoinSet<Result<(), CliError>> = JoinSet::new();
+    let mut tasks: JoinSet<CliResult> = JoinSet::new();
     let before = target.pid.and_then(ProcessUsage::read);
     let began = Instant::now();
     let progress = ProgressLine::show(&meter, target.json);
@@ -65,7 +65,7 @@ async fn consume(
     meter: &BenchMeter,
     index: usize,
     count: usize,
-) -> Result<(), CliError> {
+) -> CliResult {
     let target = &arguments.target;
     let options = ConsumerOptions {
         max_partition_bytes: arguments.partition_bytes,

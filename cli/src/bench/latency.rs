@@ -16,7 +16,7 @@ use super::produce::MAX_BYTES;
 use super::report::BenchReport;
 use super::target::{Target, count, rate};
 use super::usage::ProcessUsage;
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// How long to wait for the last records.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,7 +39,7 @@ pub struct Latency {
     linger: u64,
 }
 
-pub async fn run(arguments: &Latency) -> Result<(BenchReport, bool), CliError> {
+pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
     let target = &arguments.target;
     let client = target.prepare().await?;
     let topic = client.topic(&target.topic, true).await?;
@@ -91,7 +91,7 @@ async fn send(
     arguments: Latency,
     began: Instant,
     count: u64,
-) -> Result<(), CliError> {
+) -> CliResult {
     let deadline = began + arguments.target.span() + DRAIN_TIMEOUT;
     for index in 0..count {
         if Instant::now() >= deadline {

@@ -21,7 +21,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The benchmark subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -44,10 +44,7 @@ pub enum BenchCommand {
 }
 
 /// Runs a benchmark.
-///
-/// # Errors
-/// When the broker is unreachable or rejects a request.
-pub fn run(command: BenchCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: BenchCommand, out: &mut impl Write) -> CliResult {
     // Several threads, so that the load generator is not the bottleneck.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let (report, json) = match &command {

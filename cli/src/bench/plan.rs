@@ -14,7 +14,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
 use serde_json::json;
 
-use crate::output::{CliError, counted, format_bytes, write_json};
+use crate::output::{CliResult, counted, format_bytes, write_json};
 
 const REPLICATION_FACTOR: usize = 3;
 const PARTITIONS_PER_TOPIC: u32 = 50;
@@ -35,7 +35,7 @@ pub struct Plan {
     json: bool,
 }
 
-pub fn run(arguments: &Plan, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Plan, out: &mut impl Write) -> CliResult {
     let model = generate_cluster(arguments);
     let began_at = Instant::now();
     let planned = plan(&model, PlanScope::IfUneven);

@@ -19,7 +19,7 @@ use super::prepared::{BatchShape, PreparedProduce};
 use super::report::BenchReport;
 use super::target::{Target, codec, count, rate};
 use super::usage::ProcessUsage;
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The maximum number of unacknowledged records.
 const MAX_PENDING: usize = 100_000;
@@ -60,7 +60,7 @@ pub struct Produce {
     prepared: Option<usize>,
 }
 
-pub async fn run(arguments: &Produce) -> Result<(BenchReport, bool), CliError> {
+pub async fn run(arguments: &Produce) -> CliResult<(BenchReport, bool)> {
     let target = &arguments.target;
     if let Some(records) = arguments.prepared
         && records.saturating_mul(arguments.size) > MAX_BYTES
@@ -74,7 +74,7 @@ pub async fn run(arguments: &Produce) -> Result<(BenchReport, bool), CliError> {
     let client = target.prepare().await?;
     let meter = BenchMeter::new();
     let (count, span) = (arguments.producers.max(1), target.span());
-    let mut tasks: JoinSet<Result<(), CliError>> = JoinSet::new();
+    let mut tasks: JoinSet<CliResult> = JoinSet::new();
     let before = target.pid.and_then(ProcessUsage::read);
     let began = Instant::now();
     let progress = ProgressLine::show(&meter, target.json);
@@ -104,7 +104,7 @@ async fn produce(
     meter: Arc<BenchMeter>,
     index: usize,
     span: Duration,
-) -> Result<(), CliError> {
+) -> CliResult {
     // An existing topic keeps its number of partitions.
     let partitions = client.topic(&arguments.target.topic, true).await?.partitions.len();
     let producer = Producer::new(
@@ -187,7 +187,7 @@ async fn prepared(
     index: usize,
     records: usize,
     span: Duration,
-) -> Result<(), CliError> {
+) -> CliResult {
     let client = client.apart();
     let topic = client.topic(&arguments.target.topic, true).await?;
     let partition = PartitionIndex((index % topic.partitions.len().max(1)) as i32);

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::meter::BenchMeter;
 use super::usage::ProcessUsage;
-use crate::output::{CliError, format_bytes, format_count, write_json};
+use crate::output::{CliResult, format_bytes, format_count, json_object, write_json};
 use crate::table::Table;
 
 /// The reported percentiles.
@@ -74,7 +74,7 @@ impl BenchReport {
     }
 
     /// Prints the report as text.
-    pub fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
+    pub fn write(&self, out: &mut impl Write) -> CliResult {
         let rate = format_count(self.per_second(self.count) as i64);
         let bytes = format_bytes(self.per_second(self.bytes) as i64);
         writeln!(
@@ -113,7 +113,7 @@ impl BenchReport {
     }
 
     /// Prints the report as JSON.
-    pub fn write_json(&self, out: &mut impl Write) -> Result<(), CliError> {
+    pub fn write_json(&self, out: &mut impl Write) -> CliResult {
         let mut told = json!({
             "counted": self.what,
             "count": self.count,
@@ -125,10 +125,7 @@ impl BenchReport {
         });
         if !self.waits.is_empty() {
             let us = |quantile| json!(self.waits.value_at_quantile(quantile));
-            let mut waits: serde_json::Map<String, Value> = QUANTILES
-                .iter()
-                .map(|(name, quantile)| (name.to_string(), us(*quantile)))
-                .collect();
+            let mut waits = json_object(QUANTILES.map(|(name, quantile)| (name, us(quantile))));
             waits.insert("max".to_owned(), json!(self.waits.max()));
             waits.insert("mean".to_owned(), json!(self.waits.mean()));
             told["latency_us"] = Value::Object(waits);

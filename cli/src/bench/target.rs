@@ -10,7 +10,7 @@ use milena_protocol::record::Compression;
 
 use crate::connect::Connect;
 use crate::outage::await_controller;
-use crate::output::CliError;
+use crate::output::CliResult;
 use crate::setting::setting;
 use crate::time::span;
 
@@ -75,7 +75,7 @@ impl Target {
     }
 
     /// Connects, and creates the topic if it does not exist.
-    pub async fn prepare(&self) -> Result<Client, CliError> {
+    pub async fn prepare(&self) -> CliResult<Client> {
         let client = self.connect.client().await?;
         let topic = NewTopic {
             partitions: self.partitions,

@@ -4,11 +4,10 @@ use std::io::Write;
 
 use clap::Args;
 use milena_broker::monitoring::{ClientDetails, ClientQuery, ReportedValue, merge_details};
-use milena_client::admin::Admin;
 
 use super::known::{format_age, query_brokers};
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, ensure_complete, write_json};
+use crate::output::{CliError, CliResult, ensure_complete, write_json};
 use crate::table::{Table, printable};
 
 /// The arguments of `milena client describe`.
@@ -23,10 +22,10 @@ pub struct Describe {
     connect: Connect,
 }
 
-pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     let client = &arguments.client;
     let parts = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         query_brokers(&admin, &ClientQuery(client)).await
     })?;
     let whole = ensure_complete(&parts.failures, "its clients are missing");
@@ -49,7 +48,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     whole
 }
 
-fn write(client: &ClientDetails, out: &mut impl Write) -> Result<(), CliError> {
+fn write(client: &ClientDetails, out: &mut impl Write) -> CliResult {
     let ClientDetails { summary, attributes, metrics } = client;
     let mut rows = vec![
         ("client", summary.client_id.clone()),

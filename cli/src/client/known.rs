@@ -7,13 +7,13 @@ use milena_admin::format::duration::format_duration;
 use milena_admin::status::{self, StatusQuery};
 use milena_client::admin::Admin;
 
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// Queries each broker about its clients. Apache Kafka reports none.
 pub async fn query_brokers<Q: StatusQuery<Report: Default>>(
     admin: &Admin,
     query: &Q,
-) -> Result<BrokerResponses<Q::Report>, CliError> {
+) -> CliResult<BrokerResponses<Q::Report>> {
     let responses = query_all_brokers(admin, async |node_id| {
         status::query(admin, node_id, query).await.map(Option::unwrap_or_default)
     });

@@ -4,11 +4,10 @@ use std::io::Write;
 
 use clap::Args;
 use milena_broker::monitoring::{ClientsQuery, connected_clients};
-use milena_client::admin::Admin;
 
 use super::known::{format_age, query_brokers};
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, ensure_complete, write_json};
+use crate::output::{CliResult, ensure_complete, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena client list`.
@@ -21,9 +20,9 @@ pub struct List {
     connect: Connect,
 }
 
-pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     let parts = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         query_brokers(&admin, &ClientsQuery).await
     })?;
     let whole = ensure_complete(&parts.failures, "its clients are missing");

@@ -5,12 +5,13 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_client::admin::{Admin, ConfigChange};
+use milena_protocol::collect::CollectBTree as _;
 use serde_json::json;
 
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, write_json};
+use crate::output::{CliError, CliResult, counted, write_json};
 use crate::setting::setting_with_unit;
 use crate::table::Table;
 
@@ -69,7 +70,7 @@ pub struct Shared {
     connect: Connect,
 }
 
-pub fn run(command: &MetricsCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: &MetricsCommand, out: &mut impl Write) -> CliResult {
     block_on(async {
         match command {
             MetricsCommand::List(shared) => list(shared, out).await,
@@ -80,7 +81,7 @@ pub fn run(command: &MetricsCommand, out: &mut impl Write) -> Result<(), CliErro
             }
             MetricsCommand::Remove(Remove { name, shared, confirmation }) => {
                 confirmation.confirm(&shared.connect, &format!("Remove subscription {name}"))?;
-                let admin = Admin::new(shared.connect.client().await?);
+                let admin = shared.connect.admin().await?;
                 if !admin.metrics_subscriptions().await?.contains(name) {
                     return Err(CliError::Cannot(format!(
                         "there is no subscription {name}; `milena client metrics list` shows them"
@@ -93,8 +94,8 @@ pub fn run(command: &MetricsCommand, out: &mut impl Write) -> Result<(), CliErro
     })
 }
 
-async fn list(shared: &Shared, out: &mut impl Write) -> Result<(), CliError> {
-    let admin = Admin::new(shared.connect.client().await?);
+async fn list(shared: &Shared, out: &mut impl Write) -> CliResult {
+    let admin = shared.connect.admin().await?;
     let mut subscriptions = BTreeMap::new();
     for name in admin.metrics_subscriptions().await? {
         let settings = settings(&admin, &name).await?;
@@ -121,9 +122,9 @@ async fn list(shared: &Shared, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 /// Returns the settings of a subscription, including defaults.
-async fn settings(admin: &Admin, name: &str) -> Result<BTreeMap<String, String>, CliError> {
+async fn settings(admin: &Admin, name: &str) -> CliResult<BTreeMap<String, String>> {
     let entries = admin.describe_metrics_subscription(name).await?.into_iter();
-    Ok(entries.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect())
+    Ok(entries.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect_btree())
 }
 
 impl Shared {
@@ -132,8 +133,8 @@ impl Shared {
         name: &str,
         changes: Vec<ConfigChange>,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
-        let admin = Admin::new(self.connect.client().await?);
+    ) -> CliResult {
+        let admin = self.connect.admin().await?;
         await_controller(&admin, admin.alter_metrics_subscription(name, &changes)).await?;
         if self.json {
             return Ok(write_json(&json!({ "subscription": name, "changed": true }), out)?);

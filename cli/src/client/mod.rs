@@ -9,7 +9,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The subcommands for clients.
 #[derive(Clone, Debug, Subcommand)]
@@ -26,10 +26,7 @@ pub enum ClientCommand {
 }
 
 /// Runs a `milena client` command.
-///
-/// # Errors
-/// When no broker responds, or a broker rejects the request.
-pub fn run(command: ClientCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: ClientCommand, out: &mut impl Write) -> CliResult {
     match command {
         ClientCommand::List(arguments) => list::run(&arguments, out),
         ClientCommand::Describe(arguments) => describe::run(&arguments, out),

@@ -1,14 +1,14 @@
 //! Arguments shared by the cluster commands.
 
 use clap::Args;
+use milena_admin::brokers::{BrokerResponses, query_all_brokers, query_each_broker};
+use milena_admin::format::node_ids::join_ids;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::ids::NodeId;
 
 use crate::connect::Connect;
-use crate::output::CliError;
-use milena_admin::brokers::{BrokerResponses, query_all_brokers, query_each_broker};
-use milena_admin::format::node_ids::join_ids;
+use crate::output::{CliError, CliResult};
 
 /// Connection and output options, which subcommands also accept.
 #[derive(Args, Clone, Debug)]
@@ -22,8 +22,8 @@ pub struct ClusterArguments {
 
 impl ClusterArguments {
     /// Connects and returns an admin client.
-    pub async fn admin(&self) -> Result<Admin, CliError> {
-        Ok(Admin::new(self.connect.client().await?))
+    pub async fn admin(&self) -> CliResult<Admin> {
+        self.connect.admin().await
     }
 }
 
@@ -42,14 +42,11 @@ impl SelectedBrokers {
     }
 
     /// Sends a request to each selected broker.
-    ///
-    /// # Errors
-    /// When the broker does not exist, a broker rejects the request, or no broker responds.
     pub async fn query<T>(
         &self,
         admin: &Admin,
         query: impl AsyncFn(NodeId) -> Result<T, ClientError>,
-    ) -> Result<BrokerResponses<T>, CliError> {
+    ) -> CliResult<BrokerResponses<T>> {
         match self.one() {
             Some(node_id) => {
                 check_known(admin, node_id).await?;
@@ -62,7 +59,7 @@ impl SelectedBrokers {
 
 /// Checks that the cluster has this broker. Otherwise settings for an unknown broker would be
 /// stored without an error.
-pub async fn check_known(admin: &Admin, node_id: NodeId) -> Result<(), CliError> {
+pub async fn check_known(admin: &Admin, node_id: NodeId) -> CliResult {
     let brokers = admin.describe_cluster().await?.brokers;
     if brokers.iter().any(|broker| broker.node_id == node_id) {
         return Ok(());

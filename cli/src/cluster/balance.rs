@@ -13,7 +13,7 @@ use super::balancer_client::{self, ReportPoller, remaining};
 use super::elected::summarize_partitions;
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
-use crate::output::{CliError, counted, format_bytes, write_json};
+use crate::output::{CliError, CliResult, counted, format_bytes, write_json};
 use crate::table::{Table, printable};
 
 /// The number of moves that the table lists.
@@ -52,7 +52,7 @@ enum Change {
     },
 }
 
-pub fn run(arguments: &Balance, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Balance, out: &mut impl Write) -> CliResult {
     if arguments.dry_run && arguments.change.is_some() {
         return Err(CliError::Usage("--dry-run shows the plan; omit the subcommand".to_owned()));
     }
@@ -74,11 +74,7 @@ pub fn run(arguments: &Balance, out: &mut impl Write) -> Result<(), CliError> {
     })
 }
 
-async fn show_and_balance(
-    admin: &Admin,
-    arguments: &Balance,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+async fn show_and_balance(admin: &Admin, arguments: &Balance, out: &mut impl Write) -> CliResult {
     let (is_json, mut has_run) = (arguments.shared.json, false);
     let mut report = balance::report(admin).await?;
     if !is_json {
@@ -108,7 +104,7 @@ async fn show_and_balance(
 }
 
 /// Summarizes the partitions without a leader, if there are any.
-async fn offline_partitions(admin: &Admin) -> Result<Option<String>, CliError> {
+async fn offline_partitions(admin: &Admin) -> CliResult<Option<String>> {
     let mut offline = Vec::new();
     for topic in admin.list_topics().await? {
         let leaderless = topic.partitions.iter().filter(|it| it.leader.is_none());
@@ -118,10 +114,7 @@ async fn offline_partitions(admin: &Admin) -> Result<Option<String>, CliError> {
 }
 
 /// Waits until the run has ended.
-async fn follow(
-    admin: &Admin,
-    mut out: Option<&mut impl Write>,
-) -> Result<BalanceReport, CliError> {
+async fn follow(admin: &Admin, mut out: Option<&mut impl Write>) -> CliResult<BalanceReport> {
     let mut poller = ReportPoller::new(admin);
     loop {
         let report = poller.next().await?;
@@ -146,7 +139,7 @@ async fn follow(
     }
 }
 
-fn write_plan(report: &BalanceReport, out: &mut impl Write) -> Result<(), CliError> {
+fn write_plan(report: &BalanceReport, out: &mut impl Write) -> CliResult {
     let titles = [">BROKER", "RACK", "STATE", ">REPLICAS", ">LEADERS", ">SIZE", ">WRITTEN/S"];
     let mut brokers = Table::new(&titles);
     report.brokers.iter().for_each(|broker| brokers.row(broker_row(broker)));
@@ -183,7 +176,7 @@ fn write_plan(report: &BalanceReport, out: &mut impl Write) -> Result<(), CliErr
     write_obstacles(report, out)
 }
 
-fn write_obstacles(report: &BalanceReport, out: &mut impl Write) -> Result<(), CliError> {
+fn write_obstacles(report: &BalanceReport, out: &mut impl Write) -> CliResult {
     for blocked in &report.blocked {
         writeln!(out, "blocked: {}", printable(blocked.to_string()))?;
     }

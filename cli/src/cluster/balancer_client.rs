@@ -10,7 +10,7 @@ use milena_client::admin::Admin;
 use tokio::time::{Instant, sleep};
 
 use crate::outage::await_controller;
-use crate::output::{CliError, format_bytes, print_stderr};
+use crate::output::{CliError, CliResult, format_bytes, print_stderr};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a state must last to be more than one broker's outdated metadata, or a failover.
@@ -19,7 +19,7 @@ const CONFIRMATION: Duration = Duration::from_secs(8);
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Has the active controller execute a command.
-pub async fn execute(admin: &Admin, command: &BalanceCommand) -> Result<(), CliError> {
+pub async fn execute(admin: &Admin, command: &BalanceCommand) -> CliResult {
     await_controller(admin, balance::execute(admin, command)).await
 }
 
@@ -57,7 +57,7 @@ impl<'a> ReportPoller<'a> {
         Self { admin, pause: POLL_INTERVAL, holds_since: None, last_line: None }
     }
 
-    pub async fn next(&mut self) -> Result<BalanceReport, CliError> {
+    pub async fn next(&mut self) -> CliResult<BalanceReport> {
         let deadline = Instant::now() + self.pause + CONFIRMATION;
         loop {
             sleep(self.pause).await;

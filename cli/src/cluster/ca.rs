@@ -21,7 +21,7 @@ use super::arguments::ClusterArguments;
 use super::ca_client;
 use crate::connect::block_on;
 use crate::local_node;
-use crate::output::{CliError, print_stderr, write_json};
+use crate::output::{CliError, CliResult, print_stderr, write_json};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The command gives up once a rotation has not advanced for so long.
@@ -77,7 +77,7 @@ fn parse_fingerprint(text: &str) -> Result<String, &'static str> {
     is_valid.then(|| text.to_ascii_lowercase()).ok_or("expected 64 hexadecimal digits")
 }
 
-pub fn run(arguments: &Ca, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Ca, out: &mut impl Write) -> CliResult {
     if let Some(Action::Admit { node, key, log_dir }) = &arguments.action {
         let files = log_dir.as_deref().map_or_else(local_node::files, SecureFiles::of);
         admit_key(&files, *node, key).map_err(|error| CliError::Cannot(error.to_string()))?;
@@ -109,12 +109,12 @@ pub fn run(arguments: &Ca, out: &mut impl Write) -> Result<(), CliError> {
     }
 }
 
-fn state_of(status: &CaStatus) -> Result<&CaState, CliError> {
+fn state_of(status: &CaStatus) -> CliResult<&CaState> {
     status.ca.as_ref().ok_or_else(|| CliError::Cannot(RotationRejection::NotEnabled.to_string()))
 }
 
 /// Follows a rotation until it is complete, or waits for the operator.
-async fn rotate(admin: &Admin, mut status: CaStatus, finish: bool) -> Result<CaStatus, CliError> {
+async fn rotate(admin: &Admin, mut status: CaStatus, finish: bool) -> CliResult<CaStatus> {
     let ca = state_of(&status)?;
     if finish && ca.stage == RotationStage::Stable {
         print_stderr(format_args!("no rotation is in progress"));
@@ -192,7 +192,7 @@ fn fingerprint(ca: &CaCertificate) -> String {
     ca_fingerprint(&ca.certificate).map(|it| it.to_string()).unwrap_or_default()
 }
 
-fn write_status(status: &CaStatus, out: &mut impl Write) -> Result<(), CliError> {
+fn write_status(status: &CaStatus, out: &mut impl Write) -> CliResult {
     if let Some(ca) = &status.ca {
         for trusted in ca.trusted() {
             writeln!(out, "CA {:<7}SHA-256 {}", trusted.generation, fingerprint(trusted))?;

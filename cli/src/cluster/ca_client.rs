@@ -11,7 +11,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// How long one broker may take to describe the CA.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,10 +22,7 @@ const DENIED: &str = "you are not authorized to see the cluster's CA; an adminis
     it with `milena acl add USER describe --cluster`";
 
 /// The state of the CA as the first broker that responds knows it; `None` without `--secure`.
-///
-/// # Errors
-/// When no broker responds, or the user may not describe the cluster.
-pub async fn status(admin: &Admin) -> Result<Option<CaStatus>, CliError> {
+pub async fn status(admin: &Admin) -> CliResult<Option<CaStatus>> {
     let mut failure = CliError::Cannot("no broker responds".to_owned());
     for broker in admin.describe_cluster().await?.brokers.iter().filter(|it| !it.is_fenced) {
         match timeout(BROKER_TIMEOUT, query(admin, broker.node_id, &CaStatusQuery)).await {
@@ -50,10 +47,7 @@ fn is_denied(error: &ClientError) -> bool {
 }
 
 /// Has the active controller execute a command. It is repeated after a temporary error.
-///
-/// # Errors
-/// When the command is rejected, or no controller is active.
-pub async fn execute(admin: &Admin, command: &CaCommand) -> Result<(), CliError> {
+pub async fn execute(admin: &Admin, command: &CaCommand) -> CliResult {
     let command = Command::Ca(command.clone());
     let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {

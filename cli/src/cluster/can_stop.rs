@@ -10,7 +10,7 @@ use milena_protocol::ids::NodeId;
 
 use super::arguments::ClusterArguments;
 use crate::connect::block_on;
-use crate::output::{CliError, write_json};
+use crate::output::{CliError, CliResult, write_json};
 
 const DENIED: &str = "you do not have permission to check whether a node can stop; an \
                       administrator can grant it with `milena acl add USER describe --cluster`";
@@ -24,7 +24,7 @@ pub struct CanStop {
     cluster: ClusterArguments,
 }
 
-pub fn run(arguments: &CanStop, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &CanStop, out: &mut impl Write) -> CliResult {
     let verdict = block_on(check(arguments))?;
     if arguments.cluster.json {
         write_json(&verdict, out)?;
@@ -44,7 +44,7 @@ pub fn run(arguments: &CanStop, out: &mut impl Write) -> Result<(), CliError> {
     if verdict.can_stop { Ok(()) } else { Err(CliError::PartialFailure) }
 }
 
-async fn check(arguments: &CanStop) -> Result<StopVerdict, CliError> {
+async fn check(arguments: &CanStop) -> CliResult<StopVerdict> {
     let node = NodeId(arguments.node);
     match check_stop(&arguments.cluster.admin().await?, node).await {
         Ok(Some(verdict)) => Ok(verdict),

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use milena_admin::brokers::BrokerResponses;
+use milena_admin::format::node_ids::join_ids;
 use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_protocol::error_code::ErrorCode;
@@ -14,11 +16,9 @@ use super::arguments::{ClusterArguments, SelectedBrokers, check_known};
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, ensure_complete, write_json};
+use crate::output::{CliError, CliResult, counted, ensure_complete, write_json};
 use crate::setting::{display_value, log_setting, set_where};
 use crate::table::Table;
-use milena_admin::brokers::BrokerResponses;
-use milena_admin::format::node_ids::join_ids;
 
 /// The arguments of `milena cluster config`.
 #[derive(Args, Clone, Debug)]
@@ -76,7 +76,7 @@ Example:
     },
 }
 
-pub fn run(arguments: &Configs, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Configs, out: &mut impl Write) -> CliResult {
     block_on(async {
         let admin = arguments.shared.admin().await?;
         match &arguments.command {
@@ -119,10 +119,7 @@ type SettingRow = (String, String, &'static str);
 
 impl Configs {
     /// Fetches the settings of all brokers, or of the selected one.
-    async fn fetch_settings(
-        &self,
-        admin: &Admin,
-    ) -> Result<BrokerResponses<Vec<ConfigEntry>>, CliError> {
+    async fn fetch_settings(&self, admin: &Admin) -> CliResult<BrokerResponses<Vec<ConfigEntry>>> {
         let entries =
             async |node_id| admin.describe_configs(&Resource::Broker(node_id), false).await;
         self.brokers.query(admin, entries).await
@@ -133,7 +130,7 @@ impl Configs {
         admin: &Admin,
         changes: &[ConfigChange],
         confirmation: Confirmation,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         if !confirmation.is_needed() || deleting_changes(&[], changes).is_empty() {
             return Ok(());
         }
@@ -156,7 +153,7 @@ impl Configs {
         admin: &Admin,
         is_told: impl Fn(&ConfigEntry) -> bool,
         out: &mut impl Write,
-    ) -> Result<usize, CliError> {
+    ) -> CliResult<usize> {
         let parts = self.fetch_settings(admin).await?;
         let whole = ensure_complete(&parts.failures, "its settings are missing");
         let told = parts.responses.iter().flat_map(|(node_id, entries)| {
@@ -200,7 +197,7 @@ impl Configs {
         changes: &[ConfigChange],
         dry_run: bool,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         let one = self.brokers.one();
         let resource = match one {
             Some(node_id) => {
@@ -232,7 +229,7 @@ impl Configs {
         admin: &Admin,
         keys: &[&str],
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         for (node_id, entries) in self.fetch_settings(admin).await?.responses {
             let is_own = |entry: &&ConfigEntry| {
                 entry.source == ConfigSource::Broker && keys.contains(&entry.name.as_str())

@@ -6,6 +6,11 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use milena_admin::balance::{self, BalanceCommand, Drain};
+use milena_admin::format::node_ids::join_ids;
+use milena_admin::reassignment::{
+    MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle, build_snapshot,
+};
 use milena_client::admin::{Admin, Reassignment};
 use milena_protocol::ids::NodeId;
 use serde_json::json;
@@ -14,12 +19,7 @@ use super::balancer_client::{self, ReportPoller, remaining};
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, format_bytes, print_failure, write_json};
-use milena_admin::balance::{self, BalanceCommand, Drain};
-use milena_admin::format::node_ids::join_ids;
-use milena_admin::reassignment::{
-    MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle, build_snapshot,
-};
+use crate::output::{CliError, CliResult, counted, format_bytes, print_failure, write_json};
 
 /// The delay between reports of the bytes left to copy.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ pub struct Leaving {
     pub confirmation: Confirmation,
 }
 
-pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Leaving, out: &mut impl Write) -> CliResult {
     if arguments.cancel {
         return cancel(arguments, out);
     }
@@ -59,7 +59,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
     let moved = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let mut progress = ProgressReporter::new(arguments.json, out);
         drain(&admin, arguments, false, &mut progress).await.map(|drained| drained.moved)
     })?;
@@ -71,10 +71,10 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 /// Cancels a drain or a removal that the active controller carries out.
-pub fn cancel(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
+pub fn cancel(arguments: &Leaving, out: &mut impl Write) -> CliResult {
     let broker = arguments.node;
     block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         balancer_client::execute(&admin, &BalanceCommand::CancelDrain { broker }).await
     })?;
     if arguments.json {
@@ -98,7 +98,7 @@ pub async fn drain(
     leaving: &Leaving,
     removes: bool,
     progress: &mut ProgressReporter<'_>,
-) -> Result<Drained, CliError> {
+) -> CliResult<Drained> {
     let node = NodeId(leaving.node);
     let cluster = admin.describe_cluster().await?;
     let brokers = &cluster.brokers;
@@ -150,7 +150,7 @@ async fn follow_drain(
     node: NodeId,
     drain: Drain,
     progress: &mut ProgressReporter<'_>,
-) -> Result<(), CliError> {
+) -> CliResult {
     let (mut poller, removes) = (ReportPoller::new(admin), drain.removes);
     loop {
         let report = poller.next().await?;

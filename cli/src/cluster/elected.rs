@@ -9,7 +9,7 @@ use milena_client::metadata::{Partition, Topic};
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::output::{CliError, counted, print_failure, write_json};
+use crate::output::{CliError, CliResult, counted, print_failure, write_json};
 
 /// A topic and its selected partitions.
 pub type SelectedTopic = (Arc<Topic>, Vec<Partition>);
@@ -35,7 +35,7 @@ pub fn report_elections(
     what: &str,
     json: bool,
     out: &mut dyn Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let (mut changed, mut failed) = (Vec::new(), Vec::new());
     for (place, outcome) in elected {
         match outcome {

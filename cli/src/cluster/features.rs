@@ -16,7 +16,7 @@ use super::arguments::ClusterArguments;
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::await_controller;
-use crate::output::{CliError, ensure_complete, write_json};
+use crate::output::{CliResult, ensure_complete, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster features`.
@@ -81,7 +81,7 @@ fn level(text: &str) -> Result<(String, i16), String> {
     }
 }
 
-pub fn run(arguments: &Features, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Features, out: &mut impl Write) -> CliResult {
     let json = arguments.shared.json;
     block_on(async {
         let admin = arguments.shared.admin().await?;
@@ -113,9 +113,7 @@ pub fn run(arguments: &Features, out: &mut impl Write) -> Result<(), CliError> {
 
 /// Returns the features with the levels that every live broker supports. The inner result is an
 /// error if a broker does not respond; the controller then checks that broker's levels.
-async fn supported_features(
-    admin: &Admin,
-) -> Result<(Vec<Feature>, Result<(), CliError>), CliError> {
+async fn supported_features(admin: &Admin) -> CliResult<(Vec<Feature>, CliResult)> {
     let features = async |node_id: NodeId| {
         let connection = admin.client().broker(node_id).await?;
         Ok::<_, ClientError>(connection.features().to_vec())
@@ -150,7 +148,7 @@ async fn update(
     (change, dry_run): (LevelChange, bool),
     json: bool,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let level_of = |name: &str| {
         let feature = before.iter().find(|feature| feature.name == name);
         feature.and_then(|feature| feature.finalized).unwrap_or(0)
@@ -184,7 +182,7 @@ async fn update(
 }
 
 /// Prints features as a table.
-pub fn write(features: &[Feature], out: &mut impl Write) -> Result<(), CliError> {
+pub fn write(features: &[Feature], out: &mut impl Write) -> CliResult {
     let mut table = Table::new(&["FEATURE", ">LEVEL", ">SUPPORTED"]);
     for feature in features {
         table.row([

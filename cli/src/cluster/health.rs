@@ -5,11 +5,10 @@ use std::io::{self, Write};
 
 use clap::Args;
 use milena_admin::health::{Cause, ClusterHealth, Finding, check_cluster};
-use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, counted, write_json};
+use crate::output::{CliError, CliResult, counted, write_json};
 use crate::table::printable;
 
 /// The maximum number of affected items listed for a warning or a hint.
@@ -34,7 +33,7 @@ pub struct Health {
     json: bool,
 }
 
-pub fn run(arguments: &Health, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Health, out: &mut impl Write) -> CliResult {
     let mut health = block_on(check(&arguments.connect))?;
     health.require(arguments.brokers.unwrap_or(0), arguments.voters.unwrap_or(0));
     if arguments.json {
@@ -45,8 +44,8 @@ pub fn run(arguments: &Health, out: &mut impl Write) -> Result<(), CliError> {
     if health.diagnosis.healthy { Ok(()) } else { Err(CliError::PartialFailure) }
 }
 
-async fn check(connect: &Connect) -> Result<ClusterHealth, CliError> {
-    let admin = Admin::new(connect.client().await?);
+async fn check(connect: &Connect) -> CliResult<ClusterHealth> {
+    let admin = connect.admin().await?;
     check_cluster(&admin).await.map_err(|error| match error.code() {
         Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => CliError::Cannot(DENIED.to_owned()),
         _ => error.into(),

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{features, quorum};
 use crate::connect::{Connect, block_on};
 use crate::outage::{self, ControllerOutage, await_controller};
-use crate::output::{CliError, counted, format_bytes, format_count, write_json};
+use crate::output::{CliResult, counted, format_bytes, format_count, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster info`.
@@ -26,7 +26,7 @@ pub struct Info {
     json: bool,
 }
 
-pub fn run(info: &Info, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(info: &Info, out: &mut impl Write) -> CliResult {
     let report = block_on(ClusterReport::fetch(&info.connect))?;
     if info.json { Ok(write_json(&report.json(), out)?) } else { report.write(out) }
 }
@@ -56,8 +56,8 @@ struct ClusterReport {
 }
 
 impl ClusterReport {
-    async fn fetch(connect: &Connect) -> Result<Self, CliError> {
-        let admin = Admin::new(connect.client().await?);
+    async fn fetch(connect: &Connect) -> CliResult<Self> {
+        let admin = connect.admin().await?;
         let cluster = admin.describe_cluster().await?;
         let topics = admin.list_topics().await?;
         // Use separate connections, because a request that the broker delays blocks all later ones
@@ -105,7 +105,7 @@ impl ClusterReport {
         self.quorum().map(|quorum| quorum.leader_id)
     }
 
-    fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
+    fn write(&self, out: &mut impl Write) -> CliResult {
         let absent = if self.quorum.is_ok() { "not reported" } else { "none" };
         let controller = self.controller().map_or(absent.to_owned(), |id| id.to_string());
         writeln!(out, "cluster     {}", self.cluster.cluster_id)?;
@@ -190,7 +190,7 @@ impl ClusterReport {
 async fn sizes(
     admin: &Admin,
     cluster: &ClusterDescription,
-) -> Result<(Vec<(NodeId, i64)>, Vec<NodeId>), CliError> {
+) -> CliResult<(Vec<(NodeId, i64)>, Vec<NodeId>)> {
     let active = cluster.brokers.iter().filter(|broker| !broker.is_fenced);
     let size = async |node_id| match admin.describe_log_dirs(node_id).await {
         Ok(directories) => {

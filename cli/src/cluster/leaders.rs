@@ -6,6 +6,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use milena_admin::format::node_ids::join_ids;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Election, Move, TopicPartition};
 use milena_client::metadata::{Partition, Topic};
@@ -18,9 +19,8 @@ use super::elected::{SelectedTopic, report_elections, summarize_partitions, topi
 use super::unclean::{self, Unclean};
 use crate::connect::block_on;
 use crate::outage::await_controller;
-use crate::output::{CliError, write_json};
+use crate::output::{CliError, CliResult, write_json};
 use crate::table::Table;
-use milena_admin::format::node_ids::join_ids;
 
 /// The arguments of `milena cluster leaders`.
 #[derive(Args, Clone, Debug)]
@@ -69,7 +69,7 @@ struct MoveLeaders {
     to: i32,
 }
 
-pub fn run(arguments: &Leaders, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Leaders, out: &mut impl Write) -> CliResult {
     let json = arguments.shared.json;
     block_on(async {
         let admin = arguments.shared.admin().await?;
@@ -108,7 +108,7 @@ struct PartitionSelection<'a> {
 }
 
 impl PartitionSelection<'_> {
-    async fn find(&self, admin: &Admin) -> Result<Vec<SelectedTopic>, CliError> {
+    async fn find(&self, admin: &Admin) -> CliResult<Vec<SelectedTopic>> {
         if self.topics.len() > 1 && !self.indexes.is_empty() {
             let why = "--partition needs exactly one topic";
             return Err(CliError::Usage(why.to_owned()));
@@ -123,7 +123,7 @@ impl PartitionSelection<'_> {
         topics.into_iter().map(|topic| self.of(topic)).collect()
     }
 
-    fn of(&self, topic: Arc<Topic>) -> Result<SelectedTopic, CliError> {
+    fn of(&self, topic: Arc<Topic>) -> CliResult<SelectedTopic> {
         let count = topic.partitions.len();
         let is_there = |index: &i32| topic.partitions.iter().any(|one| one.index.0 == *index);
         if let Some(missing) = self.indexes.iter().find(|index| !is_there(index)) {
@@ -153,7 +153,7 @@ struct LeadershipCounts {
     preferred: usize,
 }
 
-async fn show(admin: &Admin, json: bool, out: &mut impl Write) -> Result<(), CliError> {
+async fn show(admin: &Admin, json: bool, out: &mut impl Write) -> CliResult {
     let brokers = admin.describe_cluster().await?.brokers;
     let topics = admin.list_topics().await?;
     let mut shares: BTreeMap<NodeId, LeadershipCounts> = BTreeMap::new();
@@ -212,7 +212,7 @@ async fn move_to(
     wanted: &MoveLeaders,
     json: bool,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let to = NodeId(wanted.to);
     let topics = std::slice::from_ref(&wanted.topic);
     let selected = PartitionSelection { topics, indexes: &wanted.partition }.find(admin).await?;

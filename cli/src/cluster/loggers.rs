@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use milena_admin::format::node_ids::join_ids;
 use milena_client::admin::{ConfigChange, Logger};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -11,9 +12,8 @@ use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers};
 use crate::connect::block_on;
-use crate::output::{CliError, ensure_complete, write_json};
+use crate::output::{CliError, CliResult, ensure_complete, write_json};
 use crate::table::Table;
-use milena_admin::format::node_ids::join_ids;
 
 /// The arguments of `milena cluster loggers`.
 #[derive(Args, Clone, Debug)]
@@ -80,7 +80,7 @@ impl Change {
     }
 }
 
-pub fn run(arguments: &Loggers, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Loggers, out: &mut impl Write) -> CliResult {
     let change = arguments.change.as_ref();
     let changes = change.map(Change::as_requested).unwrap_or_default();
     let answers = block_on(async {
@@ -108,7 +108,7 @@ fn write<'a>(
     loggers: impl Iterator<Item = (NodeId, &'a Logger)>,
     json: bool,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     if json {
         let told = loggers.map(|(node_id, logger)| {
             json!({ "broker": node_id.0, "name": logger.name, "level": logger.level })

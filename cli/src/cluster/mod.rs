@@ -25,7 +25,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The cluster subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -94,10 +94,7 @@ Examples:
 }
 
 /// Runs a cluster command.
-///
-/// # Errors
-/// When no broker responds, the command fails, or `health` finds problems.
-pub fn run(command: ClusterCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: ClusterCommand, out: &mut impl Write) -> CliResult {
     match command {
         ClusterCommand::Info(arguments) => info::run(&arguments, out),
         ClusterCommand::Health(arguments) => health::run(&arguments, out),

@@ -5,11 +5,11 @@ use std::io::Write;
 use milena_client::admin::{QuorumReplica, QuorumStatus};
 use serde_json::{Value, json};
 
-use crate::output::{CliError, format_count};
+use crate::output::{CliResult, format_count};
 use crate::table::Table;
 
 /// Prints the voters and observers as a table.
-pub fn write(quorum: &QuorumStatus, out: &mut impl Write) -> Result<(), CliError> {
+pub fn write(quorum: &QuorumStatus, out: &mut impl Write) -> CliResult {
     writeln!(
         out,
         "quorum      leader {} in epoch {}, committed up to {}",

@@ -5,6 +5,10 @@
 use std::io::Write;
 
 use milena_admin::command::CaCommand;
+use milena_admin::format::node_ids::join_ids;
+use milena_admin::health::LAGGING_VOTER_AFTER;
+use milena_admin::reassignment::MigrationObserver;
+use milena_admin::voters::check_changeable;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, QuorumStatus};
 use milena_protocol::error_code::ErrorCode;
@@ -15,11 +19,7 @@ use super::ca_client;
 use super::drain::{self, Leaving, ProgressReporter};
 use crate::connect::block_on;
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, write_json};
-use milena_admin::format::node_ids::join_ids;
-use milena_admin::health::LAGGING_VOTER_AFTER;
-use milena_admin::reassignment::MigrationObserver;
-use milena_admin::voters::check_changeable;
+use crate::output::{CliError, CliResult, counted, write_json};
 
 /// The steps that were carried out.
 #[derive(Default)]
@@ -31,7 +31,7 @@ struct RemovalOutcome {
     had_ca_key: bool,
 }
 
-pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Leaving, out: &mut impl Write) -> CliResult {
     if arguments.cancel {
         return drain::cancel(arguments, out);
     }
@@ -39,7 +39,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
     let done = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let mut progress = ProgressReporter::new(arguments.json, out);
         remove(&admin, arguments, &mut progress).await
     })?;
@@ -60,7 +60,7 @@ async fn remove(
     admin: &Admin,
     leaving: &Leaving,
     progress: &mut ProgressReporter<'_>,
-) -> Result<RemovalOutcome, CliError> {
+) -> CliResult<RemovalOutcome> {
     let node = NodeId(leaving.node);
     let mut done = RemovalOutcome::default();
     let cluster = admin.describe_cluster().await?;
@@ -113,7 +113,7 @@ async fn remove(
 
 /// Removes the node's registration as a controller. Clusters with an older `metadata.version` keep
 /// it, and nothing depends on it.
-async fn forget_controller(admin: &Admin, node: NodeId) -> Result<(), CliError> {
+async fn forget_controller(admin: &Admin, node: NodeId) -> CliResult {
     match await_controller(admin, admin.unregister_controller(node)).await {
         Err(CliError::Client(ClientError::Unsupported { .. })) => Ok(()),
         Err(CliError::Client(error)) if error.code().is_some_and(is_nothing_to_forget) => Ok(()),
@@ -126,7 +126,7 @@ fn is_nothing_to_forget(code: ErrorCode) -> bool {
 }
 
 /// Checks that the remaining voters include a live majority.
-fn check_remaining_voters(quorum: &QuorumStatus, node: NodeId) -> Result<(), CliError> {
+fn check_remaining_voters(quorum: &QuorumStatus, node: NodeId) -> CliResult {
     let mut missed = quorum.behind(LAGGING_VOTER_AFTER);
     missed.retain(|id| *id != node);
     if missed.len() < (quorum.voters.len() - 1).div_ceil(2) {

@@ -9,13 +9,12 @@ use milena_admin::command::CaCommand;
 use milena_admin::format::duration::format_duration;
 use milena_broker::settings::{HostPort, SecureFiles};
 use milena_broker::tools::{IssuedToken, issue_token};
-use milena_client::admin::Admin;
 
 use super::ca_client;
 use crate::address::with_port;
 use crate::connect::{Connect, block_on};
 use crate::local_node;
-use crate::output::{CliError, print_stderr};
+use crate::output::{CliError, CliResult, print_stderr};
 use crate::time::span;
 
 /// Tokens that are valid for longer come with a warning.
@@ -45,7 +44,7 @@ fn address(text: &str) -> Result<HostPort, String> {
 /// # Errors
 /// When no secure node has run on this machine, its files cannot be read, or the cluster does
 /// not store the token.
-pub fn run(arguments: &InviteNode, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &InviteNode, out: &mut impl Write) -> CliResult {
     let InviteNode { valid_for, address, log_dir } = arguments;
     let files = log_dir.as_deref().map_or_else(local_node::files, SecureFiles::of);
     let IssuedToken { token, needs_registration } =
@@ -55,7 +54,7 @@ pub fn run(arguments: &InviteNode, out: &mut impl Write) -> Result<(), CliError>
         let expires_at_ms = token.secret.expires_at.saturating_mul(1000).cast_signed();
         let command = CaCommand::AddJoinToken { hash: token.secret.hash(), expires_at_ms };
         block_on(async {
-            let admin = Admin::new(Connect::with_file(files.local_client()).client().await?);
+            let admin = Connect::with_file(files.local_client()).admin().await?;
             ca_client::execute(&admin, &command).await
         })?;
     }

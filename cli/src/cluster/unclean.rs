@@ -5,19 +5,19 @@
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::reassignment::{ClusterSnapshot, build_snapshot};
 use milena_client::admin::{Admin, Election, Move};
 use milena_client::metadata::Partition;
 use milena_client::settings::ProfileName;
 use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicPartition;
 
 use super::elected::{SelectedTopic, report_elections};
 use crate::confirmation;
 use crate::connect::used_file;
 use crate::outage::await_controller;
-use crate::output::{CliError, counted};
+use crate::output::{CliError, CliResult, counted};
 use crate::table::Table;
-use milena_admin::reassignment::{ClusterSnapshot, build_snapshot};
-use milena_protocol::partition::TopicPartition;
 
 /// The flag that replaces the confirmation phrase.
 const CONFIRMATION_ARGUMENT: &str = "--i-accept-that-records-may-be-lost";
@@ -64,7 +64,7 @@ pub async fn elect(
     unclean: &Unclean,
     json: bool,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let seen = build_snapshot(
         &admin.describe_cluster().await?.brokers,
         &admin.list_topics().await?,
@@ -115,10 +115,7 @@ fn confirmation_phrase(profile: Option<&ProfileName>) -> String {
 }
 
 /// Returns the selected partitions that have no leader.
-fn lost(
-    selected: &[SelectedTopic],
-    seen: &ClusterSnapshot,
-) -> Result<Vec<LeaderlessPartition>, CliError> {
+fn lost(selected: &[SelectedTopic], seen: &ClusterSnapshot) -> CliResult<Vec<LeaderlessPartition>> {
     let is_lost = |one: &&Partition| one.leader.is_none();
     let live_of = |one: &Partition| one.replicas.iter().copied().find(|id| seen.is_live(*id));
     let mut found = Vec::new();
@@ -141,7 +138,7 @@ fn lost(
     lost.collect()
 }
 
-fn show(lost: &[LeaderlessPartition], out: &mut impl Write) -> Result<(), CliError> {
+fn show(lost: &[LeaderlessPartition], out: &mut impl Write) -> CliResult {
     let mut table = Table::new(&["PARTITION", ">NEW LEADER", "WHAT IS LOST"]);
     for LeaderlessPartition { place, leader, is_copying, moves_to } in lost {
         let what = match moves_to {

@@ -5,17 +5,16 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use milena_admin::command::CaCommand;
 use milena_admin::voters::{VoterChange, check_changeable, observer_to_add, voter_to_remove};
+use milena_broker::settings::HostPort;
 use milena_client::admin::{Admin, Listener, QuorumStatus};
 use milena_protocol::ids::NodeId;
 
 use super::arguments::ClusterArguments;
-use super::ca_client;
-use super::quorum;
+use super::{ca_client, quorum};
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::{self, await_controller};
-use crate::output::{CliError, write_json};
-use milena_broker::settings::HostPort;
+use crate::output::{CliError, CliResult, write_json};
 
 /// The arguments of `milena cluster voters`.
 #[derive(Args, Clone, Debug)]
@@ -48,7 +47,7 @@ enum Change {
     },
 }
 
-pub fn run(arguments: &Voters, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Voters, out: &mut impl Write) -> CliResult {
     if let Some(Change::Remove { node, confirmation }) = &arguments.change {
         confirmation
             .confirm(&arguments.shared.connect, &format!("Remove node {node} from the voters"))?;
@@ -95,11 +94,7 @@ pub fn run(arguments: &Voters, out: &mut impl Write) -> Result<(), CliError> {
 
 impl Change {
     /// Returns the change to make; `None` if the quorum is already in the requested state.
-    async fn plan(
-        &self,
-        admin: &Admin,
-        quorum: &QuorumStatus,
-    ) -> Result<Option<VoterChange>, CliError> {
+    async fn plan(&self, admin: &Admin, quorum: &QuorumStatus) -> CliResult<Option<VoterChange>> {
         let (node, address) = match self {
             Self::Add { node, address } => (NodeId(*node), address.as_ref()),
             Self::Remove { node, .. } => {

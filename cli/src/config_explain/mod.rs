@@ -6,19 +6,18 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
+use milena_broker::settings::{
+    Config, ConfigError, ConfigSources, ConfigWarning, SettingSource, nearest,
+};
 use milena_cluster::configs::{
     ConfigDeclaration, ConfigEffect, ConfigUpdateMode, broker, client_metrics, group, of_brokers,
     of_client_metrics, of_groups, of_topics, topic,
 };
+use running::ClusterValues;
 use serde::Serialize;
 
-use running::ClusterValues;
-
 use crate::connect::Connect;
-use crate::output::{CliError, print_failure, write_json};
-use milena_broker::settings::{
-    Config, ConfigError, ConfigSources, ConfigWarning, SettingSource, nearest,
-};
+use crate::output::{CliError, CliResult, print_failure, write_json};
 
 /// The arguments of `milena config explain`.
 #[derive(Args, Clone, Debug)]
@@ -93,10 +92,7 @@ impl From<io::Error> for ExplainError {
 
 /// Explains the configuration with which a broker would start here, or the values of a key in a
 /// running cluster.
-///
-/// # Errors
-/// When the configuration is invalid, the key does not exist, or a broker does not respond.
-pub fn run(arguments: ConfigExplain, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: ConfigExplain, out: &mut impl Write) -> CliResult {
     let ConfigExplain { key, config, set, json, connect } = arguments;
     if connect.is_named() {
         if config.is_some() || !set.is_empty() {
@@ -127,12 +123,7 @@ pub fn run(arguments: ConfigExplain, out: &mut impl Write) -> Result<(), CliErro
 }
 
 /// Explains a key with its values in a running cluster.
-fn explain_running(
-    key: &str,
-    connect: &Connect,
-    json: bool,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+fn explain_running(key: &str, connect: &Connect, json: bool, out: &mut impl Write) -> CliResult {
     // The meaning of a key does not depend on the configuration.
     let config = Config::load(&ConfigSources::default()).map_err(ExplainError::Config)?;
     let found = explanations(&config, key)?;
@@ -154,9 +145,6 @@ fn explain_running(
 }
 
 /// Explains one key of a configuration, or all of them.
-///
-/// # Errors
-/// When the key does not exist.
 pub fn explain(
     config: &Config,
     key: Option<&str>,

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use milena_admin::brokers::query_all_brokers;
-use milena_client::admin::{Admin, ConfigSource, Resource};
+use milena_client::admin::{ConfigSource, Resource};
 use milena_protocol::ids::NodeId;
 use serde::Serialize;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, ensure_complete};
+use crate::output::{CliResult, ensure_complete};
 use crate::setting::{display_value, set_where};
 use crate::table::Table;
 
@@ -32,9 +32,9 @@ struct OfBrokers {
 
 impl ClusterValues {
     /// Requests the values from the brokers, and those of topics if it is a topic key.
-    pub fn fetch(connect: &Connect, key: &str, is_of_topics: bool) -> Result<Self, CliError> {
+    pub fn fetch(connect: &Connect, key: &str, is_of_topics: bool) -> CliResult<Self> {
         block_on(async {
-            let admin = Admin::new(connect.client().await?);
+            let admin = connect.admin().await?;
             let of_broker = async |node_id: NodeId| {
                 admin.describe_configs(&Resource::Broker(node_id), false).await
             };
@@ -65,7 +65,7 @@ impl ClusterValues {
     }
 
     /// Prints the values after the explanation of the key.
-    pub fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
+    pub fn write(&self, out: &mut impl Write) -> CliResult {
         writeln!(out, "in the cluster")?;
         let mut table = Table::new(&["WHERE", "VALUE", "SET"]);
         for OfBrokers { value, source, brokers } in &self.brokers {

@@ -18,7 +18,7 @@ use self::evidence::Evidence;
 use self::names::NameStyle;
 use self::process::{ProcessReport, find_brokers};
 use self::report::ReportStyle;
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 use crate::table::Table;
 
 /// The maximum number of table rows printed to the screen.
@@ -37,10 +37,7 @@ pub struct Debug {
 }
 
 /// Writes the report.
-///
-/// # Errors
-/// If there is no such process, or the file cannot be written.
-pub fn run(debug: &Debug, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(debug: &Debug, out: &mut impl Write) -> CliResult {
     let pid = match debug.pid {
         Some(pid) => pid,
         None => match find_brokers().as_slice() {
@@ -81,7 +78,7 @@ pub fn run(debug: &Debug, out: &mut impl Write) -> Result<(), CliError> {
 
 /// Formats a table of the brokers with these process ids, identified by node, port and data
 /// directory.
-fn list_of(brokers: &[u32]) -> Result<String, CliError> {
+fn list_of(brokers: &[u32]) -> CliResult<String> {
     let mut table = Table::new(&[">PID", ">NODE", "PORTS", "DATA"]);
     for process in brokers.iter().filter_map(|pid| ProcessReport::read(*pid)) {
         let ports = process.listening.iter().map(|socket| socket.port.to_string());

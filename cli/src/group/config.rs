@@ -3,12 +3,12 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::{Admin, ConfigChange, ConfigEntry};
+use milena_client::admin::{ConfigChange, ConfigEntry};
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, write_json};
+use crate::output::{CliResult, counted, write_json};
 use crate::setting::{display_value, setting_with_unit};
 use crate::table::Table;
 
@@ -30,12 +30,12 @@ pub struct Config {
     connect: Connect,
 }
 
-pub fn run(arguments: &Config, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Config, out: &mut impl Write) -> CliResult {
     let Config { group, set, unset, json, connect } = arguments;
     let set = set.iter().cloned().map(|(key, value)| ConfigChange::Set(key, value));
     let changes: Vec<_> = set.chain(unset.iter().cloned().map(ConfigChange::Delete)).collect();
     block_on(async {
-        let admin = Admin::new(connect.client().await?);
+        let admin = connect.admin().await?;
         if changes.is_empty() {
             return show(admin.describe_group_configs(group).await?, *json, out);
         }
@@ -47,8 +47,8 @@ pub fn run(arguments: &Config, out: &mut impl Write) -> Result<(), CliError> {
     })
 }
 
-fn show(mut entries: Vec<ConfigEntry>, json: bool, out: &mut impl Write) -> Result<(), CliError> {
-    entries.sort_by(|one, other| one.name.cmp(&other.name));
+fn show(mut entries: Vec<ConfigEntry>, json: bool, out: &mut impl Write) -> CliResult {
+    entries.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     let source = |entry: &ConfigEntry| entry.source.name();
     if json {
         let told =

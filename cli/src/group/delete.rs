@@ -3,11 +3,10 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::Admin;
 
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, print_failure};
+use crate::output::{CliError, CliResult, print_failure};
 
 /// The arguments of `milena group delete`.
 #[derive(Args, Clone, Debug)]
@@ -21,12 +20,12 @@ pub struct Delete {
     confirmation: Confirmation,
 }
 
-pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
     let question = format!("Delete group {} with all offsets", arguments.groups.join(", "));
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let mut failed = false;
     block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         for group in &arguments.groups {
             match admin.delete_group(group).await {
                 Ok(()) => writeln!(out, "{group} deleted")?,

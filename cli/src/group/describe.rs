@@ -8,8 +8,7 @@ use clap::Args;
 use milena_admin::format::duration::format_duration;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_admin::groups::{self, SHARE, STREAMS};
-use milena_admin::health::HeldLetters;
-use milena_admin::health::observations;
+use milena_admin::health::{HeldLetters, observations};
 use milena_broker::os::WallClock;
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition};
 use milena_client::consumer::Isolation;
@@ -18,7 +17,7 @@ use serde_json::json;
 
 use super::tasks;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, counted, format_count, write_json};
+use crate::output::{CliResult, counted, format_count, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena group describe`.
@@ -39,9 +38,9 @@ pub struct Describe {
 /// The members that read each partition.
 type Readers<'a> = BTreeMap<&'a TopicPartition, String>;
 
-pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     let (group, progress, held, application) = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let group = groups::describe(&admin, &arguments.group).await?.group;
         let isolation = match arguments.read_committed {
             true => Isolation::ReadCommitted,
@@ -114,7 +113,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 /// Returns a share group's dead-letter records that the brokers cannot write.
-async fn held_letters(admin: &Admin, group: &DescribedGroup) -> Result<Vec<HeldLetters>, CliError> {
+async fn held_letters(admin: &Admin, group: &DescribedGroup) -> CliResult<Vec<HeldLetters>> {
     if group.kind != SHARE {
         return Ok(Vec::new());
     }
@@ -130,7 +129,7 @@ async fn progress(
     admin: &Admin,
     group: &DescribedGroup,
     isolation: Isolation,
-) -> Result<Vec<PartitionLag>, CliError> {
+) -> CliResult<Vec<PartitionLag>> {
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
     let mut lags: BTreeMap<TopicPartition, PartitionLag> =
         assigned.map(|it| (it.clone(), PartitionLag::new(it.clone(), None))).collect_btree();

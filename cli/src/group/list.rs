@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, ensure_complete, format_count, write_json};
+use crate::output::{CliResult, ensure_complete, format_count, write_json};
 use crate::table::Table;
 
 /// The maximum number of groups whose offsets are requested concurrently.
@@ -32,9 +32,9 @@ pub struct List {
     connect: Connect,
 }
 
-pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     let (GroupListing { groups, missing }, lags) = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let listing = list_all(&admin).await?;
         let lags = total_lags(&admin, &listing.groups).await;
         Ok((listing, lags))

@@ -12,7 +12,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The subcommands for groups.
 #[derive(Clone, Debug, Subcommand)]
@@ -41,10 +41,7 @@ Examples:
 }
 
 /// Runs a group command.
-///
-/// # Errors
-/// When no broker responds, or a broker rejects the request.
-pub fn run(command: GroupCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: GroupCommand, out: &mut impl Write) -> CliResult {
     match command {
         GroupCommand::List(arguments) => list::run(&arguments, out),
         GroupCommand::Describe(arguments) => describe::run(&arguments, out),

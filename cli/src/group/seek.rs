@@ -6,14 +6,13 @@ use clap::Args;
 use milena_admin::groups;
 use milena_admin::groups::reset::{self, ResetRequest};
 use milena_admin::offsets::Positions;
-use milena_client::admin::Admin;
 use milena_protocol::ids::PartitionIndex;
 use serde_json::json;
 
 use super::place::Place;
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, print_stderr, write_json};
+use crate::output::{CliResult, print_stderr, write_json};
 use crate::table::Table;
 use crate::time::now;
 
@@ -45,14 +44,14 @@ pub struct Seek {
     confirmation: Confirmation,
 }
 
-pub fn run(arguments: &Seek, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Seek, out: &mut impl Write) -> CliResult {
     let Seek { group, topic, .. } = arguments;
     if !arguments.dry_run {
         let question = format!("Overwrite the offsets of group {group} in topic {topic}");
         arguments.confirmation.confirm(&arguments.connect, &question)?;
     }
     let plan = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let found = groups::find(&admin, group).await?;
         let partition = arguments.partition.map(PartitionIndex);
         let request = ResetRequest {

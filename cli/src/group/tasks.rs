@@ -8,6 +8,7 @@ use milena_client::admin::{StreamsGroup, StreamsTask, Subtopology, TopologyNode}
 use milena_protocol::collect::CollectBTree;
 use serde_json::{Map, Value, json};
 
+use crate::output::json_object;
 use crate::table::Table;
 
 /// Prints the member and subtopology tables.
@@ -92,9 +93,9 @@ pub fn to_json(application: &StreamsGroup) -> Map<String, Value> {
             "nodes": part.nodes.iter().map(node).collect::<Vec<_>>(),
         })
     });
-    Map::from_iter([
-        ("topology_epoch".to_owned(), json!(application.topology_epoch)),
-        ("subtopologies".to_owned(), parts.collect()),
-        ("tasks".to_owned(), members.collect()),
+    json_object([
+        ("topology_epoch", json!(application.topology_epoch)),
+        ("subtopologies", parts.collect()),
+        ("tasks", members.collect()),
     ])
 }

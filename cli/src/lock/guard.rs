@@ -26,7 +26,7 @@ use super::processes::Descendants;
 use super::recipe::Holder;
 use super::signals::{Signals, signal_exit_code};
 use crate::connect::block_on;
-use crate::output::{CliError, print_failure};
+use crate::output::{CliResult, print_failure};
 
 /// Timers stop while the machine is suspended, so the clock is read this often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -99,7 +99,7 @@ type Orders = Lines<BufReader<Receiver>>;
 ///
 /// # Errors
 /// When it cannot guard the command, which then has not started.
-pub fn run(arguments: &GuardArguments) -> Result<u8, CliError> {
+pub fn run(arguments: &GuardArguments) -> CliResult<u8> {
     block_on(async {
         // A supervisor may signal every process. The command decides whether that ends it.
         let _ignored = Signals::listen()?;

@@ -22,7 +22,7 @@ use super::processes::{Descendants, descendants_of};
 use super::recipe::{Contender, Holder};
 use super::signals::{Signals, signal_exit_code};
 use crate::connect::block_on;
-use crate::output::{CliError, print_failure, print_stderr};
+use crate::output::{CliError, CliResult, print_failure, print_stderr};
 use crate::time::{seconds, timeout_seconds};
 use crate::zookeeper::error::SessionError;
 use crate::zookeeper::path;
@@ -60,10 +60,7 @@ fn lock_path(name: &str) -> Result<String, String> {
 }
 
 /// Runs the command under the lock, and returns the exit code.
-///
-/// # Errors
-/// When the lock cannot be acquired.
-pub fn run(lock: &Lock) -> Result<u8, CliError> {
+pub fn run(lock: &Lock) -> CliResult<u8> {
     block_on(async {
         let session_timeout = Duration::from_secs(lock.session_timeout);
         let options = SessionOptions { session_timeout, ..lock.servers.options()? };
@@ -90,11 +87,7 @@ struct LockLoss {
 }
 
 impl Lock {
-    async fn acquire(
-        &self,
-        session: &mut Session,
-        options: &SessionOptions,
-    ) -> Result<Holder, CliError> {
+    async fn acquire(&self, session: &mut Session, options: &SessionOptions) -> CliResult<Holder> {
         let contending = self.contend(session, options);
         let holder = match self.wait {
             None | Some(0) => contending.await?,
@@ -111,7 +104,7 @@ impl Lock {
         &self,
         session: &mut Session,
         options: &SessionOptions,
-    ) -> Result<Option<Holder>, CliError> {
+    ) -> CliResult<Option<Holder>> {
         let (mut contender, waits) = (Contender::new(&self.path)?, self.wait != Some(0));
         loop {
             match contender.acquire(session, waits).await {
@@ -136,7 +129,7 @@ impl Lock {
         session: &mut Session,
         holder: &Holder,
         signals: &mut Signals,
-    ) -> Result<u8, CliError> {
+    ) -> CliResult<u8> {
         let terminal = File::open("/dev/tty").ok();
         let descendants = Descendants::adopt()?;
         let (guard, mut child) = Guard::start(&self.command, holder, terminal.is_some())?;
@@ -166,7 +159,7 @@ impl Lock {
 }
 
 /// Waits until the command and all its descendants have ended, and returns its exit code.
-async fn await_end(guard: &mut Child, descendants: &Descendants) -> Result<u8, CliError> {
+async fn await_end(guard: &mut Child, descendants: &Descendants) -> CliResult<u8> {
     let status = guard.wait().await?;
     if let Some(code) = status.code() {
         return Ok(u8::try_from(code).unwrap_or(u8::MAX));

@@ -22,7 +22,7 @@ use serde_json::{Map, Value, json};
 
 use super::file::{LogDump, base_offset};
 use super::small::write_entry;
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// The log directory of the cluster metadata.
 const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
@@ -40,7 +40,7 @@ enum BatchEnd {
 }
 
 /// Prints the batches of a file. Returns whether the file is intact.
-pub fn dump(arguments: &LogDump, path: &Path, out: &mut impl Write) -> Result<bool, CliError> {
+pub fn dump(arguments: &LogDump, path: &Path, out: &mut impl Write) -> CliResult<bool> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
     let file = File::open(path).map_err(named)?;
@@ -155,7 +155,7 @@ fn write_records(
     batch: &Batch<'_>,
     is_metadata: bool,
     out: &mut impl Write,
-) -> Result<bool, CliError> {
+) -> CliResult<bool> {
     let codec = batch.attributes().codec().unwrap_or_default();
     let mut plain = Vec::new();
     if let Err(error) = decompress(codec, batch.records_bytes(), BATCH_BYTES, &mut plain) {
@@ -264,7 +264,6 @@ mod tests {
 
     use super::*;
 
-    /// A dump must not reveal passwords that were set dynamically.
     #[test]
     fn settings_that_may_be_passwords_are_masked() {
         let shown = |resource_type, name: &str| {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The arguments of `milena log dump`.
 #[derive(Args, Clone, Debug)]
@@ -40,7 +40,7 @@ pub enum LogFileKind {
 }
 
 /// Determines the type of a file from its name.
-pub fn kind_of(path: &Path) -> Result<LogFileKind, CliError> {
+pub fn kind_of(path: &Path) -> CliResult<LogFileKind> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     // Files that are scheduled for deletion have an extra suffix.
     let name = name.trim_end_matches(".deleted");

@@ -11,9 +11,9 @@ mod verify;
 use std::io::Write;
 
 use clap::Subcommand;
-
-use super::output::CliError;
 use file::{LogDump, LogFileKind, kind_of};
+
+use super::output::{CliError, CliResult};
 
 /// The subcommands for log files.
 #[derive(Clone, Debug, Subcommand)]
@@ -32,10 +32,7 @@ Examples:
 }
 
 /// Runs a `milena log` command.
-///
-/// # Errors
-/// When a file cannot be read, or is damaged.
-pub fn run(command: LogCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: LogCommand, out: &mut impl Write) -> CliResult {
     let arguments = match command {
         LogCommand::Dump(arguments) => arguments,
         LogCommand::Verify(arguments) => return verify::run(&arguments, out),

@@ -8,7 +8,7 @@ use milena_storage::inspect;
 use serde_json::{Value, json};
 
 use super::file::{LogDump, LogFileKind, base_offset};
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// Prints a file. Returns whether it is intact.
 pub fn dump(
@@ -17,7 +17,7 @@ pub fn dump(
     kind: LogFileKind,
     bytes: &[u8],
     out: &mut impl Write,
-) -> Result<bool, CliError> {
+) -> CliResult<bool> {
     let base = base_offset(path).unwrap_or(0);
     let entries: Vec<Value> = match kind {
         LogFileKind::Batches | LogFileKind::Text => {
@@ -78,7 +78,7 @@ pub fn dump(
 }
 
 /// Prints one entry on a line, as JSON or as named fields.
-pub fn write_entry(entry: &Value, as_json: bool, out: &mut impl Write) -> Result<(), CliError> {
+pub fn write_entry(entry: &Value, as_json: bool, out: &mut impl Write) -> CliResult {
     if as_json {
         writeln!(out, "{entry}")?;
         return Ok(());

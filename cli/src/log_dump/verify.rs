@@ -10,7 +10,7 @@ use milena_protocol::ids::PartitionIndex;
 use milena_storage::{DamagedRange, LogVerifier, VerifiedLog, verify_snapshot};
 use serde_json::{Value, json};
 
-use crate::output::{CliError, counted, format_bytes, write_json};
+use crate::output::{CliError, CliResult, counted, format_bytes, write_json};
 use crate::table::Table;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -42,7 +42,7 @@ impl LogPath {
     }
 }
 
-pub fn run(arguments: &LogVerify, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &LogVerify, out: &mut impl Write) -> CliResult {
     let mut verified = Vec::new();
     let mut progress = Progress::new();
     for directory in &arguments.directories {
@@ -69,12 +69,12 @@ fn with_path(path: &Path, error: &io::Error) -> io::Error {
 }
 
 /// Returns the data directory that `directory` is or belongs to, and the logs to check.
-fn find_logs(directory: &Path) -> Result<(PathBuf, Vec<LogPath>), CliError> {
+fn find_logs(directory: &Path) -> CliResult<(PathBuf, Vec<LogPath>)> {
     let list = || -> io::Result<Vec<PathBuf>> {
         std::fs::read_dir(std::path::absolute(directory)?)?.map(|it| Ok(it?.path())).collect()
     };
     let mut entries = list().map_err(|error| with_path(directory, &error))?;
-    entries.sort();
+    entries.sort_unstable();
     let logs: Vec<LogPath> = entries.iter().filter_map(|path| LogPath::of(path)).collect();
     if !logs.is_empty() {
         return Ok((directory.to_owned(), logs));

@@ -15,7 +15,7 @@ use super::plan::{Plan, Prune};
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, print_stderr, write_json};
+use crate::output::{CliError, CliResult, counted, print_stderr, write_json};
 use crate::table::printable;
 
 /// The maximum number of problems printed; further ones are only counted.
@@ -43,7 +43,7 @@ pub struct Apply {
     connect: Connect,
 }
 
-pub fn run(arguments: &Apply, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Apply, out: &mut impl Write) -> CliResult {
     let manifest = file::parse(&file::read_text(&arguments.file)?)
         .map_err(|problems| CliError::Usage(arguments.report(problems)))?;
     for warning in &manifest.warnings {
@@ -58,7 +58,7 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> Result<(), CliError> {
         return Ok(());
     }
     block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let plan = Plan::new(&admin, &manifest, &arguments.prune).await?;
         let changes = arguments.validate(&admin, plan.changes, plan.problems).await?;
         for warning in &plan.warnings {
@@ -92,7 +92,7 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> Result<(), CliError> {
 
 impl Apply {
     /// Rejects pruning of a kind that the file lacks: an empty or wrong file would delete it all.
-    fn check_prune(&self, manifest: &Manifest) -> Result<(), CliError> {
+    fn check_prune(&self, manifest: &Manifest) -> CliResult {
         for kind in &self.prune {
             let (key, is_declared) = match kind {
                 Prune::Topics | Prune::Configs => ("topic", manifest.topics.is_some()),
@@ -116,7 +116,7 @@ impl Apply {
         admin: &Admin,
         changes: Vec<(Option<usize>, Change)>,
         mut problems: Vec<Problem>,
-    ) -> Result<Vec<Change>, CliError> {
+    ) -> CliResult<Vec<Change>> {
         for (line, change) in &changes {
             match await_controller(admin, change.send(admin, true)).await {
                 Err(CliError::Client(error)) if error.code().is_some() => {
@@ -136,7 +136,7 @@ impl Apply {
         Ok(changes.into_iter().map(|(_, change)| change).collect())
     }
 
-    fn confirm_deletions(&self, changes: &[Change], losses: &[Problem]) -> Result<(), CliError> {
+    fn confirm_deletions(&self, changes: &[Change], losses: &[Problem]) -> CliResult {
         let lines = changes.iter().flat_map(Change::describe);
         let deletions: Vec<String> = lines
             .filter(|(action, _)| *action == Action::Delete)
@@ -156,7 +156,7 @@ impl Apply {
         lines: &[(Action, String)],
         is_complete: bool,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         if self.json {
             let changes = lines
                 .iter()
@@ -179,7 +179,7 @@ impl Apply {
     }
 
     fn report(&self, mut problems: Vec<Problem>) -> String {
-        problems.sort();
+        problems.sort_unstable();
         let mut lines =
             vec![format!("{}; nothing was changed", counted(problems.len(), "problem"))];
         lines.extend(problems.iter().take(MAX_REPORTED_PROBLEMS).map(|it| self.locate(it)));

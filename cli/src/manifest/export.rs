@@ -14,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, needs};
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, print_stderr};
+use crate::output::{CliResult, print_stderr};
 
 /// The arguments of `milena export`.
 #[derive(Args, Clone, Debug)]
@@ -34,12 +34,12 @@ enum Kind {
 }
 
 /// Prints nothing unless everything could be read: pruning with half a file would delete the rest.
-pub fn run(arguments: &Export, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
     let includes = |kind| arguments.only.is_empty() || arguments.only.contains(&kind);
     let mut text = Vec::new();
     writeln!(text, "# Apply this file with `milena apply -f FILE`.")?;
     block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         if includes(Kind::Topics) {
             write_topics(&admin, &mut text).await?;
         }
@@ -60,7 +60,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> Result<(), CliError> {
     Ok(out.write_all(&text)?)
 }
 
-async fn write_topics(admin: &Admin, text: &mut Vec<u8>) -> Result<(), CliError> {
+async fn write_topics(admin: &Admin, text: &mut Vec<u8>) -> CliResult {
     for state::TopicState { topic, replication_factor } in state::topics(admin).await? {
         // Brokers create these themselves, but do not mark all of them as internal.
         if topic.is_internal || topic.name.starts_with("__") {
@@ -86,8 +86,8 @@ async fn write_topics(admin: &Admin, text: &mut Vec<u8>) -> Result<(), CliError>
 }
 
 /// Writes one entry for the ACLs that differ only in their operation.
-fn write_acls(mut acls: Vec<Acl>, text: &mut Vec<u8>) -> Result<(), CliError> {
-    acls.sort();
+fn write_acls(mut acls: Vec<Acl>, text: &mut Vec<u8>) -> CliResult {
+    acls.sort_unstable();
     let mut entries: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for acl in acls {
         let is_verbatim = needs_verbatim(&acl);
@@ -139,7 +139,7 @@ fn needs_verbatim(acl: &Acl) -> bool {
         }
 }
 
-fn write_quota(entity: &QuotaEntity, limits: &Quotas, text: &mut Vec<u8>) -> Result<(), CliError> {
+fn write_quota(entity: &QuotaEntity, limits: &Quotas, text: &mut Vec<u8>) -> CliResult {
     writeln!(text, "\n[[quota]]")?;
     for (subject, name) in &entity.0 {
         let key = subject.name().replace('-', "_");

@@ -16,7 +16,7 @@ use milena_protocol::acl::{CLUSTER_NAME, WILDCARD};
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// A problem with an entry of the manifest.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,7 +103,7 @@ struct QuotaEntry {
 }
 
 /// Reads a file, or standard input for `-`, as UTF-8 with Unix line endings.
-pub fn read_text(path: &Path) -> Result<String, CliError> {
+pub fn read_text(path: &Path) -> CliResult<String> {
     let read = if path == Path::new("-") { text::read_from(io::stdin()) } else { text::read(path) };
     read.map_err(|error| CliError::Usage(format!("cannot read {}: {error}", path.display())))
 }

@@ -13,7 +13,7 @@ use milena_protocol::error_code::ErrorCode;
 use super::change::{Change, ValueChange};
 use super::file::{DeclaredTopic, Manifest, Problem};
 use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, TopicState, needs};
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// The most ACLs in one request, well below the controller's limit of records per operation.
 const MAX_ACLS: usize = 1_000;
@@ -48,22 +48,19 @@ pub struct Plan {
 impl Plan {
     /// Reads only the kinds that the manifest mentions, so that it needs no other permissions. ACLs
     /// come last, because they can take away the caller's permission for the other changes.
-    pub async fn new(
-        admin: &Admin,
-        manifest: &Manifest,
-        prune: &[Prune],
-    ) -> Result<Self, CliError> {
+    pub async fn new(admin: &Admin, manifest: &Manifest, prune: &[Prune]) -> CliResult<Self> {
         let mut plan = Self::default();
         if let Some(topics) = &manifest.topics {
             plan.compare_topics(admin, topics, prune).await?;
         }
         if let Some(quotas) = &manifest.quotas {
-            let existing = admin.quotas().await.map_err(needs(READ_QUOTAS))?.into_iter().collect();
+            let existing =
+                admin.quotas().await.map_err(needs(READ_QUOTAS))?.into_iter().collect_btree();
             plan.compare_quotas(quotas, &existing, prune.contains(&Prune::Quotas));
         }
         if let Some(acls) = &manifest.acls {
             let existing = admin.describe_acls(&AclFilter::default()).await;
-            let existing = existing.map_err(needs(READ_ACLS))?.into_iter().collect();
+            let existing = existing.map_err(needs(READ_ACLS))?.into_iter().collect_btree();
             plan.compare_acls(acls, &existing, prune.contains(&Prune::Acls));
         }
         Ok(plan)

@@ -6,7 +6,7 @@ use clap::Args;
 use milena_tier::TierError;
 use milena_tier::store::{self, Credentials, Store, StoreUrl};
 
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 #[derive(Args, Clone, Debug)]
 pub struct Bucket {
@@ -16,7 +16,7 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    pub fn open(&self) -> Result<Arc<dyn Store>, CliError> {
+    pub fn open(&self) -> CliResult<Arc<dyn Store>> {
         let url = StoreUrl::parse(&self.url).map_err(|error| CliError::Usage(error.to_string()))?;
         store::open(&url, &Credentials::default()).map_err(failure)
     }

@@ -8,12 +8,11 @@ use clap::Args;
 use milena_admin::brokers::{BrokerResponses, query_all_brokers};
 use milena_admin::status;
 use milena_admin::tier::{FlushQuery, FlushReport};
-use milena_client::admin::Admin;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, counted, print_failure, write_json};
+use crate::output::{CliError, CliResult, counted, print_failure, write_json};
 use crate::table::printable;
 
 /// How long the command waits without progress, unless `--timeout` limits the whole wait.
@@ -49,7 +48,7 @@ struct Progress {
     brokers: BTreeMap<i32, Option<String>>,
 }
 
-pub fn run(arguments: &Flush, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Flush, out: &mut impl Write) -> CliResult {
     let progress = block_on(flush(arguments))?;
     let (partitions, pending) = (progress.partitions.len(), progress.pending());
     if let Some(topic) = arguments.topic.as_ref().filter(|_| partitions == 0) {
@@ -70,8 +69,8 @@ pub fn run(arguments: &Flush, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 /// Returns once nothing is pending, or the time is up.
-async fn flush(arguments: &Flush) -> Result<Progress, CliError> {
-    let admin = Admin::new(arguments.connect.client().await?);
+async fn flush(arguments: &Flush) -> CliResult<Progress> {
+    let admin = arguments.connect.admin().await?;
     let (query, limit) = (FlushQuery(arguments.topic.as_deref()), arguments.connect.limit());
     let mut deadline = Instant::now() + limit.unwrap_or(STALL_TIMEOUT);
     let (mut progress, mut pause) = (Progress::default(), PAUSES[0]);
@@ -98,7 +97,7 @@ impl PartitionProgress {
 
 impl Progress {
     /// Returns whether a pending partition has advanced.
-    fn add(&mut self, reports: BrokerResponses<Option<FlushReport>>) -> Result<bool, CliError> {
+    fn add(&mut self, reports: BrokerResponses<Option<FlushReport>>) -> CliResult<bool> {
         // The groups of a broker that has left are saved by the others.
         self.brokers.clear();
         self.brokers.extend(reports.failures.into_iter().map(|(node, why)| (node.0, Some(why))));

@@ -12,7 +12,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The subcommands for tiered storage.
 #[derive(Clone, Debug, Subcommand)]
@@ -41,10 +41,7 @@ Examples:
 }
 
 /// Runs a `milena tier` command.
-///
-/// # Errors
-/// When the cluster or the store does not respond, or the bucket is damaged.
-pub fn run(command: TierCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: TierCommand, out: &mut impl Write) -> CliResult {
     match command {
         TierCommand::Status(arguments) => status::run(&arguments, out),
         TierCommand::Flush(arguments) => flush::run(&arguments, out),

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::bucket::{Bucket, failure};
 use crate::connect::block_on;
-use crate::output::{CliError, print_failure, write_json};
+use crate::output::{CliError, CliResult, print_failure, write_json};
 use crate::table::printable;
 
 /// The arguments of `milena tier rebuild`.
@@ -37,7 +37,7 @@ pub struct Rebuild {
 /// The name of each partition whose manifest was lost, and the result of its rebuild.
 type Results = Vec<(String, Result<RebuildReport, TierError>)>;
 
-pub fn run(arguments: &Rebuild, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Rebuild, out: &mut impl Write) -> CliResult {
     let store = arguments.bucket.open()?;
     let results = block_on(rebuild(&*store, arguments))?;
     if arguments.json {
@@ -52,7 +52,7 @@ pub fn run(arguments: &Rebuild, out: &mut impl Write) -> Result<(), CliError> {
     if is_whole { Ok(()) } else { Err(CliError::PartialFailure) }
 }
 
-async fn rebuild(store: &dyn Store, arguments: &Rebuild) -> Result<Results, CliError> {
+async fn rebuild(store: &dyn Store, arguments: &Rebuild) -> CliResult<Results> {
     let Some(cluster) = load_cluster(store).await.map_err(failure)? else {
         let reason = "no cluster has saved its metadata there; check the URL and its prefix";
         return Err(CliError::Cannot(reason.to_owned()));
@@ -80,11 +80,7 @@ async fn rebuild(store: &dyn Store, arguments: &Rebuild) -> Result<Results, CliE
     Ok(results)
 }
 
-fn write_results(
-    results: &Results,
-    is_dry_run: bool,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+fn write_results(results: &Results, is_dry_run: bool, out: &mut impl Write) -> CliResult {
     if results.is_empty() {
         writeln!(out, "no manifest is lost, damaged or outdated")?;
     }

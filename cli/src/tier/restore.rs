@@ -17,7 +17,7 @@ use super::bucket::{Bucket, failure};
 use super::restorable::describe_restorable;
 use crate::confirmation;
 use crate::connect::block_on;
-use crate::output::{CliError, counted, format_bytes, format_count, write_json};
+use crate::output::{CliError, CliResult, counted, format_bytes, format_count, write_json};
 use crate::table::{Table, printable};
 
 const FENCE_ARGUMENT: &str = "--fence-old-cluster";
@@ -58,10 +58,7 @@ pub struct Restore {
 }
 
 /// Runs `milena restore`.
-///
-/// # Errors
-/// When the directory is not empty, the bucket cannot be read, or the user does not confirm.
-pub fn run(arguments: &Restore, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Restore, out: &mut impl Write) -> CliResult {
     let store = arguments.bucket.open()?;
     let prepare = |mode| block_on(async { prepare_restore(&store, mode).await.map_err(failure) });
     let directory = arguments.log_dir.as_deref();
@@ -118,7 +115,7 @@ pub fn run(arguments: &Restore, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 /// The plan of an earlier attempt does not count.
-fn check_empty(directory: &Path) -> Result<(), CliError> {
+fn check_empty(directory: &Path) -> CliResult {
     let shown = directory.display();
     let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -139,7 +136,7 @@ fn write_report(
     report: &RestoreReport,
     is_json: bool,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let cluster = &plan.cluster;
     let records = &cluster.metadata.records;
     let acls =

@@ -7,11 +7,12 @@ use milena_admin::brokers::query_all_brokers;
 use milena_admin::format::duration::format_seconds;
 use milena_admin::status;
 use milena_admin::tier::{StoreRequests, TierQuery, TierReport};
-use milena_client::admin::Admin;
 
 use super::restorable::describe_restorable;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, ensure_complete, format_bytes, print_failure, write_json};
+use crate::output::{
+    CliError, CliResult, ensure_complete, format_bytes, print_failure, write_json,
+};
 use crate::table::{Table, printable};
 
 /// The arguments of `milena tier status`.
@@ -24,9 +25,9 @@ pub struct Status {
     connect: Connect,
 }
 
-pub fn run(arguments: &Status, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Status, out: &mut impl Write) -> CliResult {
     let parts = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         Ok(query_all_brokers(&admin, async |node| status::query(&admin, node, &TierQuery).await)
             .await?)
     })?;
@@ -45,7 +46,7 @@ pub fn run(arguments: &Status, out: &mut impl Write) -> Result<(), CliError> {
     if report.problems.is_empty() { Ok(()) } else { Err(CliError::PartialFailure) }
 }
 
-fn write_report(report: &TierReport, out: &mut impl Write) -> Result<(), CliError> {
+fn write_report(report: &TierReport, out: &mut impl Write) -> CliResult {
     let mut table =
         Table::new(&["TOPIC", ">PARTITIONS", ">IN THE BUCKET", ">NOT UPLOADED", ">LAG"]);
     for (name, topic) in &report.topics {

@@ -20,7 +20,7 @@ use serde::Serialize;
 use super::bucket::{Bucket, failure};
 use super::restorable::describe_restorable;
 use crate::connect::block_on;
-use crate::output::{CliError, format_bytes, format_count, print_failure, write_json};
+use crate::output::{CliError, CliResult, format_bytes, format_count, print_failure, write_json};
 use crate::table::{Table, printable};
 
 /// Each of them has up to 8 MiB under way.
@@ -61,7 +61,7 @@ struct VerifiedTopic {
     unlisted_objects: usize,
 }
 
-pub fn run(arguments: &Verify, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Verify, out: &mut impl Write) -> CliResult {
     let store = arguments.bucket.open()?;
     let verified = block_on(async { verify(&store, arguments).await.map_err(failure) })?;
     if let Some(name) = arguments.topic.as_ref().filter(|_| verified.topics.is_empty()) {

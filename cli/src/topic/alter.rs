@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::reassignment::{PlacementGoal, ReplicaMigration};
 use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{Admin, ConfigChange, Resource};
 use serde_json::json;
@@ -11,9 +12,8 @@ use crate::cluster::drain::ProgressReporter;
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, print_failure, write_json};
+use crate::output::{CliError, CliResult, counted, print_failure, write_json};
 use crate::setting::{log_setting, setting};
-use milena_admin::reassignment::{PlacementGoal, ReplicaMigration};
 
 /// The arguments of `milena topic alter`. The changes apply to each topic in turn.
 #[derive(Args, Clone, Debug)]
@@ -49,10 +49,10 @@ pub struct Alter {
     confirmation: Confirmation,
 }
 
-pub fn run(arguments: &Alter, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Alter, out: &mut impl Write) -> CliResult {
     let changes = arguments.config_changes();
     block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         arguments.confirm_record_loss(&admin, &changes).await?;
         let mut failed = false;
         for name in &arguments.names {
@@ -82,11 +82,7 @@ impl Alter {
     }
 
     /// Asks once for all topics, before any is changed.
-    async fn confirm_record_loss(
-        &self,
-        admin: &Admin,
-        changes: &[ConfigChange],
-    ) -> Result<(), CliError> {
+    async fn confirm_record_loss(&self, admin: &Admin, changes: &[ConfigChange]) -> CliResult {
         if changes.is_empty() || !self.confirmation.is_needed() {
             return Ok(());
         }
@@ -111,7 +107,7 @@ impl Alter {
         name: &str,
         changes: &[ConfigChange],
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         if !changes.is_empty() {
             let topic = Resource::Topic(name.to_owned());
             await_controller(admin, admin.alter_configs(&topic, changes, false)).await?;
@@ -131,7 +127,7 @@ impl Alter {
     }
 
     /// Prints what has changed.
-    fn report(&self, name: &str, settings: usize, out: &mut impl Write) -> Result<(), CliError> {
+    fn report(&self, name: &str, settings: usize, out: &mut impl Write) -> CliResult {
         if self.json {
             let told = json!({ "name": name, "settings_changed": settings,
                 "partitions": self.partitions, "replicas": self.replicas });

@@ -7,7 +7,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::expected_offset::CONDITIONAL_APPEND_CONFIG;
 
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// Returns the partition to append to.
 ///
@@ -17,7 +17,7 @@ pub async fn target_partition(
     client: &Client,
     topic: &str,
     chosen: Option<i32>,
-) -> Result<PartitionIndex, CliError> {
+) -> CliResult<PartitionIndex> {
     let count = client.topic(topic, false).await?.partitions.len();
     if chosen.is_none() && count > 1 {
         return Err(CliError::Usage(format!(
@@ -51,7 +51,7 @@ pub async fn append(
     partition: PartitionIndex,
     expected: Offset,
     records: Vec<NewRecord>,
-) -> Result<(), CliError> {
+) -> CliResult {
     match producer.append_at(partition, expected, records).await {
         Ok(_) => Ok(()),
         Err(AppendAtError::Conflict(conflict)) => {

@@ -21,7 +21,7 @@ use super::schemas::RecordDecoder;
 use super::share_reader::{self, ShareReadOptions};
 use super::transaction_marks::TransactionMarks;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, print_failure, print_stderr};
+use crate::output::{CliError, CliResult, print_failure, print_stderr};
 
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(500);
@@ -89,14 +89,14 @@ pub struct Consume {
     connect: Connect,
 }
 
-pub fn run(arguments: &Consume, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Consume, out: &mut impl Write) -> CliResult {
     // Buffered, because records arrive in large batches.
     let mut out = std::io::BufWriter::new(out);
     block_on(consume(arguments, &mut out))?;
     Ok(out.flush()?)
 }
 
-async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliError> {
+async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
     let client = arguments.connect.client().await?;
     let (start, until) = positions(&arguments.offset);
     let mut manner = RecordStyle {
@@ -247,7 +247,7 @@ fn positions(given: &[ConsumePosition]) -> (Start, Option<Timestamp>) {
 }
 
 /// Returns a group member's reset policy for partitions without a committed offset.
-fn reset(start: Start, until: Option<Timestamp>) -> Result<Reset, CliError> {
+fn reset(start: Start, until: Option<Timestamp>) -> CliResult<Reset> {
     match (start, until) {
         (Start::Beginning, None) => Ok(Reset::Beginning),
         (Start::End, None) => Ok(Reset::End),
@@ -259,7 +259,7 @@ fn reset(start: Start, until: Option<Timestamp>) -> Result<Reset, CliError> {
     }
 }
 
-fn missing_partition(arguments: &Consume, name: &str, count: usize) -> Result<(), CliError> {
+fn missing_partition(arguments: &Consume, name: &str, count: usize) -> CliResult {
     let is_missing =
         |partition: &&i32| usize::try_from(**partition).map_or(true, |index| index >= count);
     match arguments.partition.iter().find(is_missing) {

@@ -3,14 +3,14 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::{Admin, CreatedTopic, NewTopic};
+use milena_client::admin::{CreatedTopic, NewTopic};
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::failure::print_topic_failure;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, write_json};
+use crate::output::{CliError, CliResult, counted, write_json};
 use crate::setting::log_setting;
 
 /// The arguments of `milena topic create`.
@@ -42,7 +42,7 @@ pub struct Create {
     connect: Connect,
 }
 
-pub fn run(arguments: &Create, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Create, out: &mut impl Write) -> CliResult {
     let topic = |name: &String| NewTopic {
         partitions: arguments.partitions.unwrap_or(-1),
         replication_factor: arguments.replication_factor.unwrap_or(-1),
@@ -51,7 +51,7 @@ pub fn run(arguments: &Create, out: &mut impl Write) -> Result<(), CliError> {
     };
     let topics: Vec<NewTopic> = arguments.names.iter().map(topic).collect();
     let each = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         await_controller(&admin, admin.create_topics(&topics, arguments.dry_run)).await
     })?;
     let mut failed = false;
@@ -96,7 +96,7 @@ fn notify(
     name: &str,
     created: &CreatedTopic,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     if arguments.json {
         return Ok(());
     }

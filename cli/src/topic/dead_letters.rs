@@ -9,7 +9,7 @@ use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, counted, write_json};
+use crate::output::{CliError, CliResult, counted, write_json};
 use crate::table::Table;
 
 /// The maximum number of characters in a table cell.
@@ -46,7 +46,7 @@ pub struct DeadLetters {
     connect: Connect,
 }
 
-pub fn run(arguments: &DeadLetters, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &DeadLetters, out: &mut impl Write) -> CliResult {
     let chooses = |letter: &DeadLetter| {
         arguments.origin.as_ref().is_none_or(|topic| letter.origin.topic == *topic)
             && letter.contains(&arguments.search)
@@ -91,7 +91,7 @@ fn send_back(
     arguments: &DeadLetters,
     chooses: impl FnMut(&DeadLetter) -> bool,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let SentBack { sent, without_copy, .. } = block_on(async {
         let client = arguments.connect.client().await?;
         let sent = DeadLetterTopic::new(&client, &arguments.name).send_back(chooses).await;

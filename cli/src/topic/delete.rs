@@ -3,7 +3,6 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
@@ -11,7 +10,7 @@ use super::failure::print_topic_failure;
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, print_stderr, write_json};
+use crate::output::{CliError, CliResult, print_stderr, write_json};
 
 /// The arguments of `milena topic delete`.
 #[derive(Args, Clone, Debug)]
@@ -31,7 +30,7 @@ pub struct Delete {
     confirmation: Confirmation,
 }
 
-pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
     for name in &arguments.names {
         if let Some(consequence) = consequence_of_deleting(name) {
             print_stderr(format_args!("warning: deleting the internal topic {name} {consequence}"));
@@ -41,7 +40,7 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
     let each = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         await_controller(&admin, admin.delete_topics(&names)).await
     })?;
     let mut failed = false;

@@ -16,7 +16,7 @@ use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use serde_json::{Value, json};
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, format_bytes, format_count, write_json};
+use crate::output::{CliResult, format_bytes, format_count, write_json};
 use crate::setting::display_value;
 use crate::table::Table;
 
@@ -36,9 +36,9 @@ pub struct Describe {
     connect: Connect,
 }
 
-pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     let described = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let mut described = Vec::new();
         for name in &arguments.names {
             described.push(TopicDescription::fetch(&admin, name, arguments.all).await?);
@@ -68,14 +68,14 @@ struct TopicDescription {
 }
 
 impl TopicDescription {
-    async fn fetch(admin: &Admin, name: &str, all: bool) -> Result<Self, CliError> {
+    async fn fetch(admin: &Admin, name: &str, all: bool) -> CliResult<Self> {
         let topic = admin.describe_topic(name).await?;
         let mut configs = admin.describe_configs(&Resource::Topic(name.to_owned()), false).await?;
         configs.retain(|entry| all || entry.source == ConfigSource::Topic);
         let partitions: Vec<_> =
             topic.partitions.iter().map(|it| (name.to_owned(), it.index)).collect();
         let ranges = offset_ranges(admin, &partitions, Isolation::ReadUncommitted).await?;
-        let ends = ranges.into_iter().map(|((_, index), range)| (index, range)).collect();
+        let ends = ranges.into_iter().map(|((_, index), range)| (index, range)).collect_btree();
         let sizes = sizes(admin, &topic).await?;
         Ok(Self { topic, configs, ends, sizes })
     }
@@ -84,7 +84,7 @@ impl TopicDescription {
         self.ends.get(&partition.index)?.as_ref().ok().copied()
     }
 
-    fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
+    fn write(&self, out: &mut impl Write) -> CliResult {
         let known = self.ends.values().flatten();
         let total = known.map(|ends| ends.end.0 - ends.first.0).sum();
         writeln!(out, "topic     {}", self.topic.name)?;
@@ -124,7 +124,7 @@ impl TopicDescription {
     }
 
     /// Prints why offsets are missing.
-    fn write_troubles(&self, out: &mut impl Write) -> Result<(), CliError> {
+    fn write_troubles(&self, out: &mut impl Write) -> CliResult {
         let partitions = self.topic.partitions.iter();
         let (led, leaderless): (Vec<_>, Vec<_>) =
             partitions.partition(|partition| partition.leader.is_some());
@@ -196,7 +196,7 @@ fn nodes(nodes: &[NodeId]) -> String {
 
 /// Returns the size of each partition on its leader's disk, omitting partitions whose broker does
 /// not report it.
-async fn sizes(admin: &Admin, topic: &Topic) -> Result<BTreeMap<PartitionIndex, i64>, CliError> {
+async fn sizes(admin: &Admin, topic: &Topic) -> CliResult<BTreeMap<PartitionIndex, i64>> {
     let leaders: BTreeSet<NodeId> =
         topic.partitions.iter().filter_map(|partition| partition.leader).collect_btree();
     let directories = async |leader| Ok(admin.describe_log_dirs(leader).await.unwrap_or_default());

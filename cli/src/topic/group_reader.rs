@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use milena_broker::os::stop_signal;
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::consumer::{ConsumedRecord, ConsumerOptions, Isolation, Reset};
@@ -12,8 +13,7 @@ use milena_client::group::{
 
 use super::record_style::RecordStyle;
 use super::transaction_marks::TransactionMarks;
-use crate::output::{CliError, print_failure};
-use milena_broker::os::stop_signal;
+use crate::output::{CliResult, print_failure};
 
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(500);
@@ -42,7 +42,7 @@ pub async fn read(
     membership: GroupReadOptions,
     manner: &mut RecordStyle,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     for topic in &membership.topics {
         // Fail on a misspelled topic instead of waiting for it silently.
         client.topic(topic, false).await?;
@@ -70,7 +70,7 @@ async fn read_on(
     transactions: &TransactionMarks,
     manner: &mut RecordStyle,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let stopped = stop_signal();
     tokio::pin!(stopped);
     let mut done = Offsets::new();
@@ -157,7 +157,7 @@ fn pass_skipped_offsets(consumer: &GroupConsumer, printed: &mut Offsets, done: &
 
 /// Commits the offsets of the printed records. If the group has rebalanced without this member, the
 /// partitions' new owners read the records again.
-async fn commit(consumer: &mut GroupConsumer, done: &mut Offsets) -> Result<(), CliError> {
+async fn commit(consumer: &mut GroupConsumer, done: &mut Offsets) -> CliResult {
     match consumer.commit_offsets(done.clone()).await {
         Ok(()) => done.clear(),
         Err(error) if error.is_of_the_past() => {}

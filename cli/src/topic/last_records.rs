@@ -54,9 +54,6 @@ impl Search {
 
 /// Returns the start of the last `count` records, which is at least 1, of each partition that can
 /// be read.
-///
-/// # Errors
-/// When no broker responds, or reading is denied.
 pub async fn find(
     client: &Client,
     keys: &[Key],

@@ -3,11 +3,10 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::Admin;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, write_json};
+use crate::output::{CliResult, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena topic list`.
@@ -23,9 +22,8 @@ pub struct List {
     connect: Connect,
 }
 
-pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
-    let mut topics =
-        block_on(async { Ok(Admin::new(arguments.connect.client().await?).list_topics().await?) })?;
+pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
+    let mut topics = block_on(async { Ok(arguments.connect.admin().await?.list_topics().await?) })?;
     topics.retain(|topic| arguments.internal || !topic.is_internal);
     let replicas = |topic: &milena_client::metadata::Topic| {
         topic.partitions.first().map_or(0, |partition| partition.replicas.len())

@@ -35,7 +35,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The subcommands for topics.
 #[derive(Clone, Debug, Subcommand)]
@@ -103,10 +103,7 @@ Example:
 }
 
 /// Runs a topic command.
-///
-/// # Errors
-/// When no broker responds, or a broker rejects the request.
-pub fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: TopicCommand, out: &mut impl Write) -> CliResult {
     match command {
         TopicCommand::Create(arguments) => create::run(&arguments, out),
         TopicCommand::List(arguments) => list::run(&arguments, out),

@@ -30,7 +30,7 @@ use super::record_kinds::{AcceptedKinds, RecordKind};
 use super::tombstones::{self, KeyIndex};
 use crate::connect::{Connect, block_on};
 use crate::denial;
-use crate::output::{CliError, counted, print_failure, print_stderr};
+use crate::output::{CliError, CliResult, counted, print_failure, print_stderr};
 use crate::setting::setting;
 use crate::wait_notice::await_replicas;
 
@@ -179,7 +179,7 @@ fn codec(text: &str) -> Result<Compression, String> {
         .ok_or_else(|| format!("unknown codec {text:?}; use none, gzip, snappy, lz4 or zstd"))
 }
 
-pub fn run(arguments: &Produce, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Produce, out: &mut impl Write) -> CliResult {
     if arguments.input_format() == InputFormat::Json
         && (arguments.key_delimiter.is_some() || arguments.null)
     {
@@ -232,7 +232,7 @@ impl ProduceCounts {
     }
 }
 
-async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCounts, CliError> {
+async fn produce(arguments: &Produce, out: &mut impl Write) -> CliResult<ProduceCounts> {
     let client = arguments.connect.client().await?;
     let options = ProducerOptions {
         acks: arguments.acks.into(),
@@ -308,7 +308,7 @@ async fn read_batch(
     template: &NewRecord,
     queue: &mut mpsc::Receiver<Vec<InputLine>>,
     counts: &mut ProduceCounts,
-) -> Result<Vec<NewRecord>, CliError> {
+) -> CliResult<Vec<NewRecord>> {
     let (mut records, mut number, mut total_bytes) = (Vec::new(), 0_u64, 0);
     while let Some(lines) = queue.recv().await {
         for line in lines {
@@ -371,7 +371,7 @@ impl<W: Write> RecordWriter<'_, W> {
     ///
     /// # Errors
     /// When the following records would fail too.
-    async fn send(&mut self, template: &NewRecord, lines: Vec<InputLine>) -> Result<(), CliError> {
+    async fn send(&mut self, template: &NewRecord, lines: Vec<InputLine>) -> CliResult {
         for line in lines {
             self.number += 1;
             let line = match line {
@@ -420,7 +420,7 @@ impl<W: Write> RecordWriter<'_, W> {
     async fn tombstone_partitions(
         &mut self,
         record: &NewRecord,
-    ) -> Result<BTreeSet<PartitionIndex>, CliError> {
+    ) -> CliResult<BTreeSet<PartitionIndex>> {
         let Produce { partitioner, repartition, connect, .. } = self.arguments;
         let is_placed = record.partition.is_some() || partitioner.is_some() || *repartition;
         let Some(key) = record.key.as_ref().filter(|_| record.value.is_none() && !is_placed) else {
@@ -436,7 +436,7 @@ impl<W: Write> RecordWriter<'_, W> {
     }
 
     /// Sends a record of the current line, and adds it to those in flight.
-    async fn submit(&mut self, record: NewRecord) -> Result<(), CliError> {
+    async fn submit(&mut self, record: NewRecord) -> CliResult {
         if let (Some(keys), Some(key)) = (&mut self.keys, &record.key) {
             keys.note(key, record.partition);
         }
@@ -456,7 +456,7 @@ impl<W: Write> RecordWriter<'_, W> {
     async fn send_record(
         &mut self,
         mut record: NewRecord,
-    ) -> Result<Result<Delivery, ClientError>, CliError> {
+    ) -> CliResult<Result<Delivery, ClientError>> {
         let kind = RecordKind::of(&record, WallClock.now());
         if self.kinds.needs_new_batch(kind) {
             self.settle().await?;
@@ -479,7 +479,7 @@ impl<W: Write> RecordWriter<'_, W> {
 
     /// Replaces the producer with one that sends large requests. Until a record needs that,
     /// requests keep the size that every broker accepts.
-    async fn allow_large_records(&mut self) -> Result<(), CliError> {
+    async fn allow_large_records(&mut self) -> CliResult {
         if self.options.max_request_bytes < MAX_RECORD_BYTES {
             self.settle().await?;
             self.options.max_request_bytes = MAX_RECORD_BYTES;
@@ -495,7 +495,7 @@ impl<W: Write> RecordWriter<'_, W> {
         partition: PartitionIndex,
         expected: Offset,
         records: Vec<NewRecord>,
-    ) -> Result<ProduceCounts, CliError> {
+    ) -> CliResult<ProduceCounts> {
         let count = records.len() as i64;
         let appending = conditional::append(&self.producer, partition, expected, records);
         await_replicas(&self.admin, "acknowledgements", appending).await??;
@@ -510,7 +510,7 @@ impl<W: Write> RecordWriter<'_, W> {
     ///
     /// # Errors
     /// The first error that would also affect the following records.
-    async fn settle(&mut self) -> Result<(), CliError> {
+    async fn settle(&mut self) -> CliResult {
         let mut ended = Ok(());
         let mut deliveries = std::mem::take(&mut self.deliveries).into_iter();
         while let Some((number, delivery)) = deliveries.next() {

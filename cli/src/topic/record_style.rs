@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::format::RecordFormat;
 use super::schemas::{DecodedRecord, RecordDecoder};
 use super::transaction_marks::Uncommitted;
-use crate::output::{CliError, print_stderr};
+use crate::output::{CliResult, print_stderr};
 
 /// How to print records.
 pub struct RecordStyle {
@@ -34,13 +34,13 @@ impl RecordStyle {
         record: &ConsumedRecord,
         mark: Option<Uncommitted>,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         let decoded = self.decode(record).await?;
         self.write_decoded(record, decoded, mark, out)
     }
 
     /// Decodes the parts of a record that have a schema, if there is a decoder.
-    pub async fn decode(&mut self, record: &ConsumedRecord) -> Result<DecodedRecord, CliError> {
+    pub async fn decode(&mut self, record: &ConsumedRecord) -> CliResult<DecodedRecord> {
         match &mut self.decoder {
             Some(decoder) => decoder.decode(record).await,
             None => Ok(DecodedRecord::default()),
@@ -54,7 +54,7 @@ impl RecordStyle {
         decoded: DecodedRecord,
         mark: Option<Uncommitted>,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         if self.json {
             return Ok(write_json(record, decoded, mark, out)?);
         }

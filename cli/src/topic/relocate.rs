@@ -3,7 +3,9 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::Admin;
+use milena_admin::reassignment::{
+    ReplicaMigration, ReplicationThrottle, build_snapshot, move_goal,
+};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::json;
 
@@ -11,10 +13,7 @@ use crate::cluster::balancer_client::report_pin;
 use crate::cluster::drain::ProgressReporter;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, write_json};
-use milena_admin::reassignment::{
-    ReplicaMigration, ReplicationThrottle, build_snapshot, move_goal,
-};
+use crate::output::{CliError, CliResult, counted, write_json};
 
 /// The arguments of `milena topic move`.
 #[derive(Args, Clone, Debug)]
@@ -40,10 +39,10 @@ pub struct Relocate {
     json: bool,
 }
 
-pub fn run(arguments: &Relocate, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Relocate, out: &mut impl Write) -> CliResult {
     let Relocate { name, json, .. } = arguments;
     let moved = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let seen = build_snapshot(
             &admin.describe_cluster().await?.brokers,
             &[admin.describe_topic(name).await?],

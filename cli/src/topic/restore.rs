@@ -5,14 +5,13 @@ use std::io::Write;
 use clap::Args;
 use milena_admin::command::{self, Command, RestoreTopic};
 use milena_client::ClientError;
-use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::failure::print_topic_failure;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, write_json};
+use crate::output::{CliError, CliResult, counted, write_json};
 
 /// The arguments of `milena topic restore`.
 #[derive(Args, Clone, Debug)]
@@ -29,11 +28,11 @@ pub struct Restore {
     connect: Connect,
 }
 
-pub fn run(arguments: &Restore, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Restore, out: &mut impl Write) -> CliResult {
     let (name, id) = (&arguments.name, arguments.id.clone().unwrap_or_default());
     let restore = Command::RestoreTopic(RestoreTopic { name: name.clone(), id });
     let restored = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         match await_controller(&admin, command::execute(&admin, &restore)).await {
             Err(CliError::Client(ClientError::Refused { refused, .. })) => {
                 if refused.code == ErrorCode::TOPIC_ALREADY_EXISTS {

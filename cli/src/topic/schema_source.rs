@@ -17,7 +17,7 @@ use milena_schemas::lookup::{Lookup, SchemaQuery};
 use milena_schemas::remote::{RegistryApi, RemoteRegistry};
 use milena_schemas::topic::{CurrentTopic, LogPart, SchemaLog, TOPIC, TopicRegistry};
 
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The prefix of a registry's client properties.
 const PREFIX: &str = "schema.registry.";
@@ -42,10 +42,7 @@ pub struct SchemaSource {
 impl SchemaSource {
     /// # Errors
     /// If the properties of a registry are invalid.
-    pub fn new(
-        client: &Client,
-        mut properties: BTreeMap<String, String>,
-    ) -> Result<Self, CliError> {
+    pub fn new(client: &Client, mut properties: BTreeMap<String, String>) -> CliResult<Self> {
         for key in UNPREFIXED {
             if let Some(value) = properties.remove(key) {
                 properties.entry(format!("{PREFIX}{key}")).or_insert(value);
@@ -64,7 +61,7 @@ impl SchemaSource {
 
     /// # Errors
     /// If the registry or the topic cannot be read.
-    pub async fn find(&mut self, query: &SchemaQuery) -> Result<Lookup, CliError> {
+    pub async fn find(&mut self, query: &SchemaQuery) -> CliResult<Lookup> {
         if let Some((api, registry)) = &self.remote {
             let found = registry.find(query, api, Instant::now()).await;
             return found.map_err(|why| {

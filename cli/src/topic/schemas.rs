@@ -10,7 +10,7 @@ use milena_schemas::lookup::{Lookup, SchemaQuery};
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER};
 
 use super::schema_source::SchemaSource;
-use crate::output::{CliError, print_stderr};
+use crate::output::{CliError, CliResult, print_stderr};
 
 /// The maximum size of the JSON for a key or value, in bytes.
 const MAX_JSON_BYTES: usize = 16 << 20;
@@ -46,7 +46,7 @@ impl RecordDecoder {
     ///
     /// # Errors
     /// If the client properties of a schema registry are invalid.
-    pub fn new(client: &Client, properties: BTreeMap<String, String>) -> Result<Self, CliError> {
+    pub fn new(client: &Client, properties: BTreeMap<String, String>) -> CliResult<Self> {
         Ok(Self {
             source: SchemaSource::new(client, properties)?,
             decoder: Decoder::default(),
@@ -64,7 +64,7 @@ impl RecordDecoder {
     /// # Errors
     /// If the record certainly has a schema, and the registry has never been readable. Later
     /// failures are only reported.
-    pub async fn decode(&mut self, record: &ConsumedRecord) -> Result<DecodedRecord, CliError> {
+    pub async fn decode(&mut self, record: &ConsumedRecord) -> CliResult<DecodedRecord> {
         if self.filled_at.take_if(|at| at.elapsed() > LOOKUP_LIFETIME).is_some() {
             self.decoder = Decoder::default();
             self.source.expire();
@@ -78,7 +78,7 @@ impl RecordDecoder {
         &mut self,
         record: &ConsumedRecord,
         is_key: bool,
-    ) -> Result<Option<String>, CliError> {
+    ) -> CliResult<Option<String>> {
         let (name, part) = match is_key {
             true => (KEY_HEADER, &record.key),
             false => (VALUE_HEADER, &record.value),

@@ -3,13 +3,13 @@
 use std::io::Write;
 use std::time::Duration;
 
+use milena_broker::os::stop_signal;
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 
 use super::record_style::RecordStyle;
-use crate::output::{CliError, print_failure};
-use milena_broker::os::stop_signal;
+use crate::output::{CliResult, print_failure};
 
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ pub async fn read(
     reading: ShareReadOptions,
     manner: &mut RecordStyle,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     for topic in &reading.topics {
         // Fail on a misspelled topic instead of waiting for it silently.
         client.topic(topic, false).await?;
@@ -54,7 +54,7 @@ async fn read_on(
     reading: &ShareReadOptions,
     manner: &mut RecordStyle,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let stopped = stop_signal();
     tokio::pin!(stopped);
     let mut left = reading.count;

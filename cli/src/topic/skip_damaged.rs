@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::confirmation;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, write_json};
+use crate::output::{CliError, CliResult, write_json};
 use crate::table::Table;
 
 /// The flag that replaces the confirmation prompt.
@@ -54,18 +54,18 @@ type Reports = Vec<(NodeId, DamageReport)>;
 /// The transactions that at least one replica would abort.
 type Undecided = BTreeSet<UndecidedTransaction>;
 
-pub fn run(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &SkipDamaged, out: &mut impl Write) -> CliResult {
     block_on(skip_damaged(arguments, out))
 }
 
-async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(), CliError> {
+async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> CliResult {
     let SkipDamaged { name, partition, json, dry_run, .. } = arguments;
     if *json && !dry_run && !arguments.i_accept_that_records_are_lost {
         return Err(CliError::Usage(format!(
             "--json cannot prompt for confirmation: add {CONFIRMATION_ARGUMENT}"
         )));
     }
-    let admin = Admin::new(arguments.connect.client().await?);
+    let admin = arguments.connect.admin().await?;
     admin.describe_topic(name).await?;
     let found = reports(&admin, arguments).await?;
     let lost = lost_ranges(&found);
@@ -118,7 +118,7 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(
     Ok(())
 }
 
-async fn reports(admin: &Admin, arguments: &SkipDamaged) -> Result<Reports, CliError> {
+async fn reports(admin: &Admin, arguments: &SkipDamaged) -> CliResult<Reports> {
     let cluster = admin.describe_cluster().await?;
     let observed = observations(admin, &cluster).await;
     if observed.is_empty() {
@@ -151,7 +151,7 @@ fn lost_ranges(reports: &Reports) -> Vec<Range<i64>> {
             lost.push(report.start_offset..report.end_offset);
         }
     }
-    lost.sort_by_key(|offsets| offsets.start);
+    lost.sort_unstable_by_key(|offsets| offsets.start);
     lost
 }
 
@@ -162,7 +162,7 @@ fn unconfirmed_ranges(reports: &Reports, lost: &[Range<i64>]) -> Vec<Range<i64>>
     ranges.into_iter().map(|(start, end)| start..end).collect()
 }
 
-fn show_unconfirmed(unconfirmed: &[Range<i64>], out: &mut impl Write) -> Result<(), CliError> {
+fn show_unconfirmed(unconfirmed: &[Range<i64>], out: &mut impl Write) -> CliResult {
     for offsets in unconfirmed {
         let (first, last) = (offsets.start, offsets.end - 1);
         writeln!(
@@ -175,7 +175,7 @@ fn show_unconfirmed(unconfirmed: &[Range<i64>], out: &mut impl Write) -> Result<
     Ok(())
 }
 
-fn show(lost: &[Range<i64>], unavailable: &[i32], out: &mut impl Write) -> Result<(), CliError> {
+fn show(lost: &[Range<i64>], unavailable: &[i32], out: &mut impl Write) -> CliResult {
     let mut table = Table::new(&[">FIRST OFFSET", ">LAST OFFSET"]);
     for offsets in lost {
         table.row([offsets.start.to_string(), (offsets.end - 1).to_string()]);
@@ -188,7 +188,7 @@ fn show(lost: &[Range<i64>], unavailable: &[i32], out: &mut impl Write) -> Resul
     Ok(())
 }
 
-fn show_undecided(undecided: &Undecided, out: &mut impl Write) -> Result<(), CliError> {
+fn show_undecided(undecided: &Undecided, out: &mut impl Write) -> CliResult {
     if undecided.is_empty() {
         return Ok(());
     }
@@ -208,7 +208,7 @@ fn show_undecided(undecided: &Undecided, out: &mut impl Write) -> Result<(), Cli
 }
 
 /// Fails if skipping a range would cost more than the operator has confirmed.
-fn check_transactions(report: &DamageReport, confirmed: &Undecided) -> Result<(), CliError> {
+fn check_transactions(report: &DamageReport, confirmed: &Undecided) -> CliResult {
     if report.lacks_marker_offsets {
         return Err(CliError::Cannot(format!(
             "skipping {report} could join two transactions. Abort those that are still open with \
@@ -230,17 +230,17 @@ async fn skip(
     arguments: &SkipDamaged,
     lost: &Range<i64>,
     confirmed: &Undecided,
-) -> Result<(), CliError> {
+) -> CliResult {
     let deadline = Instant::now() + SKIP_TIMEOUT;
     let mut asked = Vec::new();
     loop {
         let mut left = reports(admin, arguments).await?;
         left.retain(|(_, report)| overlaps(report, lost));
         // The replica that knows the most goes first, so that the others can copy its markers.
-        left.sort_by_key(|(node, it)| {
+        let first = left.iter().min_by_key(|(node, it)| {
             (it.end_offset - it.start_offset, it.undecided_transactions.len(), *node)
         });
-        let Some((node, report)) = left.first() else { return Ok(()) };
+        let Some((node, report)) = first else { return Ok(()) };
         if Instant::now() >= deadline {
             return Err(CliError::Cannot(format!(
                 "broker {node} has not skipped {report} yet: {}. See `milena cluster health`",
@@ -263,7 +263,7 @@ async fn request_skip(
     node: NodeId,
     SkipDamaged { name, partition, .. }: &SkipDamaged,
     lost: &Range<i64>,
-) -> Result<(), CliError> {
+) -> CliResult {
     let (topic, offsets) = (name.clone(), lost.clone());
     let skip = command::SkipDamaged { broker: node.0, topic, partition: *partition, offsets };
     let code = match command::execute(admin, &Command::SkipDamaged(skip)).await {

@@ -5,13 +5,12 @@ use std::io::Write;
 use clap::Args;
 use milena_admin::format::timestamp;
 use milena_admin::offsets::{Position, trim};
-use milena_client::admin::Admin;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use serde_json::json;
 
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, format_count, print_failure, write_json};
+use crate::output::{CliError, CliResult, format_count, print_failure, write_json};
 use crate::table::Table;
 use crate::time::{instant, now};
 use crate::wait_notice::await_replicas;
@@ -70,7 +69,7 @@ impl Trim {
 /// A partition and its new log start offset.
 type TrimmedPartition = (PartitionIndex, Offset);
 
-pub fn run(arguments: &Trim, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Trim, out: &mut impl Write) -> CliResult {
     arguments.confirmation.confirm(&arguments.connect, &arguments.question())?;
     let (trimmed, ended) = block_on(trim(arguments))?;
     if arguments.json {
@@ -94,8 +93,8 @@ pub fn run(arguments: &Trim, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 /// Trims each partition. A failure is reported and does not stop the others.
-async fn trim(arguments: &Trim) -> Result<(Vec<TrimmedPartition>, Result<(), CliError>), CliError> {
-    let admin = Admin::new(arguments.connect.client().await?);
+async fn trim(arguments: &Trim) -> CliResult<(Vec<TrimmedPartition>, CliResult)> {
+    let admin = arguments.connect.admin().await?;
     let name = arguments.name.as_str();
     let before = match (arguments.before, arguments.before_time) {
         (Some(offset), _) => Position::Offset(Offset(offset)),

@@ -10,7 +10,7 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The arguments of `milena txn abort`.
 #[derive(Args, Clone, Debug)]
@@ -33,11 +33,11 @@ pub struct Abort {
     confirmation: Confirmation,
 }
 
-pub fn run(arguments: &Abort, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Abort, out: &mut impl Write) -> CliResult {
     arguments.confirmation.confirm(&arguments.connect, "Abort the transaction")?;
     let place = arguments.topic.clone().zip(arguments.partition).zip(arguments.start_offset);
     let said = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         match (&arguments.id, place) {
             (Some(id), _) => abort_of_id(&admin, id).await,
             (None, Some(((topic, partition), offset))) => {
@@ -51,7 +51,7 @@ pub fn run(arguments: &Abort, out: &mut impl Write) -> Result<(), CliError> {
     Ok(writeln!(out, "{said}")?)
 }
 
-async fn abort_of_id(admin: &Admin, id: &str) -> Result<String, CliError> {
+async fn abort_of_id(admin: &Admin, id: &str) -> CliResult<String> {
     let Aborted { was_open, epoch } = transactions::abort(admin, id).await?;
     let what = if was_open { "its transaction is aborted" } else { "it had no open transaction" };
     Ok(format!("{id}: {what}, producers before epoch {epoch} are fenced"))
@@ -62,7 +62,7 @@ async fn abort_in_partition(
     topic: String,
     partition: PartitionIndex,
     offset: Offset,
-) -> Result<String, CliError> {
+) -> CliResult<String> {
     let producers = admin.describe_producers(&topic, partition).await?;
     let found = producers.into_iter().find(|producer| producer.open_from == Some(offset));
     let Some(producer) = found else {

@@ -5,11 +5,11 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::format::duration::{format_age, format_duration};
-use milena_client::admin::{Admin, DescribedTransaction};
+use milena_client::admin::DescribedTransaction;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, write_json};
+use crate::output::{CliResult, write_json};
 use crate::time::now;
 
 /// The arguments of `milena txn describe`.
@@ -25,9 +25,9 @@ pub struct Describe {
     connect: Connect,
 }
 
-pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     let described = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let mut described = Vec::new();
         for id in &arguments.ids {
             described.push(admin.describe_transaction(id).await?);
@@ -46,7 +46,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     Ok(())
 }
 
-fn write(one: &DescribedTransaction, out: &mut impl Write) -> Result<(), CliError> {
+fn write(one: &DescribedTransaction, out: &mut impl Write) -> CliResult {
     writeln!(out, "id           {}", one.transactional_id)?;
     writeln!(out, "state        {}", one.state)?;
     writeln!(out, "producer     {} epoch {}", one.producer_id, one.producer_epoch)?;

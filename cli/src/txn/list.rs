@@ -9,14 +9,14 @@ use clap::Args;
 use milena_admin::brokers::query_all_brokers;
 use milena_admin::format::duration::format_age;
 use milena_client::admin::{
-    Admin, HangingTransaction, ListedTransaction, TopicPartition, TransactionFilter,
+    HangingTransaction, ListedTransaction, TopicPartition, TransactionFilter,
 };
 use milena_client::metadata::Topic;
 use milena_protocol::collect::CollectBTree;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, counted, ensure_complete, print_failure, write_json};
+use crate::output::{CliError, CliResult, counted, ensure_complete, print_failure, write_json};
 use crate::table::Table;
 use crate::time::{now, seconds};
 
@@ -48,18 +48,18 @@ pub struct List {
 /// The brokers' default maximum transaction timeout, in seconds.
 const LONGEST: u64 = 900;
 
-pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     if arguments.hanging { list_hanging(arguments, out) } else { list_ids(arguments, out) }
 }
 
-fn list_ids(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
+fn list_ids(arguments: &List, out: &mut impl Write) -> CliResult {
     let filter = TransactionFilter {
         states: arguments.state.clone(),
         open_for: arguments.open_for.map(Duration::from_secs),
         ..Default::default()
     };
     let parts = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let query = async |node_id| admin.transactions_of(node_id, &filter).await;
         Ok(query_all_brokers(&admin, query).await?)
     })?;
@@ -99,11 +99,11 @@ fn list_ids(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     whole
 }
 
-fn list_hanging(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
+fn list_hanging(arguments: &List, out: &mut impl Write) -> CliResult {
     let open_for = Duration::from_secs(arguments.open_for.unwrap_or(LONGEST));
     let now = now();
     let (hanging, whole) = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let mut topics = Vec::new();
         for name in &arguments.topic {
             topics.push(admin.describe_topic(name).await?);
@@ -162,7 +162,7 @@ fn by_leader(topics: &[Arc<Topic>]) -> (Vec<TopicPartition>, Vec<TopicPartition>
 }
 
 /// Reports partitions that could not be checked, and fails if there are any.
-fn check_all_led(leaderless: &[TopicPartition]) -> Result<(), CliError> {
+fn check_all_led(leaderless: &[TopicPartition]) -> CliResult {
     let Some((topic, partition)) = leaderless.first() else { return Ok(()) };
     let count = counted(leaderless.len(), "partition");
     print_failure(format_args!(

@@ -8,7 +8,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The subcommands for transactions.
 #[derive(Clone, Debug, Subcommand)]
@@ -28,10 +28,7 @@ Examples:
 }
 
 /// Runs a transaction command.
-///
-/// # Errors
-/// When no broker responds, or a broker rejects the request.
-pub fn run(command: TxnCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: TxnCommand, out: &mut impl Write) -> CliResult {
     match command {
         TxnCommand::List(arguments) => list::run(&arguments, out),
         TxnCommand::Describe(arguments) => describe::run(&arguments, out),

@@ -14,7 +14,7 @@ use milena_client::settings::ClientSettings;
 use tokio::time::{sleep, timeout};
 
 use crate::connect::{Connect, THIS_MACHINE};
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The maximum number of brokers listed in a file. A client needs only one that responds.
 const MAX_BROKERS: usize = 5;
@@ -49,7 +49,7 @@ fn path(file: &str, user: &str) -> PathBuf {
 ///
 /// # Errors
 /// When the file has other content.
-pub fn check_replaceable(file: &str, user: &str) -> Result<(), CliError> {
+pub fn check_replaceable(file: &str, user: &str) -> CliResult {
     let path = path(file, user);
     match text::read_bytes(&path) {
         Ok(content) if !content.is_empty() && !ClientProperties::is_login_of(&content, user) => {
@@ -70,7 +70,7 @@ pub async fn write(
     login: NewLogin<'_>,
     connect: &Connect,
     client: &Client,
-) -> Result<ClientFiles, CliError> {
+) -> CliResult<ClientFiles> {
     let NewLogin { user, password, mechanism } = login;
     let settings = connect.settings()?;
     let value = |key: &str| settings.properties.get(key).filter(|value| !value.is_empty());

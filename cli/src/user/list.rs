@@ -4,11 +4,11 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::users;
-use milena_client::admin::{Admin, UserCredential};
+use milena_client::admin::UserCredential;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, write_json};
+use crate::output::{CliResult, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena user list`.
@@ -21,9 +21,9 @@ pub struct List {
     connect: Connect,
 }
 
-pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
     let users: Vec<(String, Vec<UserCredential>)> = block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         Ok(users::list(&admin).await?)
     })?;
     if arguments.json {

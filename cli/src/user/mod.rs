@@ -10,7 +10,7 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use super::output::CliError;
+use super::output::CliResult;
 
 /// The subcommands for users.
 #[derive(Clone, Debug, Subcommand)]
@@ -38,10 +38,7 @@ Examples:
 }
 
 /// Runs a user command.
-///
-/// # Errors
-/// When no broker responds, or a broker rejects the request.
-pub fn run(command: UserCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: UserCommand, out: &mut impl Write) -> CliResult {
     match command {
         UserCommand::Add(arguments) => password::add(&arguments, out),
         UserCommand::List(arguments) => list::run(&arguments, out),

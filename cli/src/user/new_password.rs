@@ -10,7 +10,7 @@ use milena_auth::text;
 use milena_client::admin::generated_password;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The longest password that is read, in bytes.
 const MAX_BYTES: usize = 4096;
@@ -41,7 +41,7 @@ impl PasswordSource {
     /// # Errors
     /// When the password is empty, the two typed entries differ, or there is no terminal to prompt
     /// on.
-    pub fn read(&self, user: &str, may_generate: bool) -> Result<NewPassword, CliError> {
+    pub fn read(&self, user: &str, may_generate: bool) -> CliResult<NewPassword> {
         if self.generate || may_generate && self.password_file.is_none() {
             return Ok(NewPassword { password: generated_password()?, is_generated: true });
         }
@@ -80,7 +80,7 @@ fn first_line(input: impl BufRead) -> io::Result<String> {
     Ok(line.to_owned())
 }
 
-fn typed_twice(user: &str) -> Result<String, CliError> {
+fn typed_twice(user: &str) -> CliResult<String> {
     let input = io::stdin();
     if !input.is_terminal() {
         return Err(CliError::Cannot(
@@ -97,7 +97,7 @@ fn typed_twice(user: &str) -> Result<String, CliError> {
 }
 
 /// Prompts for a line without echoing it.
-fn typed(question: &str) -> Result<String, CliError> {
+fn typed(question: &str) -> CliResult<String> {
     let mut terminal = io::stderr();
     write!(terminal, "{question}")?;
     terminal.flush()?;

@@ -11,7 +11,7 @@ use super::client_config::{self, NewLogin};
 use super::new_password::{NewPassword, PasswordSource};
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, write_json};
+use crate::output::{CliError, CliResult, write_json};
 
 /// The arguments of `milena user add`.
 #[derive(Args, Clone, Debug)]
@@ -58,10 +58,10 @@ struct PasswordSetting {
     connect: Connect,
 }
 
-pub fn add(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
+pub fn add(arguments: &Add, out: &mut impl Write) -> CliResult {
     let Add { name, mechanism, setting } = arguments;
     block_on(async {
-        let admin = Admin::new(setting.connect.client().await?);
+        let admin = setting.connect.admin().await?;
         let step = format!("`milena user password {name}` changes the password");
         let mechanisms = users::new_mechanisms(&admin, name, *mechanism).await;
         let mechanisms = mechanisms.map_err(|error| CliError::from(error).with_next_step(&step))?;
@@ -69,10 +69,10 @@ pub fn add(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
     })
 }
 
-pub fn change(arguments: &Change, out: &mut impl Write) -> Result<(), CliError> {
+pub fn change(arguments: &Change, out: &mut impl Write) -> CliResult {
     let Change { name, setting } = arguments;
     block_on(async {
-        let admin = Admin::new(setting.connect.client().await?);
+        let admin = setting.connect.admin().await?;
         let step =
             format!("`milena user list` shows the users, `milena user add {name}` adds this one");
         let mechanisms = users::existing_mechanisms(&admin, name, None).await;
@@ -91,7 +91,7 @@ impl PasswordSetting {
         mechanisms: &[(ScramMechanism, u32)],
         done: &str,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         if let Some(file) = &self.client_config {
             client_config::check_replaceable(file, user)?;
         }

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, print_failure, write_json};
+use crate::output::{CliError, CliResult, print_failure, write_json};
 
 /// The arguments of `milena user remove`.
 #[derive(Args, Clone, Debug)]
@@ -30,12 +30,12 @@ pub struct Remove {
     confirmation: Confirmation,
 }
 
-pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
     let what = if arguments.mechanism.is_some() { "a password of user" } else { "user" };
     let question = format!("Remove {what} {}", arguments.names.join(", "));
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     block_on(async {
-        let admin = Admin::new(arguments.connect.client().await?);
+        let admin = arguments.connect.admin().await?;
         let mut told = Vec::new();
         let mut failed = false;
         for user in &arguments.names {
@@ -57,7 +57,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
     })
 }
 
-async fn remove(admin: &Admin, user: &str, only: Option<ScramMechanism>) -> Result<(), CliError> {
+async fn remove(admin: &Admin, user: &str, only: Option<ScramMechanism>) -> CliResult {
     let removed = await_controller(admin, users::remove(admin, user, only)).await;
     removed.map_err(|error| error.with_next_step("`milena user list` shows the users"))
 }

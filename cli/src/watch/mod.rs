@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use self::policy::{RestartAdvice, RestartPolicy};
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, print_stderr};
+use crate::output::{CliError, CliResult, print_stderr};
 use crate::time::timeout_seconds;
 
 /// The interval between probes.
@@ -63,7 +63,7 @@ enum RunEnd {
 ///
 /// # Errors
 /// If the command cannot be run, or another broker would respond to the probes.
-pub fn run(watch: &Watch) -> Result<(), CliError> {
+pub fn run(watch: &Watch) -> CliResult {
     block_on(watch.supervise())
 }
 
@@ -72,7 +72,7 @@ fn notify(what: impl std::fmt::Display) {
 }
 
 impl Watch {
-    async fn supervise(&self) -> Result<(), CliError> {
+    async fn supervise(&self) -> CliResult {
         probe::check_address(&self.connect).await?;
         let mut policy = RestartPolicy::default();
         loop {
@@ -110,7 +110,7 @@ impl Watch {
     }
 
     /// Runs the command until it exits or must be terminated.
-    async fn run_once(&self, is_restart: bool) -> Result<ProcessRun, CliError> {
+    async fn run_once(&self, is_restart: bool) -> CliResult<ProcessRun> {
         let (program, arguments) = self.command.split_first().expect("clap requires a command");
         let mut child = Command::new(program)
             .args(arguments)
@@ -168,7 +168,7 @@ impl Watch {
 }
 
 /// Stops a process gracefully, or kills it if that takes too long.
-async fn stop(child: &mut Child) -> Result<(), CliError> {
+async fn stop(child: &mut Child) -> CliResult {
     let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
     if let Some(pid) = pid {
         // It may have exited in the meantime.

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::address::bootstrap;
 use crate::connect::{Connect, THIS_MACHINE};
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// How long to wait for another broker to respond at the address of the one that is about to start.
 const OTHER_BROKER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -18,7 +18,7 @@ const OTHER_BROKER_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// If one would. The message says what to do.
-pub async fn check_address(connect: &Connect) -> Result<(), CliError> {
+pub async fn check_address(connect: &Connect) -> CliResult {
     // A secure node's files do not exist until its first start.
     let Ok(servers) = servers(connect) else { return Ok(()) };
     let advice = "specify only the address of the broker to watch with --bootstrap";
@@ -40,9 +40,6 @@ fn servers(connect: &Connect) -> Result<String, String> {
 }
 
 /// Connects like a client, with the credentials configured for clients.
-///
-/// # Errors
-/// If the broker does not respond within `limit`. The message gives the reason.
 pub async fn check_responds(connect: &Connect, limit: Duration) -> Result<(), String> {
     let settings = connect.settings().map_err(|error| error.to_string())?;
     let security = settings.security().map_err(|error| error.to_string())?;

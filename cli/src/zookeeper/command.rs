@@ -9,7 +9,7 @@ use super::session::Session;
 use super::{import, read, watch, write};
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// The subcommands for the ZooKeeper tree.
 #[derive(Clone, Debug, Subcommand)]
@@ -53,11 +53,7 @@ pub struct WithServers<A: Args> {
     servers: Servers,
 }
 
-/// Runs a subcommand.
-///
-/// # Errors
-/// When no server responds, or it rejects the request.
-pub fn run(command: ZooKeeperCommand, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(command: ZooKeeperCommand, out: &mut impl Write) -> CliResult {
     match command {
         ZooKeeperCommand::List(WithServers { arguments, servers }) => {
             in_session(&servers, async |session| read::list(&arguments, session, out).await)
@@ -85,8 +81,8 @@ pub fn run(command: ZooKeeperCommand, out: &mut impl Write) -> Result<(), CliErr
 
 fn in_session(
     servers: &Servers,
-    command: impl AsyncFnOnce(&mut Session) -> Result<(), CliError>,
-) -> Result<(), CliError> {
+    command: impl AsyncFnOnce(&mut Session) -> CliResult,
+) -> CliResult {
     block_on(async {
         let mut session = servers.open().await?;
         let result = command(&mut session).await;

@@ -15,7 +15,7 @@ use super::path;
 use super::reply::Reply;
 use super::servers::{ServerList, Servers};
 use super::session::{Notice, Session};
-use crate::output::{CliError, counted, print_stderr};
+use crate::output::{CliError, CliResult, counted, print_stderr};
 
 /// The number of znodes that are read and written in one round trip.
 const WINDOW: usize = 64;
@@ -53,11 +53,7 @@ struct ImportCounts {
     with_foreign_acl: usize,
 }
 
-pub async fn run(
-    arguments: &Import,
-    servers: &Servers,
-    target: &mut Session,
-) -> Result<(), CliError> {
+pub async fn run(arguments: &Import, servers: &Servers, target: &mut Session) -> CliResult {
     if !arguments.overwrite {
         ensure_empty(target, &arguments.path).await?;
     }
@@ -83,7 +79,7 @@ pub async fn run(
     Ok(())
 }
 
-async fn ensure_empty(target: &mut Session, path: &str) -> Result<(), CliError> {
+async fn ensure_empty(target: &mut Session, path: &str) -> CliResult {
     let reply = target.retry(Request::Exists { path, watch: false }).await?;
     let has_data = reply.stat().is_ok_and(|stat| stat.data_length > 0);
     let reply = target.retry(Request::GetChildren { path, watch: false }).await?;
@@ -104,7 +100,7 @@ async fn copy_tree(
     source: &mut Session,
     target: &mut Session,
     counts: &mut ImportCounts,
-) -> Result<(), CliError> {
+) -> CliResult {
     let watch = source.call(Request::AddWatch { path: top, recursive: true }).await;
     let is_watched = watch.and_then(|reply| reply.check()).is_ok();
     if !is_watched {
@@ -138,7 +134,7 @@ async fn copy_ancestors(
     source: &mut Session,
     target: &mut Session,
     counts: &mut ImportCounts,
-) -> Result<(), CliError> {
+) -> CliResult {
     for path in ["/"].into_iter().filter(|_| top != "/").chain(path::ancestors(top)) {
         let here = target.retry(Request::GetAcl { path }).await?;
         if matches!(here.check(), Err(SessionError::Rejected(ErrorCode::NoNode))) {
@@ -163,7 +159,7 @@ async fn copy_znodes(
     source: &mut Session,
     target: &mut Session,
     counts: &mut ImportCounts,
-) -> Result<Vec<String>, CliError> {
+) -> CliResult<Vec<String>> {
     let reads = paths.iter().flat_map(|path| {
         [
             Request::GetData { path, watch: false },
@@ -219,7 +215,7 @@ fn import_requests<'a>(
     data: Option<&'a [u8]>,
     acl: Vec<Acl<'a>>,
     mut stat: Stat,
-) -> Result<Vec<Request<'a>>, CliError> {
+) -> CliResult<Vec<Request<'a>>> {
     let bytes = path.len() + data.map_or(0, <[u8]>::len);
     let acl_bytes: usize =
         acl.iter().map(|it| ACL_ENTRY_BYTES + it.scheme.len() + it.id.len()).sum();

@@ -14,7 +14,7 @@ use serde_json::json;
 use super::error::SessionError;
 use super::path;
 use super::session::Session;
-use crate::output::{CliError, print_failure, write_json};
+use crate::output::{CliError, CliResult, print_failure, write_json};
 
 /// The arguments of `milena zookeeper list`.
 #[derive(Args, Clone, Debug)]
@@ -41,11 +41,7 @@ pub struct Get {
     json: bool,
 }
 
-pub async fn list(
-    arguments: &List,
-    session: &mut Session,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+pub async fn list(arguments: &List, session: &mut Session, out: &mut impl Write) -> CliResult {
     let top = &arguments.path;
     session.retry(Request::Sync { path: top }).await?;
     let mut pending = children(session, top).await.map_err(|error| error.at(top))?;
@@ -80,11 +76,7 @@ async fn children(session: &mut Session, path: &str) -> Result<Vec<String>, Sess
     Ok(reply.children()?.iter().rev().map(|name| path::child(path, name)).collect())
 }
 
-pub async fn get(
-    arguments: &Get,
-    session: &mut Session,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+pub async fn get(arguments: &Get, session: &mut Session, out: &mut impl Write) -> CliResult {
     let path = &arguments.path;
     session.retry(Request::Sync { path }).await?;
     let reply = session.retry(Request::GetData { path, watch: false }).await?;

@@ -8,7 +8,7 @@ use milena_client::settings::{ClientSettings, PropertiesFile};
 
 use super::session::{Session, SessionOptions};
 use crate::address::with_default_port;
-use crate::output::CliError;
+use crate::output::CliResult;
 use crate::time::timeout_seconds;
 
 const PORT: u16 = 2181;
@@ -44,11 +44,11 @@ impl ServerList {
 }
 
 impl Servers {
-    pub async fn open(&self) -> Result<Session, CliError> {
+    pub async fn open(&self) -> CliResult<Session> {
         Ok(Session::open(self.options()?).await?)
     }
 
-    pub fn options(&self) -> Result<SessionOptions, CliError> {
+    pub fn options(&self) -> CliResult<SessionOptions> {
         self.options_for(&self.server, self.command_config.as_deref())
     }
 
@@ -57,7 +57,7 @@ impl Servers {
         &self,
         servers: &ServerList,
         file: Option<&Path>,
-    ) -> Result<SessionOptions, CliError> {
+    ) -> CliResult<SessionOptions> {
         let settings = match file {
             Some(path) => {
                 ClientSettings::read(PropertiesFile { profile: None, path: path.into() })?

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::path;
 use super::session::{Notice, Session};
-use crate::output::{CliError, print_stderr};
+use crate::output::{CliResult, print_stderr};
 
 /// The arguments of `milena zookeeper watch`.
 #[derive(Args, Clone, Debug)]
@@ -29,11 +29,7 @@ pub struct Watch {
 }
 
 /// Prints events. `reconnected` means that changes may have been missed.
-pub async fn run(
-    arguments: &Watch,
-    session: &mut Session,
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+pub async fn run(arguments: &Watch, session: &mut Session, out: &mut impl Write) -> CliResult {
     add_watch(arguments, session).await?;
     print_stderr(format_args!("watching {}", arguments.path.escape_debug()));
     for _ in 0..arguments.count.unwrap_or(u64::MAX) {
@@ -57,7 +53,7 @@ pub async fn run(
     Ok(())
 }
 
-async fn add_watch(arguments: &Watch, session: &mut Session) -> Result<(), CliError> {
+async fn add_watch(arguments: &Watch, session: &mut Session) -> CliResult {
     let Watch { path, recursive, .. } = arguments;
     let reply = session.retry(Request::AddWatch { path, recursive: *recursive }).await?;
     reply.check().map_err(|error| error.at(path))

@@ -10,7 +10,7 @@ use milena_zookeeper::wire::{
 use super::error::SessionError;
 use super::path;
 use super::session::Session;
-use crate::output::{CliError, print_stderr};
+use crate::output::{CliError, CliResult, print_stderr};
 
 /// What a create request with an open ACL needs besides its path and data, rounded up.
 const REQUEST_OVERHEAD_BYTES: usize = 64;
@@ -41,7 +41,7 @@ pub struct DeleteZnode {
 
 impl Set {
     /// Returns the data to write, which may wait for standard input.
-    pub fn read_data(&self) -> Result<Vec<u8>, CliError> {
+    pub fn read_data(&self) -> CliResult<Vec<u8>> {
         let mut data = Vec::new();
         match &self.data {
             Some(text) => data.extend_from_slice(text.as_bytes()),
@@ -59,7 +59,7 @@ impl Set {
     }
 }
 
-pub async fn set(arguments: &Set, data: &[u8], session: &mut Session) -> Result<(), CliError> {
+pub async fn set(arguments: &Set, data: &[u8], session: &mut Session) -> CliResult {
     let path = &arguments.path;
     let version = write(arguments, data, session).await.map_err(|error| error.at(path))?;
     print_stderr(format_args!("{} has version {version}", path.escape_debug()));
@@ -82,7 +82,7 @@ async fn write(arguments: &Set, data: &[u8], session: &mut Session) -> Result<i3
     }
 }
 
-pub async fn delete(arguments: &DeleteZnode, session: &mut Session) -> Result<(), CliError> {
+pub async fn delete(arguments: &DeleteZnode, session: &mut Session) -> CliResult {
     let (path, version) = (&arguments.path, arguments.if_version.unwrap_or(ANY_VERSION));
     let reply = session.call(Request::Delete { path, version }).await?;
     reply.check().map_err(|error| error.at(path))?;

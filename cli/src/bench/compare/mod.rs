@@ -31,7 +31,7 @@ use self::tool::ToolPrograms;
 use super::target::seconds;
 use crate::address::bootstrap;
 use crate::connect::Connect;
-use crate::output::{CliError, print_failure};
+use crate::output::{CliError, CliResult, print_failure};
 
 /// The arguments of `milena bench compare`.
 #[derive(Args, Clone, Debug)]
@@ -96,7 +96,7 @@ pub struct Compare {
 }
 
 impl Compare {
-    fn loads(&self) -> Result<Vec<&'static Load>, CliError> {
+    fn loads(&self) -> CliResult<Vec<&'static Load>> {
         let mut loads = Vec::new();
         for load in &LOADS {
             let is_named = self.only.iter().any(|name| name == load.name);
@@ -114,7 +114,7 @@ impl Compare {
         Ok(loads)
     }
 
-    fn names(&self) -> Result<&[String], CliError> {
+    fn names(&self) -> CliResult<&[String]> {
         match self.names.len() {
             0 => Ok(&self.brokers),
             count if count == self.brokers.len() => Ok(&self.names),
@@ -122,7 +122,7 @@ impl Compare {
         }
     }
 
-    fn write_files(&self, comparison: &Comparison<'_>) -> Result<(), CliError> {
+    fn write_files(&self, comparison: &Comparison<'_>) -> CliResult {
         let files =
             [(&self.markdown, comparison.markdown()), (&self.chart, chart::draw(comparison))];
         for (path, contents) in files {
@@ -140,7 +140,7 @@ impl Compare {
 /// # Errors
 /// When a broker is unreachable at the start, or a file cannot be written. A workload that fails
 /// is reported with the results of the others, as [`CliError::PartialFailure`].
-pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Compare, out: &mut impl Write) -> CliResult {
     let (loads, names) = (arguments.loads()?, arguments.names()?);
     if ![0, names.len()].contains(&arguments.min_warm_up.len()) {
         return Err(CliError::Usage("--min-warm-up needs one number for each broker".to_owned()));
@@ -190,7 +190,7 @@ pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
     arguments.write_files(&comparison)
 }
 
-fn connect<'a>(arguments: &'a Compare, names: &'a [String]) -> Result<Runner<'a>, CliError> {
+fn connect<'a>(arguments: &'a Compare, names: &'a [String]) -> CliResult<Runner<'a>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let connecting = async {
         let mut stages = Vec::new();

@@ -2,13 +2,13 @@
 
 use std::io::{self, Write};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::columns::ExtraColumn;
 use super::results::{BrokerRuns, LoadResults, Measure, Summary};
 use super::stage::Outcome;
 use super::timeline::LEGEND;
-use crate::output::{format_count, write_json};
+use crate::output::{format_count, json_object, write_json};
 use crate::table::{Table, printable};
 
 /// The results of the workloads that have finished.
@@ -74,10 +74,8 @@ impl Comparison<'_> {
             let brokers: Vec<Value> = brokers
                 .map(|(index, (address, runs))| broker_json(results, index, address, runs))
                 .collect();
-            let ratios: Map<String, Value> = results
-                .measures()
-                .map(|measure| (measure.name.to_owned(), json!(results.ratio(measure))))
-                .collect();
+            let ratios =
+                json_object(results.measures().map(|it| (it.name, json!(results.ratio(it)))));
             let (name, title) = (results.load.name, results.load.title);
             json!({ "load": name, "title": title, "brokers": brokers, "ratios": ratios })
         });
@@ -128,9 +126,8 @@ fn rows(
 }
 
 fn broker_json(results: &LoadResults, index: usize, address: &str, runs: &BrokerRuns) -> Value {
-    let values = |run: &Outcome| -> Map<String, Value> {
-        results.measures().map(|one| (one.name.to_owned(), json!((one.of)(run)))).collect()
-    };
+    let values =
+        |run: &Outcome| json_object(results.measures().map(|it| (it.name, json!((it.of)(run)))));
     let rounds = runs.rounds.iter().map(|run| {
         let mut round = values(run);
         round.insert("longest_us_over_time".to_owned(), json!(run.traffic.timeline.longest_us()));
@@ -138,12 +135,12 @@ fn broker_json(results: &LoadResults, index: usize, address: &str, runs: &Broker
     });
     let summary = results.measures().filter_map(|measure| {
         let Summary { median, min, max } = (*results.summaries(measure).get(index)?)?;
-        Some((measure.name.to_owned(), json!({ "median": median, "min": min, "max": max })))
+        Some((measure.name, json!({ "median": median, "min": min, "max": max })))
     });
     json!({
         "broker": address,
         "rounds": rounds.collect::<Vec<_>>(),
-        "summary": summary.collect::<Map<_, _>>(),
+        "summary": json_object(summary),
         "warm_up": runs.warm_up.iter().map(values).collect::<Vec<_>>(),
         "is_warm": runs.is_warm(),
         "error": runs.error,

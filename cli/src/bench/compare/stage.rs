@@ -20,7 +20,7 @@ use super::{local_process, worker};
 use crate::bench::usage::ProcessUsage;
 use crate::connect::Connect;
 use crate::outage::await_controller;
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// How long another client's program may take to write its first record.
 const TOOL_START_TIMEOUT: Duration = Duration::from_secs(45);
@@ -96,7 +96,7 @@ impl Stage {
         connect: &Connect,
         replicas: i16,
         pipeline_options: PipelineOptions,
-    ) -> Result<Self, CliError> {
+    ) -> CliResult<Self> {
         let client = connect.client().await?;
         client.refresh(Topics::None, false).await?;
         let metadata = client.metadata();
@@ -130,7 +130,7 @@ impl Stage {
         load: &Load,
         programs: &ToolPrograms,
         run: RunPlan,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult<Outcome> {
         let outcome = match load.source {
             LoadSource::Own(kind) => {
                 let topic = self.topic_for(runtime, load)?;
@@ -148,7 +148,7 @@ impl Stage {
         Ok(outcome)
     }
 
-    fn topic_for(&mut self, runtime: &Runtime, load: &Load) -> Result<String, CliError> {
+    fn topic_for(&mut self, runtime: &Runtime, load: &Load) -> CliResult<String> {
         if let Some(topic) = &self.topic {
             return Ok(topic.clone());
         }
@@ -164,7 +164,7 @@ impl Stage {
         load: &Load,
         kind: TrafficKind,
         run: RunPlan,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult<Outcome> {
         let span = run.span;
         let connections =
             load.connections + usize::from(matches!(kind, TrafficKind::Steady { .. }));
@@ -198,7 +198,7 @@ impl Stage {
         kind: ToolKind,
         programs: &ToolPrograms,
         run: RunPlan,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult<Outcome> {
         let span = run.span;
         let mut tool = match self.tool.take() {
             Some(tool) => tool,
@@ -223,7 +223,7 @@ impl Stage {
         topic: &str,
         kind: ToolKind,
         programs: &ToolPrograms,
-    ) -> Result<ToolProcess, CliError> {
+    ) -> CliResult<ToolProcess> {
         // A broker may need many seconds until it serves all partitions of a large topic.
         worker::until_ready(async || self.count_records(topic).await).await?;
         let mut tool = ToolProcess::start(programs, kind, &self.address, topic)?;
@@ -244,7 +244,7 @@ impl Stage {
         runtime: &Runtime,
         load: &Load,
         RunPlan { span, is_measured }: RunPlan,
-    ) -> Result<Outcome, CliError> {
+    ) -> CliResult<Outcome> {
         let (mut pipeline, mut backlog) = match self.pipeline.take() {
             Some(running) => running,
             None => self.start_pipeline(runtime, load)?,
@@ -271,11 +271,7 @@ impl Stage {
         Ok(outcome)
     }
 
-    fn start_pipeline(
-        &mut self,
-        runtime: &Runtime,
-        load: &Load,
-    ) -> Result<(Pipeline, Backlog), CliError> {
+    fn start_pipeline(&mut self, runtime: &Runtime, load: &Load) -> CliResult<(Pipeline, Backlog)> {
         let PipelineOptions { rate, setup_limit } = self.pipeline_options;
         let deadline = Instant::now() + Duration::from_secs_f64(setup_limit);
         // The clients would mistake the records of an interrupted comparison for their own.
@@ -342,7 +338,7 @@ impl Stage {
     }
 
     /// Stops the current workload's clients and deletes all topics of comparisons.
-    pub fn clear(&mut self, runtime: &Runtime) -> Result<(), CliError> {
+    pub fn clear(&mut self, runtime: &Runtime) -> CliResult {
         (self.tool, self.pipeline, self.topic) = (None, None, None);
         runtime.block_on(async {
             self.client.refresh(Topics::All, false).await?;
@@ -373,7 +369,7 @@ impl Stage {
         }
     }
 
-    async fn create(&self, topic: &NewTopic) -> Result<(), CliError> {
+    async fn create(&self, topic: &NewTopic) -> CliResult {
         let (name, topics) = (&topic.name, std::slice::from_ref(topic));
         let admin = Admin::new(self.client.clone());
         for (_, result) in await_controller(&admin, admin.create_topics(topics, false)).await? {

@@ -10,7 +10,7 @@ use milena_broker::os::new_uuid;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::load::{RECORD_BYTES, ToolKind};
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 use crate::table::printable;
 
 /// The size of the JSON records, and the number of different ones.
@@ -30,7 +30,7 @@ pub struct ToolPrograms {
 
 impl ToolPrograms {
     /// Returns the program for a workload, or an error that names the missing flag.
-    pub fn find(&self, kind: ToolKind) -> Result<&PathBuf, CliError> {
+    pub fn find(&self, kind: ToolKind) -> CliResult<&PathBuf> {
         let (program, message) = match kind {
             ToolKind::Java { .. } => {
                 (&self.java_producer, "the java workloads need --java-producer")
@@ -58,7 +58,7 @@ impl ToolProcess {
         kind: ToolKind,
         address: &str,
         topic: &str,
-    ) -> Result<Self, CliError> {
+    ) -> CliResult<Self> {
         let program = programs.find(kind)?.clone();
         let directory = TemporaryDirectory::create()?;
         let mut command = Command::new(&program);
@@ -98,21 +98,21 @@ impl ToolProcess {
         self.child.id()
     }
 
-    pub fn pause(&mut self) -> Result<(), CliError> {
+    pub fn pause(&mut self) -> CliResult {
         self.signal(Signal::STOP)
     }
 
-    pub fn resume(&mut self) -> Result<(), CliError> {
+    pub fn resume(&mut self) -> CliResult {
         self.signal(Signal::CONT)
     }
 
-    fn signal(&mut self, signal: Signal) -> Result<(), CliError> {
+    fn signal(&mut self, signal: Signal) -> CliResult {
         self.check_running()?;
         Ok(kill_process(Pid::from_child(&self.child), signal).map_err(std::io::Error::from)?)
     }
 
     /// Fails if the program has exited.
-    pub fn check_running(&mut self) -> Result<(), CliError> {
+    pub fn check_running(&mut self) -> CliResult {
         match self.child.try_wait()? {
             Some(status) => Err(self.failure(&format!("has ended ({status})"))),
             None => Ok(()),

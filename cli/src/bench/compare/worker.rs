@@ -23,7 +23,7 @@ use super::queue::{PreparedQueue, QUEUED_RECORD_BYTES};
 use super::timeline::Timeline;
 use crate::bench::meter::{latency_histogram, wait_until};
 use crate::bench::prepared::{BatchShape, PreparedProduce, check_partition, check_produced};
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 const PARTITION: PartitionIndex = PartitionIndex(0);
 /// The amount of data that the fetch workload writes and then reads repeatedly, in bytes.
@@ -119,7 +119,7 @@ impl WorkerResult {
 /// # Errors
 /// When the broker does not respond or rejects a request. The other connections are not left
 /// waiting.
-pub fn run(worker: &LoadWorker, start: &StartingLine) -> Result<WorkerResult, CliError> {
+pub fn run(worker: &LoadWorker, start: &StartingLine) -> CliResult<WorkerResult> {
     let prepare = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let load = runtime.block_on(within(STALL_TIMEOUT, PreparedLoad::new(worker)))?;
@@ -137,7 +137,7 @@ pub fn run(worker: &LoadWorker, start: &StartingLine) -> Result<WorkerResult, Cl
 async fn within<T>(
     timeout: Duration,
     work: impl Future<Output = Result<T, ClientError>>,
-) -> Result<T, CliError> {
+) -> CliResult<T> {
     let stalled = |_| CliError::Cannot(format!("the workload stalled for {} s", timeout.as_secs()));
     Ok(tokio::time::timeout(timeout, work).await.map_err(stalled)??)
 }

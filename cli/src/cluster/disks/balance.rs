@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::super::arguments::SelectedBrokers;
 use super::relocate::begin;
-use crate::output::{CliError, counted, ensure_complete, format_bytes, write_json};
+use crate::output::{CliResult, counted, ensure_complete, format_bytes, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster disks balance`.
@@ -29,7 +29,7 @@ impl Balance {
         brokers: &SelectedBrokers,
         json: bool,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         let told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;
         let mut planned: Vec<(NodeId, DiskMove)> = Vec::new();
         for (broker, directories) in &told.responses {
@@ -70,7 +70,7 @@ impl Balance {
         ensure_complete(&told.failures, "its disks are missing")
     }
 
-    fn notify(&self, planned: &[(NodeId, DiskMove)], out: &mut impl Write) -> Result<(), CliError> {
+    fn notify(&self, planned: &[(NodeId, DiskMove)], out: &mut impl Write) -> CliResult {
         if planned.is_empty() {
             return Ok(writeln!(
                 out,

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 
 use super::arguments::{ClusterArguments, SelectedBrokers};
 use crate::connect::block_on;
-use crate::output::CliError;
+use crate::output::CliResult;
 
 /// The arguments of `milena cluster disks`.
 #[derive(Args, Clone, Debug)]
@@ -41,7 +41,7 @@ Examples:
     Balance(balance::Balance),
 }
 
-pub fn run(arguments: &Disks, out: &mut impl Write) -> Result<(), CliError> {
+pub fn run(arguments: &Disks, out: &mut impl Write) -> CliResult {
     let (brokers, json) = (&arguments.brokers, arguments.shared.json);
     block_on(async {
         let admin = arguments.shared.admin().await?;

@@ -9,7 +9,7 @@ use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use super::super::arguments::SelectedBrokers;
-use crate::output::{CliError, counted, format_bytes, write_json};
+use crate::output::{CliError, CliResult, counted, format_bytes, write_json};
 
 /// The arguments of `milena cluster disks move`.
 #[derive(Args, Clone, Debug)]
@@ -31,7 +31,7 @@ impl MoveReplicas {
         brokers: &SelectedBrokers,
         json: bool,
         out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    ) -> CliResult {
         let Some(broker) = brokers.one() else {
             let why = "specify the directory's broker with --broker ID".to_owned();
             return Err(CliError::Usage(why));
@@ -86,7 +86,7 @@ impl MoveReplicas {
 ///
 /// # Errors
 /// The first rejection. Moves that were not rejected have started.
-pub async fn begin(admin: &Admin, broker: NodeId, moves: &[DirectoryMove]) -> Result<(), CliError> {
+pub async fn begin(admin: &Admin, broker: NodeId, moves: &[DirectoryMove]) -> CliResult {
     for ((topic, partition), outcome) in admin.move_between_log_dirs(broker, moves).await? {
         let Err(refused) = outcome else { continue };
         return Err(match refused.code {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::super::arguments::SelectedBrokers;
-use crate::output::{CliError, ensure_complete, format_bytes, write_json};
+use crate::output::{CliResult, ensure_complete, format_bytes, write_json};
 use crate::table::Table;
 
 /// The interval over which the speed of moves is measured.
@@ -45,7 +45,7 @@ pub async fn show(
     brokers: &SelectedBrokers,
     json: bool,
     out: &mut impl Write,
-) -> Result<(), CliError> {
+) -> CliResult {
     let mut told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;
     let mut moves = moving(&told.responses);
     if !moves.is_empty() {
@@ -112,11 +112,7 @@ fn own(directory: &LogDirStatus) -> (usize, i64) {
     (directory.replicas.len(), directory.replicas.iter().map(|one| one.bytes).sum())
 }
 
-fn write(
-    brokers: &BrokerDirectories,
-    moves: &[MovingReplica],
-    out: &mut impl Write,
-) -> Result<(), CliError> {
+fn write(brokers: &BrokerDirectories, moves: &[MovingReplica], out: &mut impl Write) -> CliResult {
     let mut table = Table::new(&[
         ">BROKER",
         "DIRECTORY",

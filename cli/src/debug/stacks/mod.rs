@@ -46,7 +46,7 @@ pub fn stacks_of(process: u32, threads: &[ThreadState]) -> Result<Vec<CommonStac
     }
     let mut common: Vec<CommonStack> =
         common.into_iter().map(|(functions, threads)| CommonStack { threads, functions }).collect();
-    common.sort_by_key(|it| it.threads.first().copied());
+    common.sort_unstable_by_key(|it| it.threads.first().copied());
     Ok(common)
 }
 

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::bench::compare::load::RECORD_BYTES;
 use crate::bench::compare::worker::{PreparedFetch, until_ready};
 use crate::bench::prepared::{BatchShape, PreparedProduce};
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The consumer's rate. It is fixed, so that it puts the same load on every broker.
 const BYTES_PER_SECOND: f64 = 100e6;
@@ -37,7 +37,7 @@ impl Backlog {
     }
 
     /// Writes the records that the consumer reads in `span`, and evicts them from the page cache.
-    pub async fn fill(&self, client: &Client, span: Duration) -> Result<(), CliError> {
+    pub async fn fill(&self, client: &Client, span: Duration) -> CliResult {
         let shape =
             BatchShape { records: 8000, value_bytes: RECORD_BYTES, compression: Compression::None };
         let produce = PreparedProduce::new(client, (&self.topic, PARTITION), shape, -1).await?;
@@ -60,7 +60,7 @@ impl Backlog {
     }
 
     /// Reads to the end of the partition.
-    pub async fn catch_up(&mut self, client: &Client) -> Result<(), CliError> {
+    pub async fn catch_up(&mut self, client: &Client) -> CliResult {
         let fetch = PreparedFetch::new(client, &self.topic).await?;
         let (began_at, mut total) = (Instant::now(), 0);
         loop {

@@ -18,7 +18,7 @@ use super::fetch_session::Positions;
 use super::member::GroupMember;
 use super::tally::{PipelineTraffic, Tally};
 use crate::bench::target::{count, seconds};
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 const PRODUCERS: usize = 2;
 const MEMBERS: usize = 2;
@@ -66,7 +66,7 @@ impl Pipeline {
         topics: &[String],
         rate: usize,
         deadline: Instant,
-    ) -> Result<Self, CliError> {
+    ) -> CliResult<Self> {
         let runtime =
             || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let (producing, consuming) = (runtime()?, runtime()?);
@@ -103,8 +103,8 @@ impl Pipeline {
     pub fn run(
         &mut self,
         span: Duration,
-        meanwhile: impl FnOnce() -> Result<(), CliError>,
-    ) -> Result<PipelineTraffic, CliError> {
+        meanwhile: impl FnOnce() -> CliResult,
+    ) -> CliResult<PipelineTraffic> {
         let deadline = Instant::now() + span + DRAIN_TIMEOUT;
         let each = (span.as_secs_f64() * self.rate as f64 / PRODUCERS as f64).ceil();
         let total = self.begin_sending(each as usize);
@@ -112,12 +112,7 @@ impl Pipeline {
         self.await_records(total, deadline)
     }
 
-    fn form_group(
-        &self,
-        client: &Client,
-        topics: &[String],
-        deadline: Instant,
-    ) -> Result<(), CliError> {
+    fn form_group(&self, client: &Client, topics: &[String], deadline: Instant) -> CliResult {
         let group = format!("milena-bench-{}", new_uuid());
         let positions = Arc::new(Positions::default());
         let join = |_| {
@@ -174,7 +169,7 @@ impl Pipeline {
         (each * PRODUCERS) as u64
     }
 
-    fn await_records(&self, total: u64, deadline: Instant) -> Result<PipelineTraffic, CliError> {
+    fn await_records(&self, total: u64, deadline: Instant) -> CliResult<PipelineTraffic> {
         loop {
             let completed = self.tally.completed()?;
             if completed >= total {

@@ -11,6 +11,7 @@ use milena_client::ClientError;
 use milena_client::client::{Client, Topics};
 use milena_client::consumer::{ConsumerOptions, Key};
 use milena_client::group::{CommittedOffset, GroupConsumer, GroupOptions, Subscription};
+use milena_protocol::collect::CollectBTree as _;
 use milena_protocol::ids::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -59,7 +60,7 @@ impl GroupMember {
             }
             if Instant::now() >= commit_at && !assignment.is_empty() {
                 let offset = |key: &Key| (key.clone(), CommittedOffset::at(self.positions.of(key)));
-                let offsets = assignment.iter().map(offset).collect();
+                let offsets = assignment.iter().map(offset).collect_btree();
                 match consumer.commit_offsets(offsets).await {
                     Err(error) if !error.is_of_the_past() => self.retry_or_fail(error).await,
                     _ => {}

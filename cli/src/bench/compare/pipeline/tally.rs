@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::bench::compare::worker::WorkerResult;
 use crate::bench::meter::latency_histogram;
-use crate::output::CliError;
+use crate::output::{CliError, CliResult};
 
 /// The size of a record's value, in bytes.
 const VALUE_BYTES: usize = 1024;
@@ -80,10 +80,7 @@ impl Tally {
     }
 
     /// Returns the number of records that were both acknowledged and received.
-    ///
-    /// # Errors
-    /// When a client has failed.
-    pub fn completed(&self) -> Result<u64, CliError> {
+    pub fn completed(&self) -> CliResult<u64> {
         let mut state = self.lock();
         let completed = state.traffic.received.count.min(state.traffic.produce_latencies.len());
         state.failure.take().map_or(Ok(completed), Err)
