@@ -8,6 +8,7 @@ use milena_client::admin::{Admin, ClusterDescription, Listener, QuorumReplica, Q
 use milena_cluster::controller::features::KRAFT_VERSION;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_protocol::sort::StableSort;
 use tokio::time::timeout;
 
 use crate::error::OperationError;
@@ -148,7 +149,7 @@ impl VoterChange {
         };
         from.retain(|it| it.node_id != replica.node_id);
         to.push(*replica);
-        to.sort_by_key(|it| it.node_id);
+        to.stable_sort_by_key(|it| it.node_id);
     }
 }
 

@@ -3,6 +3,7 @@
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_cluster::authorization::StandardAuthorizer;
 use milena_protocol::acl::WILDCARD;
+use milena_protocol::sort::StableSort;
 
 /// Permissions of one principal on several resources.
 #[derive(Clone, Debug, Default)]
@@ -73,7 +74,7 @@ impl Grant<'_> {
                 }
             }));
         }
-        acls.sort();
+        acls.stable_sort();
         acls.dedup();
         Ok(acls)
     }

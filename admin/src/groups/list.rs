@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_client::admin::{Admin, ListedGroup};
 use milena_client::{ClientError, Refused};
 use milena_protocol::ids::NodeId;
+use milena_protocol::sort::StableSort;
 
 use crate::brokers::{BrokerResponses, gather, query_all_brokers};
 
@@ -41,6 +42,6 @@ fn merge(parts: BrokerResponses<(Vec<ListedGroup>, Result<(), Refused>)>) -> Gro
         groups.extend(listed.into_iter().map(|group| (group.group.clone(), group)));
         missing.extend(completeness.err().map(|refused| (node_id, refused.to_string())));
     }
-    missing.sort();
+    missing.stable_sort();
     GroupListing { groups: groups.into_values().collect(), missing }
 }

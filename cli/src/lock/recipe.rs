@@ -6,6 +6,7 @@
 
 use std::io;
 
+use milena_protocol::sort::StableSort;
 use milena_zookeeper::wire::{Create, CreateMode, ErrorCode, Request};
 use ring::rand::SystemRandom;
 
@@ -93,7 +94,7 @@ impl<'a> Contender<'a> {
             result => result?,
         };
         names.retain(|name| sequence(name).is_some());
-        names.sort_by_key(|name| sequence(name));
+        names.stable_sort_by_key(|name| sequence(name));
         Ok(names.into_iter().map(str::to_owned).collect())
     }
 

@@ -9,6 +9,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_cluster::tier::{Checkpoints, TierPartition};
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::sort::StableSort;
 use milena_tier::TierError;
 use milena_tier::backup::{
     PartitionCheck, TreeCheck, VerifyDepth, check_tree, load_checkpoints, load_cluster,
@@ -160,6 +161,6 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
     }
     let as_of = checkpoints.restorable_as_of(times.into_iter());
     verified.restorable_as_of_ms = as_of.filter(|_| verified.damage.is_empty()).map(|at| at.0);
-    verified.topics.sort_by(|left, right| left.name.cmp(&right.name));
+    verified.topics.stable_sort_by(|left, right| left.name.cmp(&right.name));
     Ok(verified)
 }

@@ -14,6 +14,7 @@ use milena_client::admin::Admin;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_protocol::sort::StableSort;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -144,7 +145,7 @@ fn overlaps(report: &DamageReport, offsets: &Range<i64>) -> bool {
 fn lost_ranges(reports: &Reports) -> Vec<Range<i64>> {
     let mut candidates: Vec<&DamageReport> =
         reports.iter().map(|(_, report)| report).filter(|report| report.has_no_copy).collect();
-    candidates.sort_by_key(|report| report.end_offset - report.start_offset);
+    candidates.stable_sort_by_key(|report| report.end_offset - report.start_offset);
     let mut lost: Vec<Range<i64>> = Vec::new();
     for report in candidates {
         if !lost.iter().any(|offsets| overlaps(report, offsets)) {

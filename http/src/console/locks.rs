@@ -12,6 +12,7 @@ use milena_admin::zookeeper_status::{self, EphemeralNode, ZooKeeperSession, ZooK
 use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::api::ApiKey;
+use milena_protocol::sort::StableSort;
 use tokio::time::timeout;
 
 use super::ui::format::{NONE, count, millis, number};
@@ -21,7 +22,6 @@ use super::ui::{
 use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::sorting::sort_by;
 
 const SESSIONS_PATH: &str = "/console/locks/sessions";
 /// How long a page waits for the leader of the service.
@@ -67,7 +67,7 @@ fn lock_rows(sessions: &[ZooKeeperSession]) -> Vec<LockRow<'_>> {
     }
     let mut rows = Vec::new();
     for (path, mut queue) in queues {
-        sort_by(&mut queue, |a, b| a.znode.czxid.cmp(&b.znode.czxid));
+        queue.stable_sort_by_key(|contender| contender.znode.czxid);
         let holders = queue.iter().take_while(|contender| contender.is_shared).count().max(1);
         let waiting = queue.split_off(holders).len();
         rows.extend(queue.into_iter().map(|holder| LockRow { path, holder, waiting }));

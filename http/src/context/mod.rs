@@ -17,4 +17,3 @@ pub mod request_limits;
 pub mod resource;
 pub mod response_cache;
 pub mod schema_cache;
-pub mod sorting;

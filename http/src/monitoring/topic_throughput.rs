@@ -8,10 +8,10 @@ use milena_broker::access::AclResource;
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{TopicRate, TopicRatesQuery, TopicSizesQuery, query_status};
 use milena_protocol::ids::NodeId;
+use milena_protocol::sort::StableSort;
 
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::{CachedResponse, ResponseCache, TIMEOUT};
-use crate::context::sorting::sort_by;
 
 /// The rates of topics, and the nodes missing from them.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl ClusterRates {
         let bytes = |rate: &TopicRate| rate.bytes_in + rate.bytes_out;
         let mut topics: Vec<_> =
             self.topics.iter().map(|(name, it)| (name.as_str(), *it)).collect();
-        sort_by(&mut topics, |(_, left), (_, right)| bytes(right).total_cmp(&bytes(left)));
+        topics.stable_sort_by(|(_, left), (_, right)| bytes(right).total_cmp(&bytes(left)));
         topics
     }
 }

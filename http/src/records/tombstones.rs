@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use milena_admin::key_hash::likely_partitions;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::collect::CollectBTree;
+use milena_protocol::sort::StableSort;
 use tokio::time::timeout;
 
 use super::log_ranges::LogRanges;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::sorting::sort_by;
 
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// Beyond that limit, the searches of a long stream may take one in so many of its seconds.
@@ -73,7 +73,7 @@ impl TombstoneKeys {
         let likely: BTreeSet<i32> = likely.map(|index| index.0).collect_btree();
         let all: Vec<i32> = (0..).take(count as usize).collect();
         let LogRanges { mut logs, unavailable } = LogRanges::look_up(context, topic, &all).await;
-        sort_by(&mut logs, |a, b| {
+        logs.stable_sort_by(|a, b| {
             likely.contains(&b.partition).cmp(&likely.contains(&a.partition))
         });
         let request = context.read_request(topic, 0).await?;

@@ -8,10 +8,9 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
+use milena_protocol::sort::StableSort;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::context::sorting::sort_by;
 
 /// The state of a transaction that is not known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -47,7 +46,7 @@ impl TransactionOutcomes {
     /// Takes the outcomes from the response to a `read_committed` fetch.
     pub fn of(committed: &FetchPartitionResponse) -> Self {
         let mut ahead = committed.aborted_transactions.clone().unwrap_or_default();
-        sort_by(&mut ahead, |a, b| b.first_offset.cmp(&a.first_offset));
+        ahead.stable_sort_by(|a, b| b.first_offset.cmp(&a.first_offset));
         let known_end = batches(committed).last().map(|batch| batch.next_offset());
         Self { ahead, aborting: BTreeSet::new(), known_end }
     }

@@ -12,6 +12,7 @@ use milena_admin::acls::check_denials;
 use milena_client::admin::{
     Acl, AclFilter, AclOperation, AclPatternFilter, AclPatternType, AclPermission, AclResourceType,
 };
+use milena_protocol::sort::StableSort;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -21,7 +22,6 @@ use crate::context::path::{ClusterPath, ClusterRequest};
 use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, encode_path_segment};
-use crate::context::sorting::sort_by;
 
 /// The fields of an ACL.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, ToSchema)]
@@ -290,6 +290,6 @@ pub async fn delete(
 ) -> Result<Json<DeletedAcls>, Failure> {
     let deleted = at.delete_acls(query.parse(true)?).await?;
     let mut deleted: Vec<AclFields> = deleted.into_iter().map(AclFields::from).collect();
-    sort_by(&mut deleted, AclFields::cmp);
+    deleted.stable_sort();
     Ok(Json(DeletedAcls { data: deleted.into_iter().map(|it| it.into_resource(&at)).collect() }))
 }

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use milena_client::admin::{Acl, AclFilter, AclPatternType, AclPermission};
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::sort::StableSort;
 
 use super::acl_entry::{self, Change};
 use super::explain;
@@ -14,7 +15,6 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::sorting::sort_by;
 
 /// Shows the ACLs or, if the query has a `user`, that user's permissions on a resource.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
@@ -46,7 +46,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 }
 
 fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -> Markup {
-    sort_by(&mut acls, Acl::cmp);
+    acls.stable_sort();
     let hint = "Allow a producer or a consumer to create the ACLs that it needs.";
     let input = FormInput::default();
     Table::new("ACLs", query, acls)

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use milena_admin::history::{Metric, TimeSeries};
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
+use milena_protocol::sort::StableSort;
 
 use super::header::{METRICS, cluster_page};
 use crate::console::series::{
@@ -13,7 +14,6 @@ use crate::console::series::{
 use crate::console::ui::{Chart, PageResult, TableQuery, Unit, grid, segments};
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::sorting::sort_by;
 
 /// The maximum number of brokers in a chart, which is the number of colours.
 const MAX_LINES: usize = 8;
@@ -87,9 +87,9 @@ fn compare(chart: Chart, metric: Metric, brokers: &[NodeId], histories: &[TimeSe
     let peak = |points: &[(i64, f64)]| points.iter().map(|(_, value)| *value).fold(0.0, f64::max);
     let mut lines: Vec<_> =
         brokers.iter().zip(histories.iter().map(|it| it.points(metric))).collect();
-    sort_by(&mut lines, |(_, left), (_, right)| peak(right).total_cmp(&peak(left)));
+    lines.stable_sort_by(|(_, left), (_, right)| peak(right).total_cmp(&peak(left)));
     lines.truncate(MAX_LINES);
-    sort_by(&mut lines, |(left, _), (right, _)| left.cmp(right));
+    lines.stable_sort_by(|(left, _), (right, _)| left.cmp(right));
     // Brokers sample at different moments. Sharing the time axis shows all values in one tooltip.
     let longest = histories.iter().map(|series| &series.timestamps_ms).max_by_key(|it| it.len());
     let times = longest.map_or(&[][..], Vec::as_slice);

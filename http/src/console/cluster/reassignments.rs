@@ -7,6 +7,7 @@ use milena_admin::format::duration::format_duration;
 use milena_admin::format::node_ids::join_ids;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::balance::ledger::{copy_rate, is_own_move};
+use milena_protocol::sort::StableSort;
 
 use super::header::{REASSIGNMENTS, cluster_page};
 use super::reassignment_forms::{cancel_form, start_form, throttle_form};
@@ -18,7 +19,6 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::sorting::sort_by;
 use crate::monitoring::reassignment_progress::{CopiedBytes, MovingPartition};
 use crate::monitoring::reassignment_throttle::broker_rates;
 
@@ -36,7 +36,7 @@ pub async fn show(
     if is_balancing && !moving.is_empty() {
         rates.push(copy_rate(&context.broker.resolver(&image)));
     }
-    sort_by(&mut rates, i64::cmp);
+    rates.stable_sort();
     rates.dedup();
     let input = FormInput::default();
     let mut page = cluster_page(REASSIGNMENTS).live();

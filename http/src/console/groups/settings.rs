@@ -6,6 +6,7 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs;
 use milena_protocol::api::ApiKey;
+use milena_protocol::sort::StableSort;
 
 use super::header::{GroupTab, group_page, settings_path};
 use crate::console::fields::PathName;
@@ -17,7 +18,6 @@ use crate::console::ui::{
     long_text, redirect,
 };
 use crate::context::request_context::HttpRequestContext;
-use crate::context::sorting::sort_by;
 use crate::rest::configs::alter::{Alteration, NewValue};
 use crate::rest::configs::owner::ConfigTarget;
 
@@ -29,7 +29,7 @@ fn is_override(setting: &ConfigEntry) -> bool {
 pub async fn show(context: HttpRequestContext, id: PathName, query: TableQuery) -> PageResult {
     let described = context.describe(&ConfigTarget::Group(id.clone()), None).await?;
     let mut settings: Vec<ConfigEntry> = described.into_iter().map(|it| it.entry).collect();
-    sort_by(&mut settings, |a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
+    settings.stable_sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
     let table = Table::new("Settings", &query, settings)
         .search("Filter settings", |setting| vec![setting.name.as_str()])
         .wide("Setting")

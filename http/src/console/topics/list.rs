@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::TopicRate;
 use milena_cluster::metadata::image::TopicImage;
+use milena_protocol::sort::StableSort;
 
 use super::create;
 use super::header::topic_path;
@@ -15,7 +16,6 @@ use crate::console::ui::{
     user_link,
 };
 use crate::context::request_context::HttpRequestContext;
-use crate::context::sorting::sort_by;
 
 struct TopicRow<'a> {
     topic: &'a TopicImage,
@@ -40,7 +40,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
             rate: rates.of(topic.name()),
         })
         .collect();
-    sort_by(&mut rows, |a, b| a.topic.is_internal().cmp(&b.topic.is_internal()));
+    rows.stable_sort_by_key(|row| row.topic.is_internal());
     let partitions: i64 = rows.iter().map(|row| i64::from(row.topic.partition_count())).sum();
     let summary = format!("{}, {}", count(rows.len(), "topic"), count(partitions, "partition"));
     let content = html! {

@@ -6,6 +6,7 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs;
 use milena_protocol::api::ApiKey;
+use milena_protocol::sort::StableSort;
 
 use super::actions::page_with_actions;
 use super::header::{TopicTab, topic_page, topic_path};
@@ -19,7 +20,6 @@ use crate::console::ui::{
     long_text, redirect,
 };
 use crate::context::request_context::HttpRequestContext;
-use crate::context::sorting::sort_by;
 use crate::rest::configs::alter::{Alteration, NewValue};
 use crate::rest::configs::owner::ConfigTarget;
 
@@ -31,7 +31,7 @@ fn is_override(setting: &ConfigEntry) -> bool {
 pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let mut settings = context.settings(&ConfigTarget::Topic(name.clone())).await?;
-    sort_by(&mut settings, |a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
+    settings.stable_sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
     let table = Table::new("Settings", &query, settings)
         .search("Filter settings", |setting| vec![&setting.name])
         .filter("show", &[("", "All"), ("overrides", "Overrides")], |setting, chosen| {

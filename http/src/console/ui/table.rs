@@ -4,11 +4,11 @@
 use std::cmp::Ordering;
 
 use maud::{Markup, html};
+use milena_protocol::sort::StableSort;
 
 use super::format::{count, number};
 use super::layout::empty_state;
 use super::table_query::{TableQuery, segments};
-use crate::context::sorting::sort_indexes;
 
 const PAGE_SIZE: usize = 50;
 
@@ -235,7 +235,7 @@ impl TableView {
     }
 
     fn sort(&mut self, keys: &[SortKey<'_>], is_descending: bool) {
-        sort_indexes(&mut self.order, &|left, right| {
+        self.order.stable_sort_by(|&left, &right| {
             let order = keys[left].compare(&keys[right]);
             if is_descending { order.reverse() } else { order }
         });

@@ -15,6 +15,7 @@ use milena_client::admin::{DescribedGroup, GroupMember, TopicPartition};
 use milena_client::consumer::Isolation;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_protocol::sort::StableSort;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -27,7 +28,6 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
-use crate::context::sorting::sort_by;
 
 /// Limits how many groups have their lag measured at the same time, since each partition needs a
 /// batch of its log in memory.
@@ -216,7 +216,7 @@ impl HttpRequestContext {
         let mut readable: Vec<&mut PartitionLag> =
             remote.iter_mut().filter(|lag| self.may_read(&lag.partition.0)).collect();
         readable.retain(|lag| lag.age.is_none());
-        sort_by(&mut readable, |a, b| a.offsets().cmp(&b.offsets()));
+        readable.stable_sort_by_key(|lag| lag.offsets());
         let (now, began_at) = (self.broker.clock.now(), Instant::now());
         while !readable.is_empty() && began_at.elapsed() < age_budget {
             let largest = readable.split_off(readable.len().saturating_sub(lag::MAX_FETCHES));
@@ -224,7 +224,7 @@ impl HttpRequestContext {
             let _ = timeout(left, lag::add_ages(&admin, largest, isolation, now)).await;
         }
         lags.append(&mut remote);
-        sort_by(&mut lags, |a, b| {
+        lags.stable_sort_by(|a, b| {
             b.offsets().cmp(&a.offsets()).then_with(|| a.partition.cmp(&b.partition))
         });
         Ok(lags)

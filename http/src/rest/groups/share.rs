@@ -10,6 +10,7 @@ use milena_admin::groups::SHARE;
 use milena_client::admin::{DescribedGroup, TopicPartition};
 use milena_client::consumer::Isolation;
 use milena_protocol::collect::CollectBTree;
+use milena_protocol::sort::StableSort;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -20,7 +21,6 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
-use crate::context::sorting::sort_by;
 
 /// A share group.
 #[derive(Serialize, ToSchema)]
@@ -145,7 +145,7 @@ pub async fn lags(at: ClusterRequest<ShareGroupPath>) -> Result<Json<List<ShareL
     let group = encode_path_segment(id);
     let path = format!("/share-groups/{group}/lags");
     let mut progress = at.lags(&described, Isolation::ReadUncommitted, None).await?;
-    sort_by(&mut progress, |one, other| one.partition.cmp(&other.partition));
+    progress.stable_sort_by(|one, other| one.partition.cmp(&other.partition));
     check_repeated_ids(progress.iter().map(|_| id.len()))?;
     let data = progress.into_iter().map(|one| {
         let (topic, index) = &one.partition;
