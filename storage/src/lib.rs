@@ -1,8 +1,8 @@
 //! On-disk partition logs, byte-compatible with Kafka's layout.
 //!
 //! A [`LogDirectory`] holds logs. A [`Log`] is the single writer of a log, a [`LogReader`] reads it
-//! from any thread without a lock, and a [`FlushHandle`] waits for it to be durable. Storage knows
-//! nothing about replication: the caller sets the high watermark.
+//! from any thread without a lock, and [`GroupCommit`] makes it durable. Storage knows nothing
+//! about replication: the caller sets the high watermark.
 //!
 //! Modules, each importing only those above it:
 //!
@@ -15,6 +15,7 @@
 //! | `inspect` | the content of those files, for tools |
 //! | `segment` | one file with its indexes, and whether its batches are intact |
 //! | `log` | one open log: appends, reads, syncs, retention, truncation |
+//! | `group_commit` | one sync for many requests |
 //! | `recovery` | opens a log |
 //! | `compaction` | compacts a log |
 //! | `repair` | finds damage and repairs it from another replica |
@@ -29,6 +30,7 @@ mod directory;
 pub mod disk;
 mod environment;
 mod error;
+mod group_commit;
 mod index;
 pub mod inspect;
 mod log;
@@ -60,6 +62,7 @@ pub use environment::write_options::WriteOptions;
 pub use error::{
     AppendError, CompactError, OpenDirectoryError, OpenLogError, ReadError, StorageError,
 };
+pub use group_commit::{GroupCommit, LogSyncs, NotSynced, SyncJob, SyncListener};
 pub use index::AbortedTransaction;
 pub use index::leader_epochs::EpochEntry;
 pub use index::producers::{ActiveProducer, ProducerBatch};
@@ -69,7 +72,7 @@ pub use log::cut::{LogCut, ProducerSnapshot};
 pub use log::damage::LogDamage;
 pub use log::evidence::IncompleteLog;
 pub use log::file_view::FileView;
-pub use log::flush::{FlushHandle, JournalId};
+pub use log::flush::FlushHandle;
 pub use log::quarantine::QuarantinedRecords;
 pub use log::reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};
 pub use log::remote_batches;

@@ -9,14 +9,15 @@ use milena_cluster::replica::IsrProposal;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_storage::GroupCommit;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::event_digest::PartitionEventDigest;
-use super::group_commit::SharedSyncs;
 use super::replication_quotas::ReplicationQuotas;
 use super::tier_link::TierChanges;
 use super::unreachable_leaders::UnreachableLeaders;
+use crate::system::blocking;
 use crate::system::clock::SteadyClock;
 
 /// The epoch of an unregistered broker, which neither fetches nor proposes.
@@ -49,7 +50,7 @@ pub struct ReplicaContext {
     throttles: ReplicationQuotas,
     digest: PartitionEventDigest,
     tier_changes: TierChanges,
-    pub(super) syncs: Arc<SharedSyncs>,
+    pub(super) group_commit: Arc<GroupCommit>,
 }
 
 /// How often the ISRs of this broker's partitions have changed.
@@ -83,7 +84,7 @@ impl ReplicaContext {
             throttles: ReplicationQuotas::new(windows),
             digest: PartitionEventDigest::default(),
             tier_changes: TierChanges::default(),
-            syncs: Arc::default(),
+            group_commit: GroupCommit::new(|job| drop(blocking::spawn_boxed(job))),
         }
     }
 

@@ -13,7 +13,6 @@ pub mod fetch_session;
 pub mod fetcher;
 pub mod follower_step;
 mod full_disks;
-pub mod group_commit;
 mod incomplete_replicas;
 mod initial_copy;
 pub mod isr_changes;

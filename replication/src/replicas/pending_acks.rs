@@ -7,10 +7,8 @@ use std::collections::VecDeque;
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
-use milena_storage::{LogOffsets, StorageError};
+use milena_storage::{LogOffsets, NotSynced, StorageError};
 use tokio::sync::oneshot;
-
-use super::group_commit::NotSynced;
 
 /// The condition for acknowledging an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +48,7 @@ impl From<NotSynced> for NotAcknowledged {
         match error {
             NotSynced::Storage(error) => Self::Storage(error),
             // Another leader has replaced the records.
-            NotSynced::Cut { .. } => Self::Rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            NotSynced::Truncated { .. } => Self::Rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         }
     }
 }

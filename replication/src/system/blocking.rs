@@ -26,7 +26,8 @@ pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> Joi
     spawn_boxed(Box::new(run))
 }
 
-fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
+/// As [`spawn`], for work that is boxed already.
+pub(crate) fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
     #[cfg(feature = "simulation")]
     if turmoil::in_simulation() {
         return super::tasks::spawn(async move { run() });

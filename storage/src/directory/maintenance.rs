@@ -210,24 +210,21 @@ impl LogRegistry {
         }
         for state in dirty {
             match state.begin_sync_all() {
-                Ok(Some(reached)) => begun.push((state, reached)),
-                Ok(None) => {}
+                Ok(sync) => begun.extend(sync),
                 Err(error) => rejected = Err(error),
             }
         }
         let environment = &self.environment;
         if let Err(error) = environment.write_buffer.write_all() {
-            begun.iter().for_each(|(state, _)| state.end_sync_all(None));
+            begun.into_iter().for_each(|sync| sync.end(false));
             return Err(error);
         }
         let synced = environment.disk.sync_all_since_open(root, &environment.root);
         if synced.is_ok() {
-            begun.iter().for_each(|(state, (_, mark))| state.raise_durable_mark(*mark));
+            begun.iter().for_each(|sync| sync.raise_durable_mark());
         }
         let marked = if synced.is_ok() { environment.sync_marks() } else { Ok(()) };
-        for (state, (end, _)) in begun {
-            state.end_sync_all((synced.is_ok() && marked.is_ok()).then_some(end));
-        }
+        begun.into_iter().for_each(|sync| sync.end(synced.is_ok() && marked.is_ok()));
         marked?;
         match synced {
             Err(error) if is_unsupported(&error) => return Ok(false),

@@ -1,32 +1,33 @@
-//! Making a log durable: group commit, outside of the partition's lock.
+//! Making a log durable, outside of the partition's lock. `group_commit` decides when.
 //!
-//! One caller at a time syncs everything that was appended before it started. The others wait, and
-//! one whose offset is still not covered syncs next. A failed sync is final: the kernel has marked
-//! the pages clean, so a later success would prove nothing.
+//! A sync covers everything that was appended before it started. A failed sync is final: the kernel
+//! has marked the pages clean, so a later success would prove nothing.
 //!
-//! With `flush.messages=1`, a [`FlushHandle`] first tries the sync journal, which serves all logs
-//! with one sync.
+//! With `flush.messages=1`, a [`FlushHandle`] first tries the sync journal, which serves many logs
+//! with one sync. It may do so while another thread syncs the segments.
 //!
 //! Every sync raises the log's durable mark. Without the journal, a sync that a caller relies on
 //! also syncs the mark, so that damage to the newest records cannot pass for a torn write.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::Offset;
-use parking_lot::MutexGuard;
+use parking_lot::{MutexGuard, RwLockReadGuard};
 
 use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::map::SegmentMap;
 use crate::environment::marks::LogMark;
 use crate::environment::segment_address::SegmentAddress;
-use crate::environment::sync_journal::{GroupOutcome, JournaledSegment};
+use crate::environment::sync_journal::{JournalGroup, JournaledSegment, SyncJournal};
 use crate::error::StorageError;
 use crate::log::current_location::LogPlace;
-use crate::log::state::{LogState, SyncState};
+use crate::log::state::{LogState, SegmentSync};
 use crate::segment::{Segment, SegmentFileKind, manifest};
 
-/// A handle for waiting until a log's records are durable. Cheap to clone. Its methods block.
+/// A handle that makes a log's records durable. Cheap to clone. Its methods block.
 #[derive(Clone, Debug)]
 pub struct FlushHandle {
     place: Arc<LogPlace>,
@@ -34,29 +35,23 @@ pub struct FlushHandle {
 
 /// Identifies the sync journal of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct JournalId(usize);
-
-/// A log's bytes in a group of the sync journal that may not be written yet.
-struct JournalEntry {
-    segment: Arc<JournaledSegment>,
-    /// The mark and the segment size up to which the group has the bytes.
-    mark: LogMark,
-    size: u64,
-    group: GroupOutcome,
-}
+pub(crate) struct JournalId(usize);
 
 impl FlushHandle {
     pub(crate) fn new(place: Arc<LogPlace>) -> Self {
         Self { place }
     }
 
-    /// Blocks until every record below `upto` (at most the log end) is durable. Calls that arrive
-    /// during a sync share the next one.
-    ///
-    /// # Errors
-    /// Fails if this or an earlier sync failed, which takes the directory offline.
+    /// Blocks until every record below `upto` (at most the log end) is durable. Fails if this or an
+    /// earlier sync failed, which takes the directory offline.
     pub fn flush(&self, upto: Offset) -> Result<(), StorageError> {
-        self.place.with(|state| state.commit(upto))
+        self.place.with(|state| {
+            let upto = upto.min(state.log_end());
+            if state.durable_end() < upto {
+                write_to_journal(&state.environment.sync_journal, state.stage_entry());
+            }
+            if state.durable_end() < upto { state.flush(upto) } else { Ok(()) }
+        })
     }
 
     /// Blocks until the followed epoch of a log whose records are durable survives a power loss.
@@ -70,29 +65,30 @@ impl FlushHandle {
         })
     }
 
-    /// Returns the journal that [`Self::flush_together`] would use, if there is one now.
-    pub fn journal(&self) -> Option<JournalId> {
+    /// Returns the journal that is likely to take the log's unsynced bytes now.
+    pub(crate) fn journal(&self) -> Option<JournalId> {
         let state = self.place.load();
-        let journal = &state.environment.sync_journal;
-        journal.is_open().then(|| JournalId(std::ptr::from_ref(journal).addr()))
+        let journal = Some(&state.environment.sync_journal).filter(|it| it.has_space())?;
+        let active = state.active();
+        let durable_bytes = state.durable_bytes.lock();
+        let (_, from) = durable_bytes.as_ref().filter(|(it, _)| it.file_id == active.file_id)?;
+        let is_small = SyncJournal::is_small(active.size().saturating_sub(*from));
+        is_small.then(|| JournalId(std::ptr::from_ref(journal).addr()))
     }
 
-    /// Makes all records of several logs durable with one sync of each journal. Blocks. Returns for
-    /// each log whether that succeeded; the others need [`Self::flush`].
+    /// Makes all records of several logs durable with one sync of their journal. Blocks. Returns
+    /// for each log whether that succeeded; the others need [`Self::flush`].
     pub fn flush_together<'a>(handles: impl IntoIterator<Item = &'a Self>) -> Vec<bool> {
-        let add = |handle: &Self| {
-            let state = Arc::clone(&handle.place.load());
-            let is_durable = state.durable_end() >= state.log_end();
-            // A truncation holds the lock for long, and must not delay the other logs.
-            let sync = state.sync.try_lock().filter(|_| !is_durable);
-            let entry = sync.and_then(|sync| state.add_to_journal(sync));
-            (state, entry, is_durable)
-        };
-        let added: Vec<_> = handles.into_iter().map(add).collect();
-        let finished = added.into_iter().map(|(state, entry, is_durable)| {
-            entry.map_or(is_durable, |entry| state.wait_for_journal(&entry))
-        });
-        finished.collect()
+        let states = handles.into_iter().map(|handle| Arc::clone(&handle.place.load()));
+        let logs: Vec<_> = states.map(|state| (state.log_end(), state)).collect();
+        // A log may have moved to another directory.
+        for logs in logs.chunk_by(|(_, a), (_, b)| Arc::ptr_eq(&a.environment, &b.environment)) {
+            let Some((_, first)) = logs.first() else { continue };
+            let unsynced = logs.iter().filter(|(end, state)| state.durable_end() < *end);
+            let entries = unsynced.filter_map(|(_, state)| state.stage_entry());
+            write_to_journal(&first.environment.sync_journal, entries);
+        }
+        logs.iter().map(|(end, state)| state.durable_end() >= *end).collect()
     }
 
     /// Returns the offset below which everything is durable.
@@ -101,50 +97,72 @@ impl FlushHandle {
     }
 }
 
+/// The bytes of a log that are not durable, on their way to the sync journal.
+struct StagedEntry<'a> {
+    log: &'a LogState,
+    _no_truncation: RwLockReadGuard<'a, ()>,
+    segment: Arc<JournaledSegment>,
+    active: Arc<Segment>,
+    map: Arc<SegmentMap>,
+    /// Later appends may be included, which `mark` does not claim.
+    bytes: Range<u64>,
+    mark: LogMark,
+}
+
+/// Writes entries with as few syncs as their size allows. Those that the journal rejects leave
+/// their logs unchanged.
+fn write_to_journal<'a>(journal: &SyncJournal, entries: impl IntoIterator<Item = StagedEntry<'a>>) {
+    // Staging locks each log's tail, whose holder may be waiting for the journal.
+    let mut entries = Vec::from_iter(entries).into_iter();
+    while !entries.as_slice().is_empty()
+        && let Some(mut group) = journal.begin_group()
+    {
+        let mut added = Vec::new();
+        while !group.is_full()
+            && let Some(entry) = entries.next()
+        {
+            added.extend(entry.add_to(&mut group).then_some(entry));
+        }
+        if group.write() {
+            added.into_iter().for_each(StagedEntry::confirm);
+        }
+    }
+}
+
+impl StagedEntry<'_> {
+    fn add_to(&self, group: &mut JournalGroup<'_>) -> bool {
+        let address = SegmentAddress {
+            directory: SegmentAddress::name_of(&self.log.directory),
+            topic_id: self.log.topic_id,
+            base_offset: self.active.base_offset,
+            position: self.bytes.start,
+        };
+        // A sealed segment's entries are retired only once, so none may follow.
+        let is_closed = || self.active.sealed.load(Ordering::Acquire) || self.log.is_deleted();
+        let is_valid = || self.map.is_intact() && !is_closed();
+        let bytes = self.map.bytes(self.bytes.start as usize..self.bytes.end as usize);
+        bytes.is_some_and(|bytes| group.add(&self.segment, &address, bytes, is_valid))
+    }
+
+    /// Notes that the entry is durable.
+    fn confirm(self) {
+        assert!(self.mark.position <= self.bytes.end, "a mark claims more than was journaled");
+        self.log.raise_durable_mark(self.mark);
+        self.log.raise_journaled_end(self.mark.end);
+        if let Some((known, bytes)) = &mut *self.log.durable_bytes.lock()
+            && known.file_id == self.segment.file_id
+        {
+            *bytes = self.bytes.end.max(*bytes);
+        }
+    }
+}
+
 impl LogState {
-    fn commit(&self, upto: Offset) -> Result<(), StorageError> {
-        let upto = upto.min(self.log_end());
-        if self.durable_end() >= upto {
-            return Ok(());
-        }
-        let entry = self.add_to_journal(self.sync.lock());
-        if entry.is_some_and(|entry| self.wait_for_journal(&entry)) {
-            return Ok(());
-        }
-        self.flush(upto)
-    }
-
-    /// Copies all that is not durable to the sync journal, if it can take it. Truncations then wait
-    /// until the caller has called [`Self::wait_for_journal`].
-    fn add_to_journal(&self, mut sync: MutexGuard<'_, SyncState>) -> Option<JournalEntry> {
-        let (journaled, from) = sync.durable.clone()?;
-        sync.journaling += 1;
-        drop(sync);
-        let entry = self.copy_to_journal(journaled, from);
-        if entry.is_none() {
-            self.sync.lock().journaling -= 1;
-            self.sync_ended.notify_all();
-        }
-        entry
-    }
-
-    /// Waits until an entry is written, and returns whether it is durable.
-    fn wait_for_journal(&self, entry: &JournalEntry) -> bool {
-        let is_durable = self.environment.sync_journal.wait_for(&entry.group);
-        let mut sync = self.sync.lock();
-        sync.journaling -= 1;
-        if is_durable {
-            self.raise_durable_mark(entry.mark);
-            self.raise_journaled_end(entry.mark.end);
-            let durable = sync.durable.as_mut().filter(|it| it.0.file_id == entry.segment.file_id);
-            durable.into_iter().for_each(|(_, bytes)| *bytes = entry.size.max(*bytes));
-        }
-        drop(sync);
-        self.sync_ended.notify_all();
-        is_durable
-    }
-
-    fn copy_to_journal(&self, segment: Arc<JournaledSegment>, from: u64) -> Option<JournalEntry> {
+    /// Returns all that is not durable, unless only a sync of the segments can make it so.
+    fn stage_entry(&self) -> Option<StagedEntry<'_>> {
+        // A truncation holds the lock for long, and must not delay the other logs.
+        let _no_truncation = self.journaling.try_read()?;
+        let (segment, from) = self.durable_bytes.lock().clone()?;
         self.ensure_available().ok()?;
         let (mark, active, map) = {
             // Recovery cuts a last batch whose new epoch no synced file confirms.
@@ -153,34 +171,28 @@ impl LogState {
             let mark = Some(tail.mark).filter(|mark| Some(mark.epoch) == confirmed)?;
             (mark, self.active(), Arc::clone(tail.writer.as_ref()?.map()))
         };
-        // Later appends may be included, which the mark does not claim.
-        let size = active.size();
-        let bytes = map.bytes(from as usize..size as usize)?;
-        let address = SegmentAddress {
-            directory: SegmentAddress::name_of(&self.directory),
-            topic_id: self.topic_id,
-            base_offset: active.base_offset,
-            position: from,
-        };
-        // A sealed segment's entries are retired only once, so none may follow.
-        let is_valid = || map.is_intact() && !active.sealed.load(Ordering::Acquire);
+        let bytes = from..active.size();
         // Retiring an entry syncs only the file, which lacks what the write buffer still has from
         // before `flush.messages` was set.
-        if active.file_id != segment.file_id || !map.residency.is_in_file(size as usize) {
-            return None;
-        }
-        if active.gaps.is_unsynced() {
-            return None;
-        }
-        let group = self.environment.sync_journal.add(&segment, &address, bytes, is_valid)?;
-        Some(JournalEntry { segment, mark, size, group })
+        let is_taken = active.file_id == segment.file_id
+            && map.residency.is_in_file(bytes.end as usize)
+            && !active.gaps.is_unsynced()
+            && self.environment.sync_journal.offer(bytes.end.checked_sub(from)?);
+        is_taken.then(|| StagedEntry {
+            log: self,
+            _no_truncation,
+            segment,
+            active,
+            map,
+            bytes,
+            mark,
+        })
     }
 
     /// Notes that a sync has covered the log up to a size of `segment`.
     fn note_synced(&self, segment: &Segment, size: u64) {
         let is_durable = self.config.load().flush_messages == 1 && !self.topic_id.is_reserved();
-        let mut sync = self.sync.lock();
-        match &mut sync.durable {
+        match &mut *self.durable_bytes.lock() {
             durable if !is_durable => *durable = None,
             Some((known, bytes)) if known.file_id == segment.file_id => *bytes = size.max(*bytes),
             durable => {
@@ -194,39 +206,26 @@ impl LogState {
     /// Syncs the segments up to an offset.
     pub(crate) fn flush(&self, upto: Offset) -> Result<(), StorageError> {
         let upto = upto.min(self.log_end());
-        // A truncation may lower the log end meanwhile.
-        while self.recovery_point() < upto.min(self.log_end()) {
-            let mut sync = self.sync.lock();
-            if sync.running {
-                self.sync_ended.wait(&mut sync);
-                self.ensure_available()?;
-                continue;
-            }
-            if self.recovery_point() >= upto {
-                break;
-            }
-            sync.running = true;
-            drop(sync);
-            let result = self.sync_now();
-            self.sync.lock().running = false;
-            self.sync_ended.notify_all();
-            result?;
+        if self.recovery_point() >= upto {
+            return Ok(());
         }
-        Ok(())
+        let mut sync = self.sync.lock();
+        // The previous holder may have synced the records, or truncated them.
+        if self.recovery_point() >= upto.min(self.log_end()) {
+            return Ok(());
+        }
+        self.sync_segments(&mut sync)
     }
 
     /// Runs `work` while no sync runs, for changes that must not happen during one.
     pub(crate) fn without_sync<T>(&self, work: impl FnOnce() -> T) -> T {
-        let mut sync = self.sync.lock();
-        while sync.running || sync.journaling > 0 {
-            self.sync_ended.wait(&mut sync);
-        }
+        let _locks = (self.sync.lock(), self.journaling.write());
         work()
     }
 
-    fn sync_now(&self) -> Result<(), StorageError> {
+    fn sync_segments(&self, sync: &mut SegmentSync) -> Result<(), StorageError> {
         self.ensure_available()?;
-        self.rewrite_inherited()?;
+        self.rewrite_inherited(sync)?;
         let environment = &self.environment;
         let from = self.recovery_point();
         let (target, mark, segments) = {
@@ -300,36 +299,19 @@ impl LogState {
         written
     }
 
-    /// Prepares for a sync of the whole file system. Other syncs and truncations wait until
-    /// [`end_sync_all`](Self::end_sync_all). Returns the log end offset and the written mark, or
-    /// `None` if a sync is already running.
-    pub(crate) fn begin_sync_all(&self) -> Result<Option<(Offset, LogMark)>, StorageError> {
-        let mut sync = self.sync.lock();
-        if sync.running || sync.inherited.is_some() || self.is_deleted() {
-            return Ok(None);
-        }
+    /// Prepares for a sync of the whole file system. Returns `None` if the log is being synced or
+    /// truncated.
+    pub(crate) fn begin_sync_all(&self) -> Result<Option<FileSystemSync<'_>>, StorageError> {
+        let sync = self.sync.try_lock().filter(|it| it.inherited.is_none() && !self.is_deleted());
+        let Some(_sync) = sync else { return Ok(None) };
         // Before the epochs and names, so that those of all that it covers are included.
-        let reached = {
+        let (end, mark) = {
             let tail = self.tail.lock();
             (self.log_end(), tail.mark)
         };
         self.write_changed_epochs(DurabilityLevel::ProcessCrash)?;
         self.take_names_dirty();
-        sync.running = true;
-        Ok(Some(reached))
-    }
-
-    /// Completes a file system sync, which covered everything up to `end` if that is given.
-    pub(crate) fn end_sync_all(&self, end: Option<Offset>) {
-        match end {
-            Some(end) => self.raise_recovery_point(end),
-            None => {
-                self.mark_names_dirty();
-                self.tail.lock().epochs_changed = true;
-            }
-        }
-        self.sync.lock().running = false;
-        self.sync_ended.notify_all();
+        Ok(Some(FileSystemSync { log: self, _sync, end, mark }))
     }
 
     /// Records in the checkpoints how far the log is synced and committed.
@@ -347,5 +329,29 @@ impl LogState {
             marks.recovery_point = Some(point);
             marks.high_watermark = Some(watermark);
         });
+    }
+}
+
+/// A log's part in a sync of the whole file system. Its other syncs and truncations wait for it.
+pub(crate) struct FileSystemSync<'a> {
+    log: &'a LogState,
+    _sync: MutexGuard<'a, SegmentSync>,
+    end: Offset,
+    mark: LogMark,
+}
+
+impl FileSystemSync<'_> {
+    /// Call it once the file system is synced, and sync the marks afterwards.
+    pub(crate) fn raise_durable_mark(&self) {
+        self.log.raise_durable_mark(self.mark);
+    }
+
+    pub(crate) fn end(self, has_succeeded: bool) {
+        if has_succeeded {
+            self.log.raise_recovery_point(self.end);
+        } else {
+            self.log.mark_names_dirty();
+            self.log.tail.lock().epochs_changed = true;
+        }
     }
 }

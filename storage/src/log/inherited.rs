@@ -17,7 +17,7 @@ use crate::disk::OpenMode;
 use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::disk::verified_writes::{VerifiedWriter, pieces};
 use crate::error::StorageError;
-use crate::log::state::{InheritedSegment, LogState, PARTITION_METADATA};
+use crate::log::state::{InheritedSegment, LogState, PARTITION_METADATA, SegmentSync};
 use crate::segment::batch_walk::{batch_end, intact_batch};
 use crate::segment::{Segment, SegmentFileKind};
 
@@ -50,21 +50,15 @@ impl LogState {
     /// Runs [`Self::rewrite_inherited`] before a sync of the whole file system, unless a sync of
     /// this log is running.
     pub(crate) fn prepare_first_sync(&self) -> Result<(), StorageError> {
-        let mut sync = self.sync.lock();
-        if sync.running || sync.inherited.is_none() {
-            return Ok(());
-        }
-        sync.running = true;
-        drop(sync);
-        let rewritten = self.ensure_available().and_then(|()| self.rewrite_inherited());
-        self.sync.lock().running = false;
-        self.sync_ended.notify_all();
+        let sync = self.sync.try_lock().filter(|sync| sync.inherited.is_some());
+        let Some(mut sync) = sync else { return Ok(()) };
+        let rewritten = self.ensure_available().and_then(|()| self.rewrite_inherited(&mut sync));
         rewritten.or_else(|error| if self.is_deleted() { Ok(()) } else { Err(error) })
     }
 
-    /// Makes sure that the next sync covers the inherited bytes. The caller is the running sync.
-    pub(crate) fn rewrite_inherited(&self) -> Result<(), StorageError> {
-        let Some(inherited) = self.sync.lock().inherited.clone() else { return Ok(()) };
+    /// Makes sure that the next sync covers the inherited bytes.
+    pub(crate) fn rewrite_inherited(&self, sync: &mut SegmentSync) -> Result<(), StorageError> {
+        let Some(inherited) = &sync.inherited else { return Ok(()) };
         if self.was_never_synced() {
             self.environment.check_io(OPERATION, self.rewrite_topic_id())?;
         }
@@ -81,7 +75,7 @@ impl LogState {
             }
             newer_bytes += found.size;
         }
-        self.sync.lock().inherited = None;
+        sync.inherited = None;
         Ok(())
     }
 

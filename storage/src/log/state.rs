@@ -9,9 +9,9 @@
 //!   Threads that waited for it reload the segment list.
 //!
 //! Order of publication in an append: bytes in the map → published length → index entry → size of
-//! the segment → written mark → log end offset. Order of locks: `replacing` → `sync` → `saving` →
-//! `tail` → everything else; `log_start_lock` comes before `tail`, and never together with the
-//! others.
+//! the segment → written mark → log end offset. Order of locks: `replacing` → `sync` →
+//! `journaling` → `saving` → `tail` → everything else; `log_start_lock` comes before `tail`, and
+//! never together with the others.
 
 use std::io;
 use std::path::Path;
@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
-use parking_lot::{Condvar, Mutex, RwLock};
+use parking_lot::{Mutex, RwLock};
 
 use crate::config::LogConfig;
 use crate::disk::OpenMode;
@@ -79,8 +79,12 @@ pub(crate) struct LogState {
     pub(crate) saving: Mutex<SavedSnapshots>,
     /// Held while the log start offset is raised.
     pub(crate) log_start_lock: Mutex<()>,
-    pub(crate) sync: Mutex<SyncState>,
-    pub(crate) sync_ended: Condvar,
+    /// Held while the segments are synced.
+    pub(crate) sync: Mutex<SegmentSync>,
+    /// Held for reading while bytes are on their way to the sync journal.
+    pub(crate) journaling: RwLock<()>,
+    /// With `flush.messages=1`: a segment before which all is durable, and its durable bytes.
+    pub(crate) durable_bytes: Mutex<Option<(Arc<JournaledSegment>, u64)>>,
     /// Where its marks are stored; `None` if the disk had no space for them.
     pub(crate) mark_slot: Option<Arc<MarkSlot>>,
     pub(crate) durable_mark: Mutex<Option<LogMark>>,
@@ -153,15 +157,9 @@ impl SavedSnapshots {
     }
 }
 
-/// The syncs of a log.
+/// State carried from one sync of the segments to the next.
 #[derive(Debug, Default)]
-pub(crate) struct SyncState {
-    /// Whether a thread syncs the segments.
-    pub(crate) running: bool,
-    /// The number of threads that copy bytes to the sync journal.
-    pub(crate) journaling: u32,
-    /// With `flush.messages=1`: a segment before which all is durable, and its durable bytes.
-    pub(crate) durable: Option<(Arc<JournaledSegment>, u64)>,
+pub(crate) struct SegmentSync {
     /// Until the first sync of a recovered log: the segments that may not be on the disk.
     pub(crate) inherited: Option<Vec<InheritedSegment>>,
 }
@@ -223,7 +221,8 @@ impl LogState {
             saving: Mutex::new(beginning.saving),
             log_start_lock: Mutex::default(),
             sync: Mutex::default(),
-            sync_ended: Condvar::new(),
+            journaling: RwLock::default(),
+            durable_bytes: Mutex::default(),
             mark_slot: beginning.mark_slot,
             durable_mark: Mutex::default(),
             remote: beginning.remote,

@@ -13,6 +13,7 @@ mod fast_writes;
 mod file_views;
 mod flush;
 mod full_disk;
+mod group_commit;
 mod holes;
 mod identity;
 mod log;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use milena_cluster::replica::LeaderInput;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
+use milena_storage::SyncListener;
 
 use super::{AckRequirement, NotAcknowledged, Partition};
 use crate::system::thread_work::Work;
@@ -42,8 +43,7 @@ impl Partition {
         }
         let AckRequirement { end, must_flush, leading_since } = acknowledgement;
         if must_flush || self.is_durable() {
-            let partition = Arc::clone(self);
-            self.commit.wait_synced(end, move || partition.synced()).await?;
+            self.syncs.wait(end, Some(Arc::<Self>::clone(self))).await?;
             // The background thread may have synced the log. It does not call `synced`, so that is
             // done here.
             if self.reader.offsets().high_watermark < end {
@@ -68,14 +68,15 @@ impl Partition {
     /// Starts a sync of everything below `end`, so that it is committed even if no request waits
     /// for it.
     pub fn begin_sync(self: &Arc<Self>, end: Offset) {
-        let partition = Arc::clone(self);
         // If this sync fails, a waiting request starts another and reports the failure.
-        self.commit.begin(end, move || partition.synced());
+        self.syncs.request(end, Some(Arc::<Self>::clone(self)));
     }
+}
 
+impl SyncListener for Partition {
     /// Notifies the leader's state machine of the synced offset.
     fn synced(&self) {
-        let flushed = self.commit.flushed_offset();
+        let flushed = self.syncs.flushed_offset();
         let mut state = self.state.lock(Work::Acknowledge);
         let end = flushed.min(state.log.log_end_offset());
         let has_moved = state.step(&self.context, LeaderInput::Appended(end));

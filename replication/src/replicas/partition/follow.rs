@@ -6,10 +6,9 @@ use std::time::Duration;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
-use milena_storage::StorageError;
+use milena_storage::{NotSynced, StorageError};
 
 use super::super::follower_step::{FetchFollowUp, FetchResponseTiming, FollowerStep, records_of};
-use super::super::group_commit::NotSynced;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{NextFetch, ReplicaFetch, ReplicaRole};
 use super::Partition;
@@ -36,7 +35,7 @@ impl Partition {
             NextFetch::Now(_) if is_unsynced && self.is_durable() => {
                 // A sync could not start, and a fetch would imply that everything before its offset
                 // is synced.
-                self.commit.begin(offsets.log_end_offset, || {});
+                self.syncs.request(offsets.log_end_offset, None);
                 NextFetch::Later { at: now.plus(SYNC_AGAIN), is_urgent: false }
             }
             NextFetch::Now(_) if let Some(at) = self.throttle.withheld_until(now, lag) => {
@@ -120,7 +119,7 @@ impl Partition {
             self.tier.note_followed();
         }
         follow_up.syncs_marks &= self.is_durable();
-        if self.is_durable() && self.commit.flushed_offset() < end {
+        if self.is_durable() && self.syncs.flushed_offset() < end {
             follow_up.sync_to = Some(end);
         }
         if end != end_before {
@@ -136,7 +135,7 @@ impl Partition {
     pub fn begin_to_settle(self: &Arc<Self>, follow_up: FetchFollowUp) {
         if let Some(end) = follow_up.sync_to {
             // If this sync fails, [`Partition::settled`] starts another and reports the failure.
-            self.commit.begin(end, || {});
+            self.syncs.request(end, None);
         }
     }
 
@@ -173,9 +172,9 @@ impl Partition {
     /// full or descriptors run out, the sync is retried before the next fetch, so that other
     /// partitions need not wait.
     async fn sync_to(self: &Arc<Self>, end: Offset) {
-        match self.commit.wait_synced(end, || {}).await {
+        match self.syncs.wait(end, None).await {
             // The log was truncated for a new leader, which is being fetched from now.
-            Ok(()) | Err(NotSynced::Cut { .. }) => {}
+            Ok(()) | Err(NotSynced::Truncated { .. }) => {}
             Err(NotSynced::Storage(error)) if error.is_transient() => {
                 warn!(
                     partition = %self, %error,

@@ -23,13 +23,12 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::{ActiveProducer, CompactionHandle, Log, LogReader};
+use milena_storage::{ActiveProducer, CompactionHandle, Log, LogReader, LogSyncs};
 use parking_lot::RwLock;
 
 pub use super::append_result::{AppendReceipt, ProduceError};
 use super::context::ReplicaContext;
 use super::event_digest::PartitionEvent;
-use super::group_commit::GroupCommit;
 use super::leadership::Leadership;
 use super::partition_throttle::PartitionThrottle;
 use super::partition_waiters::PartitionWaiters;
@@ -81,7 +80,9 @@ pub struct Partition {
     throttle: PartitionThrottle,
     tier: TierLink,
     reader: Arc<LogReader>,
-    commit: Arc<GroupCommit>,
+    syncs: Arc<LogSyncs>,
+    /// Whether the topic has `flush.messages=1`.
+    is_durable: AtomicBool,
     undecided: UndecidedFrom,
     /// Requests that wait for the high watermark, the log's start or another leader.
     progress: PartitionWaiters,
@@ -107,7 +108,8 @@ impl Partition {
     /// Takes a log into service. The partition has no leader until one is set.
     pub fn host(identity: PartitionIdentity, log: Log, context: Arc<ReplicaContext>) -> Self {
         let reader = log.reader();
-        let commit = Arc::new(GroupCommit::new(&log, Arc::clone(&context.syncs)));
+        let syncs = context.group_commit.register(&log);
+        let is_durable = AtomicBool::new(log.config().flush_messages == 1);
         let may_lack_records = log.incomplete().is_some();
         let state = ReplicaState::new(log);
         let directory = identity.directory_id;
@@ -119,7 +121,8 @@ impl Partition {
             tier: TierLink::default(),
             context,
             reader,
-            commit,
+            syncs,
+            is_durable,
             undecided: state.stable().published(),
             progress: PartitionWaiters::default(),
             log_end_waiters: PartitionWaiters::default(),
@@ -273,7 +276,7 @@ impl Partition {
 
     /// Whether every record must be on stable storage before it is acknowledged.
     pub fn is_durable(&self) -> bool {
-        self.commit.is_required()
+        self.is_durable.load(Ordering::Acquire)
     }
 
     /// Whether it was taken out of service.

@@ -134,10 +134,11 @@ impl Partition {
     /// Applies a topic's new configuration.
     pub fn configure(&self, config: LogConfig, settings: LeaderSettings) {
         let mut state = self.state.lock(Work::ChangeRole);
-        let need_no_sync = self.commit.configure(&config);
+        let is_durable = config.flush_messages == 1;
+        let was_durable = self.is_durable.swap(is_durable, Ordering::AcqRel);
         state.log.set_config(config);
         let mut has_moved = state.step(&self.context, LeaderInput::Configured(settings));
-        if need_no_sync {
+        if was_durable && !is_durable {
             // Records that were waiting for a sync can be acknowledged immediately.
             let end = state.log.log_end_offset();
             has_moved |= state.step(&self.context, LeaderInput::Appended(end));

@@ -1,22 +1,22 @@
-//! Collects the bytes of concurrent callers into groups, and retires generations.
+//! Writes groups of entries, and retires generations.
 //!
-//! One caller at a time writes all that has collected. A generation is retired by syncing the
-//! segments that it has bytes of. The file exists only while syncs are frequent.
+//! A group is written with one sync. A generation is retired by syncing the segments that it has
+//! bytes of. The file exists only while syncs are frequent.
 //!
 //! A snapshot or reflink copy shares the file's blocks, so a write to it can fail on a full disk.
 //! The logs then sync their segments, and the file is removed.
 //!
-//! Order of locks: `retiring` → `journal`. `queue` is never held together with another.
+//! Order of locks: `retiring` → `journal`.
 
 use std::collections::HashMap;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use milena_protocol::partition::TopicPartition;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::file::{self, JournalFile};
 use super::progress;
@@ -30,7 +30,7 @@ use crate::environment::write_options::WriteOptions;
 use crate::error::StorageError;
 
 /// The largest entry, in bytes. Writing more twice would cost more than syncing the segment.
-const MAX_ENTRY_BYTES: usize = 128 << 10;
+const MAX_ENTRY_BYTES: u64 = 128 << 10;
 /// The size from which a group takes no more entries, in bytes.
 const MAX_GROUP_BYTES: usize = 2 << 20;
 /// The number of ticks with few syncs after which the file is removed.
@@ -58,32 +58,15 @@ pub(crate) struct SyncJournal {
     is_allowed: AtomicBool,
     is_supported: AtomicBool,
     is_open: AtomicBool,
-    /// The number of calls since the last tick.
+    /// Whether a group has not fitted since the last tick.
+    is_full: AtomicBool,
+    /// The number of entries offered since the last tick.
     demand: AtomicU32,
     idle_ticks: AtomicU32,
     used_bytes: AtomicU64,
-    queue: Mutex<Queue>,
-    written: Condvar,
     journal: Mutex<Option<OpenJournal>>,
     retiring: Mutex<()>,
 }
-
-#[derive(Debug, Default)]
-struct Queue {
-    group: Group,
-    is_writing: bool,
-}
-
-#[derive(Debug, Default)]
-struct Group {
-    entries: Vec<u8>,
-    segments: Vec<Arc<JournaledSegment>>,
-    outcome: GroupOutcome,
-}
-
-/// Whether a group is durable, once it is written.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct GroupOutcome(Arc<OnceLock<bool>>);
 
 #[derive(Debug)]
 struct OpenJournal {
@@ -120,11 +103,10 @@ impl SyncJournal {
             is_allowed: AtomicBool::new(false),
             is_supported: AtomicBool::new(true),
             is_open: AtomicBool::new(false),
+            is_full: AtomicBool::new(false),
             demand: AtomicU32::new(0),
             idle_ticks: AtomicU32::new(0),
             used_bytes: AtomicU64::new(0),
-            queue: Mutex::default(),
-            written: Condvar::new(),
             journal: Mutex::default(),
             retiring: Mutex::default(),
         }
@@ -144,83 +126,30 @@ impl SyncJournal {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
-    /// Adds `bytes` to the next group, as the content of a segment at `address`. Returns `None` if
-    /// the caller must sync the segment instead, also if `is_valid` denies it after the copy.
-    pub(crate) fn add(
-        &self,
-        segment: &Arc<JournaledSegment>,
-        address: &SegmentAddress<'_>,
-        bytes: &[u8],
-        is_valid: impl FnOnce() -> bool,
-    ) -> Option<GroupOutcome> {
-        if bytes.len() > MAX_ENTRY_BYTES {
-            return None;
+    /// Whether the next group is likely to be written.
+    pub(crate) fn has_space(&self) -> bool {
+        self.is_open() && !self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether an entry of this size is cheaper than a sync of its segment.
+    pub(crate) fn is_small(entry_bytes: u64) -> bool {
+        entry_bytes <= MAX_ENTRY_BYTES
+    }
+
+    /// Returns whether an entry is worth adding to a group. Frequent offers create the file.
+    pub(crate) fn offer(&self, entry_bytes: u64) -> bool {
+        if !Self::is_small(entry_bytes) {
+            return false;
         }
         self.demand.fetch_add(1, Ordering::Relaxed);
-        let mut queue = self.queue.lock();
-        let before = queue.group.entries.len();
-        if !self.is_open() || before >= MAX_GROUP_BYTES {
-            return None;
-        }
-        file::encode_entry(&mut queue.group.entries, address, bytes);
-        if !is_valid() {
-            queue.group.entries.truncate(before);
-            return None;
-        }
-        queue.group.segments.push(Arc::clone(segment));
-        Some(queue.group.outcome.clone())
+        self.has_space()
     }
 
-    /// Waits until a group is written, and returns whether it is durable.
-    pub(crate) fn wait_for(&self, group: &GroupOutcome) -> bool {
-        let mut queue = self.queue.lock();
-        loop {
-            if let Some(is_durable) = group.0.get() {
-                return *is_durable;
-            }
-            if queue.is_writing {
-                self.written.wait(&mut queue);
-                continue;
-            }
-            queue.is_writing = true;
-            let collected = std::mem::take(&mut queue.group);
-            let is_durable = MutexGuard::unlocked(&mut queue, || self.write(&collected));
-            collected.outcome.0.get_or_init(|| is_durable);
-            queue.is_writing = false;
-            self.written.notify_all();
-        }
-    }
-
-    /// Waits until the group that is collecting now is written.
-    fn finish_group(&self) {
-        let collecting = self.queue.lock().group.outcome.clone();
-        self.wait_for(&collecting);
-    }
-
-    fn write(&self, group: &Group) -> bool {
-        let mut journal = self.journal.lock();
-        let is_needed = !group.entries.is_empty() && !self.health.is_offline();
-        let Some(journal) = journal.as_mut().filter(|it| is_needed && !it.is_out_of_space) else {
-            return false;
-        };
-        if !journal.file.fits(&group.entries) {
-            journal.advance();
-        }
-        if !journal.file.fits(&group.entries) {
-            return false;
-        }
-        for segment in &group.segments {
-            journal.current.entry(segment.file_id).or_insert_with(|| Arc::clone(segment));
-        }
-        let written = journal.file.next_group().as_mark();
-        let appended = journal.file.append(&*self.disk, &group.entries);
-        self.used_bytes.store(journal.file.used_bytes(), Ordering::Relaxed);
-        match &appended {
-            Ok(()) => journal.progress.iter().for_each(|slot| slot.store_durable(&written)),
-            Err(error) if is_full(error) => self.note_out_of_space(journal),
-            Err(error) => drop(self.health.take_offline(OPERATION, error)),
-        }
-        appended.is_ok()
+    /// Begins the next group, if the journal takes entries. Blocks.
+    pub(crate) fn begin_group(&self) -> Option<JournalGroup<'_>> {
+        let open = MutexGuard::try_map(self.journal.lock(), Option::as_mut).ok()?;
+        let group = JournalGroup { journal: self, open, entries: Vec::new(), segments: Vec::new() };
+        self.is_open().then_some(group)
     }
 
     fn note_out_of_space(&self, journal: &mut OpenJournal) {
@@ -231,9 +160,6 @@ impl SyncJournal {
     /// Makes sure that the journal has no bytes of a log, except those committed from now on.
     /// Blocks.
     pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<(), StorageError> {
-        if self.is_open() {
-            self.finish_group();
-        }
         let _retiring = self.retiring.lock();
         let is_journaled = self.journal.lock().as_ref().is_some_and(|journal| {
             let mut segments = journal.current.values().chain(journal.previous.values());
@@ -315,6 +241,7 @@ impl SyncJournal {
             Some((_, true)) => self.retire_all()?,
             Some((_, false)) => {}
         }
+        self.is_full.store(false, Ordering::Relaxed);
         Ok(())
     }
 
@@ -349,7 +276,6 @@ impl SyncJournal {
             return Ok(());
         }
         self.is_open.store(false, Ordering::SeqCst);
-        self.finish_group();
         self.retire_all()?;
         *self.journal.lock() = None;
         self.remove_file()
@@ -383,5 +309,67 @@ impl SyncJournal {
                 assert!(is_read && found == bytes, "an entry is stale: {address:?}");
             }
         }
+    }
+}
+
+/// Entries that become durable together. Nothing is retired until the group is written or dropped.
+pub(crate) struct JournalGroup<'a> {
+    journal: &'a SyncJournal,
+    open: MappedMutexGuard<'a, OpenJournal>,
+    entries: Vec<u8>,
+    segments: Vec<Arc<JournaledSegment>>,
+}
+
+impl JournalGroup<'_> {
+    pub(crate) fn is_full(&self) -> bool {
+        self.entries.len() >= MAX_GROUP_BYTES
+    }
+
+    /// Adds `bytes` as the content of a segment at `address`, unless `is_valid` denies it after the
+    /// copy. Returns whether it did.
+    pub(crate) fn add(
+        &mut self,
+        segment: &Arc<JournaledSegment>,
+        address: &SegmentAddress<'_>,
+        bytes: &[u8],
+        is_valid: impl FnOnce() -> bool,
+    ) -> bool {
+        assert!(!self.is_full() && SyncJournal::is_small(bytes.len() as u64), "a group overflows");
+        let before = self.entries.len();
+        file::encode_entry(&mut self.entries, address, bytes);
+        if !is_valid() {
+            self.entries.truncate(before);
+            return false;
+        }
+        self.segments.push(Arc::clone(segment));
+        true
+    }
+
+    /// Writes and syncs the group, and returns whether it is durable.
+    pub(crate) fn write(self) -> bool {
+        let Self { journal, mut open, entries, segments } = self;
+        assert!(!open.is_out_of_space, "a write follows one that has failed");
+        if entries.is_empty() || journal.health.is_offline() {
+            return false;
+        }
+        if !open.file.fits(&entries) {
+            open.advance();
+        }
+        if !open.file.fits(&entries) {
+            journal.is_full.store(true, Ordering::Relaxed);
+            return false;
+        }
+        for segment in segments {
+            open.current.entry(segment.file_id).or_insert(segment);
+        }
+        let written = open.file.next_group().as_mark();
+        let appended = open.file.append(&*journal.disk, &entries);
+        journal.used_bytes.store(open.file.used_bytes(), Ordering::Relaxed);
+        match &appended {
+            Ok(()) => open.progress.iter().for_each(|slot| slot.store_durable(&written)),
+            Err(error) if is_full(error) => journal.note_out_of_space(&mut open),
+            Err(error) => drop(journal.health.take_offline(OPERATION, error)),
+        }
+        appended.is_ok()
     }
 }

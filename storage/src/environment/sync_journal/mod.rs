@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `copies` | restores a group from two damaged copies |
 //! | `file` | the file, and what a later process reads from it |
-//! | `group_commit` | collects the callers' bytes, and frees the file's space |
+//! | `group_commit` | writes groups of entries, and frees the file's space |
 //! | `old_sectors` | tells an interrupted write from a destroyed one |
 //! | `progress` | a record outside the file of how far it was written |
 
@@ -19,4 +19,4 @@ mod group_commit;
 mod old_sectors;
 pub(crate) mod progress;
 
-pub(crate) use group_commit::{GroupOutcome, JournaledSegment, SyncJournal};
+pub(crate) use group_commit::{JournalGroup, JournaledSegment, SyncJournal};

@@ -3,7 +3,7 @@
 mod buffer;
 mod damage;
 mod failed_syncs;
-mod fixture;
+pub mod fixture;
 mod journal;
 mod last_write;
 mod model;
