@@ -9,14 +9,14 @@
 //! |---|---|
 //! | `copies` | restores a group from two damaged copies |
 //! | `file` | the file, and what a later process reads from it |
-//! | `group_commit` | writes groups of entries, and frees the file's space |
 //! | `old_sectors` | tells an interrupted write from a destroyed one |
 //! | `progress` | a record outside the file of how far it was written |
+//! | `writer` | writes groups of entries, and frees the file's space |
 
 mod copies;
 pub(crate) mod file;
-mod group_commit;
 mod old_sectors;
 pub(crate) mod progress;
+mod writer;
 
-pub(crate) use group_commit::{JournalGroup, JournaledSegment, SyncJournal};
+pub(crate) use writer::{JournalGroup, JournaledSegment, SyncJournal};
