@@ -27,8 +27,7 @@ fn open_logs(directory: &LogDirectory) -> Vec<milena_storage::Log> {
 
 /// Writes, syncs, compacts, restarts and reads.
 fn use_everything(root: &Path) {
-    let directory = open_directory(root, Arc::new(RealDisk));
-    let mut table = open_log(&directory, compacted());
+    let (directory, mut table) = start_log(root, RealDisk, compacted());
     for round in 0..40 {
         let value = format!("{round:0200}");
         write(&mut table, NO_PRODUCER, &[pair("a", Some(&value)), pair("b", Some(&value))]);

@@ -7,11 +7,10 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 
 use crate::support::keyed::*;
 use crate::support::*;
-use milena_protocol::ids::{Offset, ProducerId, Timestamp};
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
 use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, InjectedFault};
@@ -28,20 +27,15 @@ fn config() -> LogConfig {
 #[derive(Debug, PartialEq)]
 struct LogFingerprint {
     table: BTreeMap<Vec<u8>, Vec<u8>>,
-    producers: Vec<(ProducerId, i16, i32)>,
+    producers: Vec<(i64, i16, i32, Option<Offset>)>,
     start: Offset,
     end: Offset,
 }
 
 fn seen(log: &Log) -> LogFingerprint {
-    let producers = log.producers().into_iter();
     LogFingerprint {
         table: table(&consume(log, Offset(0), 500, true)),
-        producers: producers
-            .map(|producer| {
-                (producer.producer_id, producer.producer_epoch.0, producer.last_sequence.0)
-            })
-            .collect(),
+        producers: producer_states(log),
         start: log.log_start_offset(),
         end: log.log_end_offset(),
     }
@@ -101,8 +95,7 @@ fn run(
     step: u64,
     fault: InjectedFault,
 ) -> (LogFingerprint, Result<(), CompactError>) {
-    let directory = open_directory(root, Arc::new(disk.clone()));
-    let mut log = open_log(&directory, config());
+    let (directory, mut log) = start_log(root, disk.clone(), config());
     prepare(&directory, &mut log);
     for round in 1..rounds {
         compact(&log, at(round)).unwrap();
@@ -118,15 +111,12 @@ fn run(
 
 fn check(root: &Path, before: &LogFingerprint, rounds: i64, place: &str) {
     for again in 0..2 {
-        let directory = open_directory(root, Arc::new(RealDisk));
-        let mut log = open_log(&directory, config());
+        let (_directory, mut log) = start_log(root, RealDisk, config());
         // All of it was committed, which a new leader finds out.
         log.update_high_watermark(log.log_end_offset());
         assert_eq!(&seen(&log), before, "{place}, open {again}");
-        let names = std::fs::read_dir(root.join("orders-0")).unwrap();
-        for name in names.map(|file| file.unwrap().file_name().into_string().unwrap()) {
-            let is_ours = [".cleaned", ".swap", ".quarantined"].iter().any(|s| name.ends_with(s));
-            assert!(!is_ours, "{place} left {name}");
+        for suffix in [".cleaned", ".swap", ".quarantined"] {
+            assert!(files_ending_in(log.path(), suffix).is_empty(), "{place} left a {suffix}");
         }
         compact(&log, at(rounds + again)).unwrap();
         assert_eq!(&seen(&log), before, "{place}, compacted {again}");
@@ -146,8 +136,7 @@ fn a_kill_at_any_step_leaves_the_old_or_the_new() {
         [(InjectedFault::Crash, 1), (InjectedFault::Crash, ROUNDS), (InjectedFault::Torn, 2)]
     {
         for step in fault_steps() {
-            let root = tempfile::tempdir().unwrap();
-            let disk = FaultDisk::new();
+            let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
             let (before, result) = run(root.path(), &disk, rounds, step, fault);
             check(root.path(), &before, rounds, &format!("{fault:?} in {rounds} at {step}"));
             if result.is_ok() {
@@ -163,8 +152,7 @@ fn a_kill_at_any_step_leaves_the_old_or_the_new() {
 fn a_power_cut_at_any_step_leaves_the_old_or_the_new() {
     for rounds in [1, ROUNDS] {
         for step in fault_steps() {
-            let root = tempfile::tempdir().unwrap();
-            let disk = FaultDisk::new();
+            let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
             let (before, result) = run(root.path(), &disk, rounds, step, InjectedFault::Crash);
             disk.cut_power(root.path()).unwrap();
             // A test cannot reboot, so remove the file that another kernel would ignore.
@@ -181,10 +169,7 @@ fn a_power_cut_at_any_step_leaves_the_old_or_the_new() {
 #[test]
 fn a_full_disk_leaves_the_old_and_is_tried_again() {
     for step in fault_steps() {
-        let root = tempfile::tempdir().unwrap();
-        let disk = FaultDisk::new();
-        let directory = open_directory(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, config());
+        let (root, disk, directory, mut log) = new_faulty_log(config());
         prepare(&directory, &mut log);
         let before = seen(&log);
         disk.fail_in(step, InjectedFault::Error(Errno::NOSPC));

@@ -4,8 +4,8 @@
 //! subset of the list that gives every kind of consumer the same result.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
+use crate::segment_repair::fixture::Replica;
 use crate::support::keyed::*;
 use crate::support::*;
 use milena_protocol::ids::{Offset, Timestamp};
@@ -13,7 +13,7 @@ use milena_protocol::record::batch::Batch;
 use milena_protocol::record::compression::Compression;
 use milena_protocol::record::control::ControlType;
 use milena_seeds::{Rng, quick_or_long};
-use milena_storage::{CompactionBudget, Log, LogConfig, LogDirectory, RealDisk};
+use milena_storage::{CompactionBudget, Log, LogConfig};
 
 const KEYS: u64 = 20;
 /// Producers by what they do: the first writes without an id, some are idempotent, the rest write
@@ -101,47 +101,31 @@ struct ModelProducer {
 struct ModelFixture {
     model: CompactionModel,
     producers: [ModelProducer; PRODUCERS],
-    log: Option<Log>,
-    directory: Option<LogDirectory>,
-    root: tempfile::TempDir,
+    /// `None` only during a restart.
+    replica: Option<Replica>,
     config: LogConfig,
 }
 
 impl ModelFixture {
     fn new(config: LogConfig) -> Self {
-        let root = tempfile::tempdir().unwrap();
-        let mut world = Self {
-            model: CompactionModel::default(),
-            producers: [ModelProducer::default(); PRODUCERS],
-            log: None,
-            directory: None,
-            root,
-            config,
-        };
-        world.open();
-        world
+        let (model, producers) = Default::default();
+        Self { model, producers, replica: Some(Replica::new(config.clone())), config }
     }
 
-    fn open(&mut self) {
-        self.log = None;
-        self.directory = None;
-        let directory = open_directory(self.root.path(), Arc::new(RealDisk));
-        let mut log = open_log(&directory, self.config.clone());
-        log.update_high_watermark(log.log_end_offset());
-        self.log = Some(log);
-        self.directory = Some(directory);
+    fn replica(&mut self) -> &mut Replica {
+        self.replica.as_mut().unwrap()
     }
 
     fn log(&mut self) -> &mut Log {
-        self.log.as_mut().unwrap()
+        &mut self.replica().log
     }
 
     /// Reopens the log, optionally without its derived files.
     fn restart(&mut self, from_batches: bool, random: &mut Rng) {
-        let before = producers(self.log());
+        let before = producer_states(self.log());
         if from_batches {
-            self.directory.as_ref().unwrap().maintain().unwrap();
-            for file in std::fs::read_dir(self.root.path().join("orders-0")).unwrap() {
+            self.replica().directory.maintain().unwrap();
+            for file in std::fs::read_dir(self.replica().root.path().join("orders-0")).unwrap() {
                 let path = file.unwrap().path();
                 let extension = path.extension().unwrap_or_default().to_str().unwrap().to_owned();
                 // Some snapshots may remain, and must be consistent with the remaining batches.
@@ -154,10 +138,12 @@ impl ModelFixture {
                     std::fs::remove_file(path).unwrap();
                 }
             }
-            let _ = std::fs::remove_file(self.root.path().join("milena-tail-checkpoint"));
+            let _ = std::fs::remove_file(self.replica().root.path().join("milena-tail-checkpoint"));
         }
-        self.open();
-        assert_eq!(producers(self.log()), before, "from batches: {from_batches}");
+        self.replica = self.replica.take().map(|replica| replica.restart(|_| ()));
+        let end = self.log().log_end_offset();
+        self.log().update_high_watermark(end);
+        assert_eq!(producer_states(self.log()), before, "from batches: {from_batches}");
     }
 
     fn write(&mut self, random: &mut Rng) {
@@ -188,7 +174,7 @@ impl ModelFixture {
         if is_transactional {
             producer.open_from.get_or_insert(base);
         }
-        let appended = write(self.log.as_mut().unwrap(), writer, &pairs);
+        let appended = write(self.log(), writer, &pairs);
         assert_eq!(appended.base_offset, Offset(base));
         for (index, pair) in pairs.into_iter().enumerate() {
             let timestamp = NOW.0 + index as i64 % 3;
@@ -218,7 +204,7 @@ impl ModelFixture {
         let aborts = random.below(2) == 0;
         let marker = if aborts { ControlType::Abort } else { ControlType::Commit };
         let epoch = producer.epoch;
-        let appended = end(self.log.as_mut().unwrap(), number as i64, epoch, marker);
+        let appended = end(self.log(), number as i64, epoch, marker);
         for (_, entry) in self.model.entries.range_mut(from..) {
             if entry.producer == number {
                 entry.state =
@@ -234,7 +220,7 @@ impl ModelFixture {
         if random.below(2) == 0 {
             self.log().roll(NOW).unwrap();
         }
-        self.directory.as_ref().unwrap().maintain().unwrap();
+        self.replica().directory.maintain().unwrap();
         let has_small_map = random.below(3) > 0;
         let budget = CompactionBudget {
             dedupe_buffer_bytes: if has_small_map { 24 * (2 + random.below(40)) } else { 1 << 20 },
@@ -272,7 +258,7 @@ impl ModelFixture {
                 "roll"
             }
             1 => {
-                self.directory.as_ref().unwrap().maintain().unwrap();
+                self.replica().directory.maintain().unwrap();
                 "maintain"
             }
             2 => {
@@ -307,7 +293,7 @@ impl ModelFixture {
     }
 
     fn check(&mut self, random: &mut Rng, at: &str) {
-        let (log, model) = (self.log.as_ref().unwrap(), &self.model);
+        let (log, model) = (&self.replica.as_ref().unwrap().log, &self.model);
         assert_eq!(log.log_start_offset(), Offset(model.start), "{at}");
         assert_eq!(log.log_end_offset(), Offset(model.end), "{at}");
         let max_bytes = 1 + random.below(3000) as usize;
@@ -377,18 +363,6 @@ fn check_markers(model: &CompactionModel, log: &Log, at: &str) {
     for marker in model.markers.range(model.replicated_end.max(model.start)..) {
         assert!(found.contains(marker), "{at}: marker {marker} is gone before a replica has it");
     }
-}
-
-/// Producer, epoch, last sequence and open transaction of each.
-fn producers(log: &Log) -> Vec<(i64, i16, i32, Option<Offset>)> {
-    let producers = log.producers().into_iter();
-    producers
-        .map(|producer| {
-            let sequence = producer.last_sequence.0;
-            let open_from = producer.transaction_start_offset;
-            (producer.producer_id.0, producer.producer_epoch.0, sequence, open_from)
-        })
-        .collect()
 }
 
 fn run(seed: u64, operations: usize) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::support::*;
 use milena_protocol::ids::Offset;
+use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use milena_seeds::{Rng, quick_or_long};
 use milena_storage::{LogConfig, OpenLogError, ReadError, ReadLimit, RealDisk};
@@ -20,8 +21,7 @@ type LogRecords = Vec<(Offset, Vec<u8>)>;
 
 /// A log of several sealed segments and an active one, with producers and epochs.
 fn build(root: &Path) -> LogRecords {
-    let directory = open_directory(root, Arc::new(RealDisk));
-    let mut log = open_log(&directory, config());
+    let (directory, mut log) = start_log(root, RealDisk, config());
     let mut random = Rng::from_state(5);
     let mut records = Vec::new();
     for number in 0..60 {
@@ -44,17 +44,12 @@ fn build(root: &Path) -> LogRecords {
 }
 
 fn files(root: &Path) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(root).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files.extend(self::files(&path));
-        } else if !path.ends_with(".lock") && !path.ends_with("meta.properties") {
-            files.push(path);
-        }
-    }
-    files.sort();
-    files
+    let mut paths = files_ending_in(root, "");
+    paths.retain(|path| !path.ends_with(".lock") && !path.ends_with("meta.properties"));
+    paths
+        .into_iter()
+        .flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] })
+        .collect()
 }
 
 /// Opens the log and checks that everything it serves is what was written.
@@ -83,10 +78,7 @@ fn check(root: &Path, written: &LogRecords, at: &str) -> usize {
         };
         for batch in Batches::new(&slice.records) {
             batch.verify_crc().unwrap_or_else(|error| panic!("{at}: {error}"));
-            for record in milena_protocol::record::record::Records::new(
-                batch.records_bytes(),
-                batch.record_count(),
-            ) {
+            for record in Records::new(batch.records_bytes(), batch.record_count()) {
                 let record = record.unwrap();
                 let found = batch.base_offset().plus(i64::from(record.offset_delta));
                 if found >= offset {
@@ -104,25 +96,9 @@ fn check(root: &Path, written: &LogRecords, at: &str) -> usize {
     }
     let epoch = log.latest_epoch().map_or(0, |epoch| epoch.0);
     let end = log.log_end_offset();
-    assert_eq!(
-        log.append_as_leader(&batch(&[vec![9]]), context(epoch)).unwrap().base_offset,
-        end,
-        "{at}"
-    );
+    let appended = log.append_as_leader(&batch(&[vec![9]]), context(epoch)).unwrap();
+    assert_eq!(appended.base_offset, end, "{at}");
     displayed
-}
-
-fn copy(from: &Path, to: &Path) {
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            std::fs::create_dir(&target).unwrap();
-            copy(&entry.path(), &target);
-        } else {
-            std::fs::copy(entry.path(), target).unwrap();
-        }
-    }
 }
 
 /// Damages each file of a prepared log and checks the result.
@@ -136,7 +112,7 @@ fn damage(way: &str, rounds: u64, change: impl Fn(&Path, &mut Rng) -> bool) {
             // Once as the same kernel would find it, once as another one.
             for is_lossless in [true, false] {
                 let root = tempfile::tempdir().unwrap();
-                copy(original.path(), root.path());
+                copy_tree(original.path(), root.path());
                 if !is_lossless {
                     let _ = std::fs::remove_file(root.path().join("milena-tail-checkpoint"));
                     let _ = std::fs::remove_file(root.path().join("loss-witness"));
@@ -240,18 +216,13 @@ fn discarded_records_are_reported() {
     assert_eq!(open().damage(), None);
 }
 
-fn is_segment(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "log")
-}
-
 /// A partition restored from a backup while the broker is down must not be truncated mid-batch at
 /// the old log's end.
 #[test]
 fn a_log_from_a_backup_is_read_whole() {
     let (root, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let fill = |root: &Path, batches: usize, value: &[u8]| {
-        let directory = open_directory(root, Arc::new(RealDisk));
-        let mut log = open_log(&directory, LogConfig::default());
+        let (directory, mut log) = start_log(root, RealDisk, LogConfig::default());
         for _ in 0..batches {
             append(&mut log, &[value.to_vec()]).unwrap();
         }
@@ -262,9 +233,8 @@ fn a_log_from_a_backup_is_read_whole() {
     let name = format!("{TOPIC}-{PARTITION}");
     std::fs::remove_dir_all(root.path().join(&name)).unwrap();
     std::fs::create_dir(root.path().join(&name)).unwrap();
-    copy(&backup.path().join(&name), &root.path().join(&name));
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, LogConfig::default());
+    copy_tree(&backup.path().join(&name), &root.path().join(&name));
+    let (_directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
     assert_eq!(log.damage(), None);
     assert_eq!(read_all(&log, 1 << 20).len(), 5);
 }

@@ -52,22 +52,10 @@ impl AcknowledgedLog {
     }
 }
 
-struct ScriptStopped;
+/// Fails at the injected fault.
+type Outcome = Result<(), Box<dyn std::error::Error>>;
 
-impl<E> From<E> for ScriptStopped
-where
-    E: std::error::Error,
-{
-    fn from(_: E) -> Self {
-        Self
-    }
-}
-
-fn script(
-    directory: &LogDirectory,
-    log: &mut Log,
-    acknowledged: &mut AcknowledgedLog,
-) -> Result<(), ScriptStopped> {
+fn script(directory: &LogDirectory, log: &mut Log, acknowledged: &mut AcknowledgedLog) -> Outcome {
     let mut random = Rng::from_state(99);
     append_some(log, acknowledged, &mut random, 14)?;
     log.flush()?;
@@ -106,19 +94,14 @@ fn recreate(
     directory: &LogDirectory,
     log: &mut Log,
     acknowledged: &mut AcknowledgedLog,
-) -> Result<(), ScriptStopped> {
+) -> Outcome {
     *acknowledged = AcknowledgedLog { is_second: true, ..AcknowledgedLog::default() };
     directory.delete_log(TOPIC, PARTITION)?;
-    let opened = directory.open_log(TOPIC, SECOND_ID, PARTITION, config());
-    *log = opened.map_err(|_| ScriptStopped)?;
+    *log = directory.open_log(TOPIC, SECOND_ID, PARTITION, config())?;
     Ok(())
 }
 
-fn maintain(
-    directory: &LogDirectory,
-    log: &Log,
-    acknowledged: &mut AcknowledgedLog,
-) -> Result<(), ScriptStopped> {
+fn maintain(directory: &LogDirectory, log: &Log, acknowledged: &mut AcknowledgedLog) -> Outcome {
     directory.maintain()?;
     acknowledged.flushed = log.flushed_offset();
     Ok(())
@@ -129,19 +112,21 @@ fn append_some(
     acknowledged: &mut AcknowledgedLog,
     random: &mut Rng,
     count: usize,
-) -> Result<(), ScriptStopped> {
+) -> Outcome {
     for number in 0..count {
         let values = random_values(random, 3, 200);
+        let append_in =
+            |log: &mut Log, epoch| log.append_as_leader(&batch(&values), context(epoch));
         let appended = if number % 3 == 0 {
             let sequence = acknowledged.end().0 as i32;
             let batch = idempotent(sequence.into(), 0, 0, &values);
             log.append_as_leader(&batch, context(number as i32 / 5))
         } else {
-            append_in(log, &values, number as i32 / 5)
+            append_in(log, number as i32 / 5)
         };
         // A later append must not go back to an older leader epoch.
         let appended = match appended {
-            Err(AppendError::StaleLeaderEpoch { latest, .. }) => append_in(log, &values, latest.0)?,
+            Err(AppendError::StaleLeaderEpoch { latest, .. }) => append_in(log, latest.0)?,
             appended => appended?,
         };
         for (index, value) in values.into_iter().enumerate() {
@@ -151,24 +136,29 @@ fn append_some(
     Ok(())
 }
 
-fn append_in(
-    log: &mut Log,
-    values: &[Vec<u8>],
-    epoch: i32,
-) -> Result<milena_storage::AppendInfo, AppendError> {
-    log.append_as_leader(&batch(values), context(epoch))
-}
-
-/// Runs the script with a fault and returns whether the fault occurred before its end.
-fn run(root: &Path, disk: &FaultDisk, step: u64, fault: InjectedFault) -> (AcknowledgedLog, bool) {
-    let mut acknowledged = AcknowledgedLog::default();
-    let directory = open_directory(root, Arc::new(disk.clone()));
-    disk.fail_in(step, fault);
-    let Ok(mut log) = directory.open_log(TOPIC, TOPIC_ID, PARTITION, config()) else {
-        return (acknowledged, true);
+/// Runs the script with a fault at one step after another, until it completes, and checks what
+/// each run leaves. Returns the last step.
+fn check_each_step(fault: InjectedFault, cuts_power: bool) -> u64 {
+    let completes = |step: &u64| {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let mut acknowledged = AcknowledgedLog::default();
+        let directory = open_directory(root.path(), Arc::new(disk.clone()));
+        disk.fail_in(*step, fault);
+        let opened = directory.open_log(TOPIC, TOPIC_ID, PARTITION, config());
+        let is_complete =
+            opened.is_ok_and(|mut log| script(&directory, &mut log, &mut acknowledged).is_ok());
+        drop(directory);
+        let mut must_keep = acknowledged.truncating_to.unwrap_or(acknowledged.end());
+        if cuts_power {
+            disk.cut_power(root.path()).unwrap();
+            // A test cannot reboot, so remove the file that another kernel would ignore.
+            let _ = std::fs::remove_file(root.path().join("milena-tail-checkpoint"));
+            must_keep = acknowledged.flushed;
+        }
+        check(root.path(), &acknowledged, must_keep, &format!("{fault:?} at step {step}"));
+        is_complete
     };
-    let stopped = script(&directory, &mut log, &mut acknowledged).is_err();
-    (acknowledged, stopped)
+    fault_steps().find(completes).unwrap()
 }
 
 /// Opens a topic's log as a broker does, quarantining the log of an earlier topic with the same
@@ -224,55 +214,21 @@ fn check(root: &Path, acknowledged: &AcknowledgedLog, must_keep: Offset, at: &st
 #[test]
 fn a_kill_after_any_write_loses_nothing_acknowledged() {
     for fault in [InjectedFault::Crash, InjectedFault::Torn] {
-        for step in fault_steps() {
-            let root = tempfile::tempdir().unwrap();
-            let disk = FaultDisk::new();
-            let (acknowledged, stopped) = run(root.path(), &disk, step, fault);
-            let must_keep = acknowledged.truncating_to.unwrap_or(acknowledged.end());
-            check(root.path(), &acknowledged, must_keep, &format!("{fault:?} at step {step}"));
-            if !stopped {
-                assert!(step > 60, "the script has too few steps to mean anything: {step}");
-                break;
-            }
-        }
+        let steps = check_each_step(fault, false);
+        assert!(steps > 60, "the script has too few steps to mean anything: {steps}");
     }
 }
 
 #[test]
 fn a_power_cut_after_any_write_loses_nothing_flushed() {
-    for step in fault_steps() {
-        let root = tempfile::tempdir().unwrap();
-        let disk = FaultDisk::new();
-        let (acknowledged, stopped) = run(root.path(), &disk, step, InjectedFault::Crash);
-        disk.cut_power(root.path()).unwrap();
-        // A test cannot reboot, so remove the file that another kernel would ignore.
-        let _ = std::fs::remove_file(root.path().join("milena-tail-checkpoint"));
-        let must_keep = acknowledged.flushed;
-        check(root.path(), &acknowledged, must_keep, &format!("power cut at step {step}"));
-        if !stopped {
-            break;
-        }
-    }
+    check_each_step(InjectedFault::Crash, true);
 }
 
 /// A failed write or sync must not be retried and then trusted.
 #[test]
 fn the_first_failure_takes_the_directory_offline() {
-    for step in fault_steps() {
-        let root = tempfile::tempdir().unwrap();
-        let disk = FaultDisk::new();
-        let fault = InjectedFault::Error(Errno::IO);
-        let (acknowledged, stopped) = run(root.path(), &disk, step, fault);
-        let must_keep = acknowledged.truncating_to.unwrap_or(acknowledged.end());
-        check(root.path(), &acknowledged, must_keep, &format!("EIO at step {step}"));
-        if !stopped {
-            break;
-        }
-    }
-    let root = tempfile::tempdir().unwrap();
-    let disk = FaultDisk::new();
-    let directory = open_directory(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, config());
+    check_each_step(InjectedFault::Error(Errno::IO), false);
+    let (_root, disk, directory, mut log) = new_faulty_log(config());
     append(&mut log, &[vec![1]]).unwrap();
     disk.fail_in(1, InjectedFault::Error(Errno::IO));
     assert!(matches!(log.flush(), Err(StorageError::Offline { .. })));
@@ -287,10 +243,8 @@ fn the_first_failure_takes_the_directory_offline() {
 /// A full disk rejects appends until space is free, without stopping the process or the log.
 #[test]
 fn a_full_disk_rejects_appends_and_recovers() {
-    let root = tempfile::tempdir().unwrap();
-    let disk = FaultDisk::new();
-    let directory = open_directory(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, LogConfig { segment_bytes: 1 << 20, ..config() });
+    let (_root, disk, directory, mut log) =
+        new_faulty_log(LogConfig { segment_bytes: 1 << 20, ..config() });
     let value = vec![7; 10_000];
     let mut count = 0;
     let reserve = (64 << 20).min(directory.usage().space.unwrap().total_bytes / 64);

@@ -28,9 +28,7 @@ fn a_log_may_be_deleted_at_any_moment() {
         let opened = directory.open_log("again", id, PartitionIndex(0), config.clone());
         let mut log = opened.unwrap();
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(0), Offset(0)));
-        for number in 0..round % 40 {
-            append(&mut log, &[vec![number as u8; 700]]).unwrap();
-        }
+        append_each(&mut log, (0..round % 40).map(|number| vec![number as u8; 700]));
         if round % 3 == 0 {
             log.advance_log_start_offset(log.log_end_offset()).unwrap();
         }
@@ -74,10 +72,8 @@ fn only_deleted_logs_are_removed_at_a_start() {
 /// Tools that read a removed file by name rely on `file.delete.delay.ms`.
 #[test]
 fn each_removed_file_waits_for_its_own_time() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
     let config = |file_delete_delay_ms| LogConfig { file_delete_delay_ms, ..LogConfig::default() };
-    let mut log = open_log(&directory, config(3_600_000));
+    let (root, directory, mut log) = new_log(config(3_600_000));
     let mut remove_one = |delay| {
         log.set_config(config(delay));
         append(&mut log, &[vec![1]]).unwrap();
@@ -99,15 +95,12 @@ fn each_removed_file_waits_for_its_own_time() {
 /// offline.
 #[test]
 fn a_reader_of_a_deleted_log_meets_a_shorter_one_of_its_name() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, directory, mut log) = new_log(LogConfig::default());
     append(&mut log, &[vec![1; 1000]]).unwrap();
     log.flush().unwrap();
     drop((log, directory));
     // After a restart nothing is mapped until it is read.
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let old = open_log(&directory, LogConfig::default());
+    let (directory, old) = start_log(root.path(), RealDisk, LogConfig::default());
     directory.delete_log(TOPIC, PARTITION).unwrap();
     let other = Uuid::from_u128(5 << 64);
     let new = directory.open_log(TOPIC, other, PARTITION, LogConfig::default()).unwrap();
@@ -121,14 +114,11 @@ fn a_reader_of_a_deleted_log_meets_a_shorter_one_of_its_name() {
 /// The other logs of the directory must stay online.
 #[test]
 fn a_file_that_another_program_cut_is_one_damaged_log() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, directory, mut log) = new_log(LogConfig::default());
     append(&mut log, &[vec![1; 1000]]).unwrap();
     log.flush().unwrap();
     drop((log, directory));
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, LogConfig::default());
+    let (directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
     let path = root.path().join("orders-0/00000000000000000000.log");
     std::fs::File::options().write(true).open(path).unwrap().set_len(10).unwrap();
     let limit = ReadLimit::new(Offset(1), 100);
@@ -151,8 +141,7 @@ fn a_start_removes_unfinished_files_but_no_stray_log() {
     let files = ["tmp", "truncated", "1.quarantined"].map(file);
     files.iter().for_each(|file| std::fs::write(file, "x").unwrap());
 
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let _log = open_log(&directory, config());
+    let (directory, _log) = start_log(root.path(), RealDisk, config());
     directory.maintain().unwrap();
     assert_eq!(files.map(|file| file.exists()), [false, false, true]);
     let mut paths = std::fs::read_dir(root.path()).unwrap().map(|entry| entry.unwrap().path());

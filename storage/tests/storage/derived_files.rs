@@ -2,18 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use crate::support::keyed::*;
 use crate::support::*;
-use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
-use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::record::control::ControlType;
 use milena_protocol::record::run::Batches;
 use milena_seeds::{Rng, quick_or_long};
-use milena_storage::{
-    AppendContext, AppendOrigin, CompactionBudget, FoundOffset, Log, LogConfig, LogDirectory,
-    ReadError, ReadLimit, RealDisk,
-};
+use milena_storage::{FoundOffset, Log, LogConfig, LogDirectory, ReadError, ReadLimit, RealDisk};
 
 const PARTITION_DIRECTORY: &str = "orders-0";
 const TAIL_CHECKPOINT: &str = "milena-tail-checkpoint";
@@ -23,15 +19,14 @@ fn config() -> LogConfig {
 }
 
 fn open(root: &Path) -> (Log, LogDirectory) {
-    let directory = open_directory(root, Arc::new(RealDisk));
-    let mut log = open_log(&directory, config());
+    let (directory, mut log) = start_log(root, RealDisk, config());
     log.update_high_watermark(log.log_end_offset());
     (log, directory)
 }
 
 fn compact(log: &Log, directory: &LogDirectory, now: Timestamp) {
     directory.maintain().unwrap();
-    log.compaction().compact(&CompactionBudget::default(), now, &mut |_| true).unwrap();
+    compact_once(log, now).unwrap();
 }
 
 /// One idempotent and three transactional producers.
@@ -54,13 +49,8 @@ impl Workload {
                 pair(&format!("k{}", random.below(60)), (random.below(6) > 0).then_some(&value[..]))
             })
             .collect();
-        let writer = Writer {
-            producer: producer as i64,
-            epoch: 0,
-            sequence: self.sequences[producer],
-            is_transactional: producer > 0,
-            ..NO_PRODUCER
-        };
+        let writer = in_transaction(producer as i64, self.sequences[producer]);
+        let writer = Writer { is_transactional: producer > 0, ..writer };
         self.sequences[producer] += pairs.len() as i32;
         let at = Timestamp(NOW.0 + log.log_end_offset().0 * 4 + random.below(60) as i64);
         log.append_as_leader(&keyed_batch(writer, at, &pairs), context(self.epoch)).unwrap();
@@ -68,10 +58,7 @@ impl Workload {
     }
 
     fn end(&mut self, log: &mut Log, producer: usize, marker: ControlType) {
-        let id = ProducerId(producer as i64);
-        let marker = end_transaction_marker(marker, id, ProducerEpoch(0), 0, NOW).unwrap();
-        let context = AppendContext { origin: AppendOrigin::Coordinator, ..context(self.epoch) };
-        log.append_as_leader(&marker, context).unwrap();
+        append_marker(log, producer as i64, marker, NOW, self.epoch);
         log.update_high_watermark(log.log_end_offset());
     }
 
@@ -132,9 +119,7 @@ fn results(root: &Path) -> Results {
     let at_time = |step| reader.offset_for_timestamp(Timestamp(NOW.0 + step * 7), end).unwrap();
     let mut by_time = vec![reader.max_timestamp_offset().unwrap()];
     by_time.extend((0..end.0 * 4 / 7 + 10).map(at_time));
-    let producers = log.producers().into_iter().map(|it| {
-        (it.producer_id.0, it.producer_epoch.0, it.last_sequence.0, it.transaction_start_offset)
-    });
+    let producers = producer_states(&log);
     let committed = [2, 1, 0].map(|third| consume(&log, Offset(end.0 * third / 3), 400, true));
     let uncommitted = consume(&log, start, 400, false);
     let stored = batches(&log).concat();
@@ -149,7 +134,7 @@ fn results(root: &Path) -> Results {
     Results {
         range: (start, end),
         epochs,
-        producers: producers.collect(),
+        producers,
         by_time,
         committed: committed.to_vec(),
         uncommitted,

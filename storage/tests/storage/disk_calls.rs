@@ -11,11 +11,12 @@ use crate::support::keyed::*;
 use crate::support::*;
 use milena_protocol::ids::Offset;
 use milena_storage::disk::{DirectoryEntry, DiskSpace, OpenMode};
-use milena_storage::{CompactionBudget, Disk, Log, LogConfig, LogDirectory, RealDisk};
+use milena_storage::{Disk, Log, LogConfig, LogDirectory, RealDisk};
 
 /// Counts syncs and unlinks.
 #[derive(Debug, Default)]
 struct ObservedDisk {
+    inner: RealDisk,
     slow_calls: AtomicUsize,
     /// Whether a snapshot is gone between its listing and its removal.
     loses_snapshots: AtomicBool,
@@ -36,18 +37,18 @@ impl ObservedDisk {
 }
 
 impl Disk for ObservedDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
-        RealDisk.open(path, mode)
+    delegate! {
+        open(path: &Path, mode: OpenMode) -> io::Result<File>;
+        write_at(file: &File, bytes: &[u8], position: u64) -> io::Result<()>;
+        allocate(file: &File, start: u64, end: u64) -> io::Result<()>;
+        set_len(file: &File, len: u64) -> io::Result<()>;
+        rename(from: &Path, to: &Path) -> io::Result<()>;
+        create_directory(path: &Path) -> io::Result<()>;
+        remove_directory(path: &Path) -> io::Result<()>;
+        list(path: &Path) -> io::Result<Vec<DirectoryEntry>>;
+        space(path: &Path) -> io::Result<Option<DiskSpace>>;
     }
-    fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
-        RealDisk.write_at(file, bytes, position)
-    }
-    fn allocate(&self, file: &File, start: u64, end: u64) -> io::Result<()> {
-        RealDisk.allocate(file, start, end)
-    }
-    fn set_len(&self, file: &File, len: u64) -> io::Result<()> {
-        RealDisk.set_len(file, len)
-    }
+
     fn sync_data(&self, _: &File) -> io::Result<()> {
         self.count()
     }
@@ -57,9 +58,6 @@ impl Disk for ObservedDisk {
     fn sync_all(&self, _: &Path) -> io::Result<()> {
         self.count()
     }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        RealDisk.rename(from, to)
-    }
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let is_snapshot = path.extension().is_some_and(|extension| extension == "snapshot");
         if is_snapshot && self.loses_snapshots.load(Ordering::Relaxed) {
@@ -67,18 +65,6 @@ impl Disk for ObservedDisk {
             self.lost_snapshots.fetch_add(1, Ordering::Relaxed);
         }
         self.count().and_then(|()| RealDisk.remove_file(path))
-    }
-    fn create_directory(&self, path: &Path) -> io::Result<()> {
-        RealDisk.create_directory(path)
-    }
-    fn remove_directory(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_directory(path)
-    }
-    fn list(&self, path: &Path) -> io::Result<Vec<DirectoryEntry>> {
-        RealDisk.list(path)
-    }
-    fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
-        RealDisk.space(path)
     }
 }
 
@@ -126,8 +112,7 @@ impl Fixture {
     }
 
     fn compact(&self) {
-        let budget = CompactionBudget::default();
-        self.log.compaction().compact(&budget, NOW, &mut |_| true).unwrap().unwrap();
+        compact_once(&self.log, NOW).unwrap().unwrap();
     }
 }
 

@@ -3,21 +3,16 @@
 use std::io::Read;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
 
 use crate::support::*;
 use milena_protocol::ids::Offset;
-use milena_storage::{FileView, LogConfig, ReadLimit, RealDisk};
+use milena_storage::{FileView, LogConfig, ReadLimit};
 
 /// The socket holds the file's pages, which a truncation in place would zero.
 #[test]
 fn records_in_a_socket_survive_the_truncation_of_their_log() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
-    for value in 1..=3 {
-        append(&mut log, &[vec![value; 1_000]]).unwrap();
-    }
+    let (_root, directory, mut log) = new_log(LogConfig::default());
+    append_each(&mut log, (1..=3).map(|value| vec![value; 1_000]));
     log.roll(NOW).unwrap();
     directory.maintain().unwrap();
     let (sender, mut receiver) = UnixStream::pair().unwrap();

@@ -6,19 +6,17 @@ use std::sync::Arc;
 use crate::support::*;
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
-use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_protocol::record::control::ControlType;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
-    AbortedTransaction, ActiveProducer, AppendContext, AppendOrigin, EpochEntry, Log, LogConfig,
-    RealDisk, StorageError,
+    AbortedTransaction, ActiveProducer, EpochEntry, Log, LogConfig, RealDisk, StorageError,
 };
 use rustix::io::Errno;
 
 const FULL: InjectedFault = InjectedFault::Error(Errno::NOSPC);
 
 fn start_after_restart(root: &Path) -> Offset {
-    let directory = open_directory(root, Arc::new(RealDisk));
-    open_log(&directory, LogConfig::default()).log_start_offset()
+    start_log(root, RealDisk, LogConfig::default()).1.log_start_offset()
 }
 
 /// A failed DeleteRecords must have no visible effect, or the log start offset would move back
@@ -26,13 +24,8 @@ fn start_after_restart(root: &Path) -> Offset {
 #[test]
 fn a_log_start_offset_is_persisted_before_it_is_visible() {
     for step in 1..=3 {
-        let root = tempfile::tempdir().unwrap();
-        let disk = FaultDisk::new();
-        let directory = open_directory(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, LogConfig::default());
-        for number in 0..10 {
-            append(&mut log, &[vec![number]]).unwrap();
-        }
+        let (root, disk, directory, mut log) = new_faulty_log(LogConfig::default());
+        append_each(&mut log, (0..10).map(|number| vec![number]));
         log.advance_log_start_offset(Offset(3)).unwrap();
         disk.fail_in(step, FULL);
         assert_eq!(log.advance_log_start_offset(Offset(5)), Err(StorageError::Full), "{step}");
@@ -46,9 +39,7 @@ fn a_log_start_offset_is_persisted_before_it_is_visible() {
 #[test]
 fn deleted_records_stay_deleted_after_a_power_cut() {
     for seed in 0..8 {
-        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-        let directory = open_directory(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, LogConfig::default());
+        let (root, disk, directory, mut log) = new_faulty_log(LogConfig::default());
         append(&mut log, &vec![vec![1]; 10]).unwrap();
         directory.maintain().unwrap();
         log.advance_log_start_offset(Offset(5)).unwrap();
@@ -67,8 +58,7 @@ fn records_are_deleted_with_the_space_that_is_kept_for_it() {
         let root = tempfile::tempdir().unwrap();
         std::fs::write(root.path().join("reserve"), [0; 4096]).unwrap();
         let disk = FaultDisk::new();
-        let directory = open_directory(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, LogConfig::default());
+        let (directory, mut log) = start_log(root.path(), disk.clone(), LogConfig::default());
         append(&mut log, &[vec![1], vec![2]]).unwrap();
         disk.fail_in(step, FULL);
         log.advance_log_start_offset(Offset(1)).unwrap();
@@ -119,10 +109,7 @@ fn append_until(log: &mut Log, number: i64) {
         let context = context((number / 10) as i32);
         if number % 6 == 5 {
             let outcome = if number % 18 == 5 { ControlType::Abort } else { ControlType::Commit };
-            let at = time_of(number);
-            let marker = end_transaction_marker(outcome, producer, ProducerEpoch(0), 5, at);
-            let context = AppendContext { origin: AppendOrigin::Coordinator, ..context };
-            log.append_as_leader(&marker.unwrap(), context).unwrap();
+            append_marker(log, producer.0, outcome, time_of(number), context.leader_epoch.0);
             continue;
         }
         let known = log.producers().into_iter().find(|known| known.producer_id == producer);
@@ -151,10 +138,7 @@ fn what_could_not_be_saved_is_saved_later() {
         ..LogConfig::default()
     };
     for step in 1.. {
-        let root = tempfile::tempdir().unwrap();
-        let disk = FaultDisk::new();
-        let directory = open_directory(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, config.clone());
+        let (root, disk, directory, mut log) = new_faulty_log(config.clone());
         append_until(&mut log, RECORDS / 2);
         log.advance_log_start_offset(Offset(2)).unwrap();
         let before = disk.steps();
@@ -177,8 +161,7 @@ fn what_could_not_be_saved_is_saved_later() {
             if !is_lossless {
                 std::fs::remove_file(root.path().join("milena-tail-checkpoint")).unwrap();
             }
-            let directory = open_directory(root.path(), Arc::new(RealDisk));
-            let log = open_log(&directory, config.clone());
+            let (_directory, log) = start_log(root.path(), RealDisk, config.clone());
             assert_eq!(derived(&log), expected, "after {rejected:?} at step {step}");
         }
     }
@@ -187,10 +170,7 @@ fn what_could_not_be_saved_is_saved_later() {
 /// A full disk skips `file.delete.delay.ms`, and frees space even in a log with one segment.
 #[test]
 fn a_full_disk_gets_the_space_of_deleted_records_at_once() {
-    let root = tempfile::tempdir().unwrap();
-    let disk = FaultDisk::new();
-    let directory = open_directory(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, disk, directory, mut log) = new_faulty_log(LogConfig::default());
     let files = || {
         let names = std::fs::read_dir(root.path().join("orders-0")).unwrap();
         let names = names.map(|file| file.unwrap().file_name().into_string().unwrap());

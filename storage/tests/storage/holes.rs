@@ -1,7 +1,5 @@
 //! Tests of reading a log with gaps, for consumers that advance only by the records they receive.
 
-use std::sync::Arc;
-
 use crate::support::keyed::*;
 use crate::support::*;
 use milena_protocol::ids::{Offset, Timestamp};
@@ -9,7 +7,7 @@ use milena_protocol::record::batch::{Batch, patch};
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::rebuild::{self, Kept};
 use milena_protocol::record::run::Batches;
-use milena_storage::{CompactionBudget, Log, LogConfig, ReadLimit, RealDisk};
+use milena_storage::{Log, LogConfig, LogDirectory, ReadLimit, RealDisk};
 
 /// A batch of two records at an offset: whole, or as compaction leaves it, with the first record or
 /// with none.
@@ -32,8 +30,8 @@ const FIRST: [bool; 2] = [true, false];
 const EMPTY: [bool; 2] = [false, false];
 
 /// A replica's log of such segments.
-fn copied(directory: &milena_storage::LogDirectory, segments: &[&[(i64, [bool; 2])]]) -> Log {
-    let mut log = open_log(directory, LogConfig::default());
+fn copied(segments: &[&[(i64, [bool; 2])]]) -> (tempfile::TempDir, LogDirectory, Log) {
+    let (root, directory, mut log) = new_log(LogConfig::default());
     for segment in segments {
         log.roll(NOW).unwrap();
         for (base, kept) in *segment {
@@ -41,7 +39,7 @@ fn copied(directory: &milena_storage::LogDirectory, segments: &[&[(i64, [bool; 2
         }
     }
     log.update_high_watermark(log.log_end_offset());
-    log
+    (root, directory, log)
 }
 
 fn offsets(found: &[Found]) -> Vec<i64> {
@@ -58,9 +56,7 @@ fn every_offset_leads_to_the_next_record() {
         &[(20, EMPTY), (22, EMPTY), (24, WHOLE), (26, EMPTY), (28, FIRST)],
         &[(30, WHOLE)],
     ];
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = copied(&directory, segments);
+    let (root, directory, log) = copied(segments);
     let all = [0, 1, 6, 24, 25, 28, 30, 31];
     let check = |log: &Log| {
         for from in 0..32 {
@@ -75,8 +71,7 @@ fn every_offset_leads_to_the_next_record() {
     directory.maintain().unwrap();
     drop((log, directory));
     // Another process has seen none of the batches before it reads them.
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
     log.update_high_watermark(Offset(32));
     check(&log);
 }
@@ -85,10 +80,8 @@ fn every_offset_leads_to_the_next_record() {
 /// following record.
 #[test]
 fn where_no_record_is_left_the_last_empty_batch_marks_the_end() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
     let segments: &[&[(i64, [bool; 2])]] = &[&[(0, WHOLE), (2, EMPTY)], &[(4, EMPTY), (6, EMPTY)]];
-    let log = copied(&directory, segments);
+    let (_root, _directory, log) = copied(segments);
     let next = |from: i64, upper: i64| {
         let limit = ReadLimit { skips_empty: true, ..ReadLimit::new(Offset(upper), 1 << 20) };
         let slice = log.reader().read(Offset(from), limit).unwrap();
@@ -105,13 +98,10 @@ fn where_no_record_is_left_the_last_empty_batch_marks_the_end() {
 /// A thread that serves many connections must not block on the disk for the next segment.
 #[test]
 fn a_read_in_memory_does_not_go_on_to_a_cold_segment() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = copied(&directory, &[&[(0, WHOLE), (2, EMPTY)], &[(4, WHOLE)], &[(6, WHOLE)]]);
+    let (root, directory, log) = copied(&[&[(0, WHOLE), (2, EMPTY)], &[(4, WHOLE)], &[(6, WHOLE)]]);
     directory.maintain().unwrap();
     drop((log, directory));
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, LogConfig::default());
+    let (_directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
     let reader = log.reader();
     let limit = ReadLimit { skips_empty: true, ..ReadLimit::new(Offset(8), 1 << 20) };
     assert!(reader.may_block(Offset(0), limit));
@@ -128,8 +118,7 @@ fn a_read_in_memory_does_not_go_on_to_a_cold_segment() {
 #[test]
 fn the_last_record_before_the_bound_of_a_pass_stays() {
     let after = |millis| Timestamp(NOW.0 + millis);
-    let writer =
-        Writer { producer: 5, epoch: 0, sequence: 0, is_transactional: true, ..NO_PRODUCER };
+    let writer = in_transaction(5, 0);
     let ends: [fn(&mut Log, Writer); 3] = [
         |log, _| {
             write(log, NO_PRODUCER, &[pair("a", Some("2")), pair("a", None)]);
@@ -144,22 +133,18 @@ fn the_last_record_before_the_bound_of_a_pass_stays() {
         },
     ];
     for finish in ends {
-        let root = tempfile::tempdir().unwrap();
-        let mut directory = open_directory(root.path(), Arc::new(RealDisk));
-        let mut log = open_log(&directory, compacted());
+        let (root, mut directory, mut log) = new_log(compacted());
         write(&mut log, NO_PRODUCER, &[pair("a", Some("1"))]);
         finish(&mut log, writer);
         let end = log.log_end_offset();
         log.roll(NOW).unwrap();
         directory.maintain().unwrap();
         for now in [0, 10, 2000, 4000] {
-            let compaction = log.compaction();
-            compaction.compact(&CompactionBudget::default(), after(now), &mut |_| true).unwrap();
+            compact_once(&log, after(now)).unwrap();
             drop((log, directory));
             // Everything counts as new, so that each pass goes through all of it.
             std::fs::remove_file(root.path().join("cleaner-offset-checkpoint")).unwrap();
-            directory = open_directory(root.path(), Arc::new(RealDisk));
-            log = open_log(&directory, compacted());
+            (directory, log) = start_log(root.path(), RealDisk, compacted());
             log.update_high_watermark(end);
         }
         let last = batches(&log).pop().unwrap();
@@ -177,9 +162,7 @@ fn a_truncation_removes_the_gap_before_a_batch_with_a_raised_base_offset() {
     let layouts: [&[&Batches]; 2] =
         [&[&[(0, WHOLE), (32_770, WHOLE)]], &[&[(0, WHOLE)], &[(32_770, WHOLE)]]];
     for segments in layouts {
-        let root = tempfile::tempdir().unwrap();
-        let directory = open_directory(root.path(), Arc::new(RealDisk));
-        let mut log = copied(&directory, segments);
+        let (_root, _directory, mut log) = copied(segments);
         log.truncate_to(Offset(12), NOW).unwrap();
         assert_eq!(log.log_end_offset(), Offset(2));
     }

@@ -1,18 +1,20 @@
 //! Tests of a single log: append, read, roll, retain, truncate, restart.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use crate::support::keyed::{in_transaction, keyed_batch, pair};
 use crate::support::*;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::{Batch, TimestampType};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::compression::Compression;
-use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_protocol::record::control::ControlType;
 use milena_seeds::Rng;
 use milena_storage::{
-    AppendContext, AppendError, AppendOrigin, LogCompression, LogConfig, LogTimestamps, ReadError,
-    ReadLimit, RealDisk, RetentionReason,
+    AppendError, Log, LogCompression, LogConfig, LogTimestamps, ReadError, ReadLimit, RealDisk,
+    RetentionReason,
 };
 
 fn small() -> LogConfig {
@@ -29,9 +31,7 @@ fn limit(upper: Offset, max_bytes: usize, at_least_one_batch: bool) -> ReadLimit
 
 #[test]
 fn what_was_appended_is_read_back_across_segments() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (_root, _directory, mut log) = new_log(small());
     for number in 0..500usize {
         let appended = append(&mut log, &[value(number), value(number)]).unwrap();
         assert_eq!(appended.base_offset, Offset(number as i64 * 2));
@@ -44,17 +44,13 @@ fn what_was_appended_is_read_back_across_segments() {
             assert_eq!((*offset, read), (Offset(index as i64), &value(index / 2)));
         }
     }
-    let logs = std::fs::read_dir(root.path().join("orders-0")).unwrap();
-    let logs = logs.filter(|f| f.as_ref().unwrap().path().extension().is_some_and(|e| e == "log"));
-    assert!(logs.count() > 5);
+    assert!(files_ending_in(log.path(), ".log").len() > 5);
 }
 
 /// Kafka's tools would recreate a missing index and then fail on it.
 #[test]
 fn a_sealed_segment_has_both_indexes_even_without_an_entry() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (root, directory, mut log) = new_log(small());
     // A batch that fills its segment: the offset index begins with the second one.
     append(&mut log, &[vec![7; 4000]]).unwrap();
     append(&mut log, &[vec![7; 4000]]).unwrap();
@@ -77,9 +73,7 @@ fn a_clean_shutdown_of_kafka_is_not_left_to_be_believed() {
 /// Every offset must be found from anywhere, or a consumer that seeks gets stuck.
 #[test]
 fn every_offset_is_found() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (_root, directory, mut log) = new_log(small());
     for number in 0..300 {
         append(&mut log, &[value(number), value(number), value(number)]).unwrap();
     }
@@ -111,12 +105,8 @@ fn every_offset_is_found() {
 /// A fetch stays within its limits but does not starve on a larger batch.
 #[test]
 fn limits_of_a_read_hold() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
-    for number in 0..10 {
-        append(&mut log, &[value(number)]).unwrap();
-    }
+    let (_root, _directory, mut log) = new_log(LogConfig::default());
+    append_each(&mut log, (0..10).map(value));
     let reader = log.reader();
     let whole = reader.read(Offset(0), limit(Offset(10), 1 << 20, false)).unwrap().records;
     let one = whole.len() / 10;
@@ -142,21 +132,15 @@ fn limits_of_a_read_hold() {
 /// A view must not change while a connection is sending it.
 #[test]
 fn views_survive_truncation_deletion_and_retention() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
-    for number in 0..200 {
-        append(&mut log, &[value(number)]).unwrap();
-    }
+    let (root, directory, mut log) = new_log(small());
+    append_each(&mut log, (0..200).map(value));
     let reader = log.reader();
     let views: Vec<_> = (0..200)
         .map(|offset| reader.read(Offset(offset), limit(Offset(200), 1 << 20, true)).unwrap())
         .map(|slice| (slice.records.to_vec(), slice.records))
         .collect();
     log.truncate_to(Offset(77), NOW).unwrap();
-    for _ in 0..300 {
-        append(&mut log, &[vec![0xee; 40]]).unwrap();
-    }
+    append_each(&mut log, vec![vec![0xee; 40]; 300]);
     directory.maintain().unwrap();
     log.truncate_fully_and_start_at(Offset(1000), NOW).unwrap();
     append(&mut log, &[vec![0xdd; 40]]).unwrap();
@@ -193,24 +177,17 @@ fn a_restart_finds_everything() {
 /// Kafka's tools expect files without trailing padding.
 #[test]
 fn files_at_rest_hold_exactly_their_batches() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
-    for number in 0..200 {
-        append(&mut log, &[value(number)]).unwrap();
-    }
+    let (root, directory, mut log) = new_log(small());
+    append_each(&mut log, (0..200).map(value));
     log.roll(NOW).unwrap();
     directory.maintain().unwrap();
     let mut total = 0;
-    for entry in std::fs::read_dir(root.path().join("orders-0")).unwrap() {
-        let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "log") {
-            let bytes = std::fs::read(&path).unwrap();
-            let mut run = milena_protocol::record::run::Batches::new(&bytes);
-            run.by_ref().for_each(|batch| batch.verify_crc().unwrap());
-            assert_eq!(run.position(), bytes.len(), "{}", path.display());
-            total += bytes.len();
-        }
+    for path in files_ending_in(log.path(), ".log") {
+        let bytes = std::fs::read(&path).unwrap();
+        let mut run = milena_protocol::record::run::Batches::new(&bytes);
+        run.by_ref().for_each(|batch| batch.verify_crc().unwrap());
+        assert_eq!(run.position(), bytes.len(), "{}", path.display());
+        total += bytes.len();
     }
     assert_eq!(total as u64, log.reader().size_bytes());
     let text = std::fs::read_to_string(root.path().join("orders-0/leader-epoch-checkpoint"));
@@ -222,23 +199,14 @@ fn files_at_rest_hold_exactly_their_batches() {
 /// Also covers a retry of the last batch after a restart.
 #[test]
 fn idempotent_retries_are_deduplicated() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (root, _directory, mut log) = new_log(small());
     let send = |sequence| idempotent(7, 0, sequence, &[value(1), value(2)]);
-    for number in 0..6 {
-        let appended = log.append_as_leader(&send(number * 2), context(0)).unwrap();
-        assert_eq!(
-            (appended.base_offset, appended.duplicate),
-            (Offset(i64::from(number) * 2), false)
-        );
-    }
-    for number in 1..6 {
-        let appended = log.append_as_leader(&send(number * 2), context(0)).unwrap();
-        assert_eq!(
-            (appended.base_offset, appended.duplicate),
-            (Offset(i64::from(number) * 2), true)
-        );
+    for (numbers, is_retry) in [(0..6, false), (1..6, true)] {
+        for number in numbers {
+            let appended = log.append_as_leader(&send(number * 2), context(0)).unwrap();
+            let expected = (Offset(i64::from(number) * 2), is_retry);
+            assert_eq!((appended.base_offset, appended.duplicate), expected);
+        }
     }
     assert!(matches!(
         log.append_as_leader(&send(14), context(0)),
@@ -254,47 +222,22 @@ fn idempotent_retries_are_deduplicated() {
     assert_eq!(log.log_end_offset(), Offset(12));
 }
 
-fn open_directory_again(
-    root: &std::path::Path,
-    saves: bool,
-    check: impl FnOnce(&mut milena_storage::Log),
-) {
-    // The lock dies with its process, so a copy stands for the next one's directory.
+/// Opens a copy of the log as the next process would, optionally after a save and another restart.
+fn open_directory_again(root: &Path, saves: bool, check: impl FnOnce(&mut Log)) {
     let copy = tempfile::tempdir().unwrap();
     copy_tree(root, copy.path());
-    let directory = open_directory(copy.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
     if saves {
+        let (directory, _log) = start_log(copy.path(), RealDisk, small());
         directory.maintain().unwrap();
-        drop(log);
-        drop(directory);
-        let directory = open_directory(copy.path(), Arc::new(RealDisk));
-        check(&mut open_log(&directory, small()));
-    } else {
-        check(&mut log);
     }
-}
-
-fn copy_tree(from: &std::path::Path, to: &std::path::Path) {
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            std::fs::create_dir(&target).unwrap();
-            copy_tree(&entry.path(), &target);
-        } else {
-            std::fs::copy(entry.path(), target).unwrap();
-        }
-    }
+    check(&mut start_log(copy.path(), RealDisk, small()).1);
 }
 
 /// Also checks the error codes.
 #[test]
 fn bad_batches_are_rejected_and_nothing_is_stored() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
     let config = LogConfig { max_message_bytes: 500, ..small() };
-    let mut log = open_log(&directory, config);
+    let (_root, _directory, mut log) = new_log(config);
     let good = batch(&[value(1)]);
     let mut flipped = good.clone();
     *flipped.last_mut().unwrap() ^= 1;
@@ -324,14 +267,12 @@ fn bad_batches_are_rejected_and_nothing_is_stored() {
 
 #[test]
 fn batches_are_stamped_and_recompressed_as_the_topic_says() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
     let config = LogConfig {
         timestamp_type: LogTimestamps::LogAppendTime,
         compression: LogCompression::Fixed(Compression::Lz4, None),
         ..LogConfig::default()
     };
-    let mut log = open_log(&directory, config);
+    let (_root, _directory, mut log) = new_log(config);
     let appended =
         log.append_as_leader(&batch_at(Timestamp(5), &[vec![7; 1000]]), context(4)).unwrap();
     assert_eq!(appended.log_append_time, Some(NOW));
@@ -349,9 +290,7 @@ fn batches_are_stamped_and_recompressed_as_the_topic_says() {
 /// A group's lag must be based on its next unread record, not on a marker.
 #[test]
 fn the_record_at_an_offset_is_found() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (_root, _directory, mut log) = new_log(small());
     for (number, compression) in [(0, Compression::None), (1, Compression::Zstd)] {
         let mut builder = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
         for record in 0..3 {
@@ -359,12 +298,7 @@ fn the_record_at_an_offset_is_found() {
         }
         log.append_as_leader(&builder.build().unwrap(), context(0)).unwrap();
     }
-    let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
-    for _ in 0..3 {
-        let marker = end_transaction_marker(ControlType::Commit, id, epoch, 0, Timestamp(900));
-        let context = AppendContext { origin: AppendOrigin::Coordinator, ..context(0) };
-        log.append_as_leader(&marker.unwrap(), context).unwrap();
-    }
+    (0..3).for_each(|_| append_marker(&mut log, 7, ControlType::Commit, Timestamp(900), 0));
     append(&mut log, &[value(1)]).unwrap();
     let find = |from: i64, upper: i64| {
         let found = log.reader().first_record_from(Offset(from), Offset(upper), |_| false).unwrap();
@@ -385,9 +319,7 @@ fn the_record_at_an_offset_is_found() {
 
 #[test]
 fn records_are_found_by_time() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (root, directory, mut log) = new_log(small());
     for number in 0..300i64 {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         builder.append(Timestamp(1000 + number * 10), None, Some(b"a"), &[]);
@@ -419,13 +351,9 @@ fn records_are_found_by_time() {
 /// Retention must remove the same segments as Kafka.
 #[test]
 fn retention_goes_by_start_size_and_time() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
     let config = LogConfig { retention_ms: -1, file_delete_delay_ms: 0, ..small() };
-    let mut log = open_log(&directory, config.clone());
-    for number in 0..400 {
-        append(&mut log, &[value(number)]).unwrap();
-    }
+    let (root, directory, mut log) = new_log(config.clone());
+    append_each(&mut log, (0..400).map(value));
     log.set_config(LogConfig { retention_bytes: 8192, ..config.clone() });
     assert_eq!(log.apply_retention(NOW).unwrap(), [], "nothing beyond the high watermark goes");
     log.update_high_watermark(Offset(400));
@@ -452,43 +380,29 @@ fn retention_goes_by_start_size_and_time() {
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(400), Offset(400)));
     directory.maintain().unwrap();
     drop((log, directory));
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (_directory, mut log) = start_log(root.path(), RealDisk, small());
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(400), Offset(400)));
     assert_eq!(append(&mut log, &[value(0)]).unwrap().base_offset, Offset(400));
-    let deleted = std::fs::read_dir(root.path().join("orders-0")).unwrap();
-    assert!(deleted.flatten().all(|f| !f.path().to_string_lossy().ends_with(".log.deleted")));
+    assert!(files_ending_in(log.path(), ".log.deleted").is_empty());
 }
 
 /// Otherwise replayed old data ends up in one segment that time-based retention can never remove.
 #[test]
 fn segments_roll_by_the_records_own_time() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig { segment_ms: 1000, ..LogConfig::default() });
+    let (_root, _directory, mut log) =
+        new_log(LogConfig { segment_ms: 1000, ..LogConfig::default() });
     for timestamp in [0, 500, 1000, 1001, 1500, 2001, 2002] {
         log.append_as_leader(&batch_at(Timestamp(timestamp), &[value(0)]), context(0)).unwrap();
     }
-    let mut names: Vec<String> = std::fs::read_dir(root.path().join("orders-0"))
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .filter(|name| name.ends_with(".log"))
-        .collect();
-    names.sort();
-    assert_eq!(names.len(), 3, "{names:?}");
-    assert!(names[1].starts_with("00000000000000000003"), "{names:?}");
-    assert!(names[2].starts_with("00000000000000000006"), "{names:?}");
+    let expected = [0, 3, 6].map(|base| log.path().join(format!("{base:020}.log")));
+    assert_eq!(files_ending_in(log.path(), ".log"), expected);
 }
 
 /// A follower must not diverge from its leader.
 #[test]
 fn followers_keep_bytes_and_cut_by_offset() {
-    let root = tempfile::tempdir().unwrap();
-    let other = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let follower_directory = open_directory(other.path(), Arc::new(RealDisk));
-    let mut leader = open_log(&directory, LogConfig::default());
-    let mut follower = open_log(&follower_directory, small());
+    let (_root, _directory, mut leader) = new_log(LogConfig::default());
+    let (other, follower_directory, mut follower) = new_log(small());
     for number in 0..100usize {
         let epoch = context((number / 40) as i32);
         leader.append_as_leader(&batch(&[value(number), value(number)]), epoch).unwrap();
@@ -508,8 +422,7 @@ fn followers_keep_bytes_and_cut_by_offset() {
     assert_eq!(follower.append_as_follower(&rest, NOW).unwrap(), Offset(200));
     assert_eq!(read_all(&follower, 1000), read_all(&leader, 1000));
     drop((follower, follower_directory));
-    let follower_directory = open_directory(other.path(), Arc::new(RealDisk));
-    let follower = open_log(&follower_directory, small());
+    let (_directory, follower) = start_log(other.path(), RealDisk, small());
     assert_eq!(read_all(&follower, 1000), read_all(&leader, 1000));
     assert_eq!(follower.reader().epochs(), leader.reader().epochs());
 }
@@ -517,35 +430,17 @@ fn followers_keep_bytes_and_cut_by_offset() {
 /// `read_committed` consumers must not see open or aborted transactions.
 #[test]
 fn transactions_open_and_end() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (root, _directory, mut log) = new_log(small());
     append(&mut log, &[value(0)]).unwrap();
     let transactional = |producer, sequence| {
-        let mut builder = BatchBuilder::new(BatchOptions {
-            producer_id: ProducerId(producer),
-            producer_epoch: ProducerEpoch(0),
-            base_sequence: milena_protocol::ids::Sequence(sequence),
-            is_transactional: true,
-            ..BatchOptions::default()
-        });
-        builder.append(NOW, None, Some(b"t"), &[]);
-        builder.build().unwrap()
+        keyed_batch(in_transaction(producer, sequence), NOW, &[pair("k", Some("t"))])
     };
     log.append_as_leader(&transactional(1, 0), context(0)).unwrap();
     log.append_as_leader(&transactional(2, 0), context(0)).unwrap();
     assert_eq!(log.first_open_transaction_offset(), Some(Offset(1)));
-    let end = |log: &mut milena_storage::Log, producer, control| {
-        let marker =
-            end_transaction_marker(control, ProducerId(producer), ProducerEpoch(0), 5, NOW)
-                .unwrap();
-        let origin = AppendOrigin::Coordinator;
-        let context = AppendContext { origin, ..context(0) };
-        log.append_as_leader(&marker, context).unwrap();
-    };
-    end(&mut log, 1, ControlType::Abort);
+    append_marker(&mut log, 1, ControlType::Abort, NOW, 0);
     assert_eq!(log.first_open_transaction_offset(), Some(Offset(2)));
-    end(&mut log, 2, ControlType::Commit);
+    append_marker(&mut log, 2, ControlType::Commit, NOW, 0);
     assert_eq!(log.first_open_transaction_offset(), None);
     let aborted = log.reader().aborted_transactions(Offset(0), Offset(5));
     assert_eq!(aborted.len(), 1);
@@ -562,10 +457,8 @@ fn transactions_open_and_end() {
 /// Large batches are written, small ones are copied into the map: one could overwrite the other.
 #[test]
 fn large_and_small_batches_mix() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log =
-        open_log(&directory, LogConfig { segment_bytes: 3 << 20, ..LogConfig::default() });
+    let (root, directory, mut log) =
+        new_log(LogConfig { segment_bytes: 3 << 20, ..LogConfig::default() });
     let mut expected = Vec::new();
     let mut random = Rng::from_state(7);
     for number in 0..40usize {
@@ -585,16 +478,12 @@ fn large_and_small_batches_mix() {
 /// `segment.bytes` may grow beyond the active segment's mapping.
 #[test]
 fn settings_change_while_a_segment_is_mapped() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (_root, _directory, mut log) = new_log(small());
     append(&mut log, &[vec![1; 3000]]).unwrap();
     let reader = log.reader();
     let view = reader.read(Offset(0), limit(Offset(1), 1, true)).unwrap().records;
     log.set_config(LogConfig { segment_bytes: 1 << 20, ..small() });
-    for _ in 0..30 {
-        append(&mut log, &[vec![2; 3000]]).unwrap();
-    }
+    append_each(&mut log, vec![vec![2; 3000]; 30]);
     assert_eq!(read_all(&log, 1 << 20).len(), 31);
     assert_eq!(view, reader.read(Offset(0), limit(Offset(1), 1, true)).unwrap().records);
     log.set_config(small());
@@ -662,19 +551,14 @@ fn readers_beside_a_writer_see_whole_batches() {
 /// reads must not be classified as blocking.
 #[test]
 fn what_may_block_is_known_before_the_read() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
-    for number in 0..200 {
-        append(&mut log, &[value(number)]).unwrap();
-    }
+    let (root, directory, mut log) = new_log(small());
+    append_each(&mut log, (0..200).map(value));
     let limit = limit(Offset(200), 2000, true);
     assert!(!log.reader().may_block(Offset(190), limit), "just appended");
     let expected = log.reader().read(Offset(20), limit).unwrap().records;
     directory.maintain().unwrap();
     drop((log, directory));
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, small());
+    let (_directory, log) = start_log(root.path(), RealDisk, small());
     let reader = log.reader();
     assert!(!reader.may_block(Offset(200), limit), "there is nothing to read");
     for offset in [20, 190] {
@@ -690,9 +574,7 @@ fn what_may_block_is_known_before_the_read() {
 /// follower must accept the next leader's records of an older epoch.
 #[test]
 fn an_epoch_begins_before_anything_is_written_in_it() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, small());
+    let (_root, _directory, mut log) = new_log(small());
     append(&mut log, &[value(0)]).unwrap();
     let of = log.latest_epoch().unwrap();
     let next = LeaderEpoch(of.0 + 3);
@@ -703,10 +585,7 @@ fn an_epoch_begins_before_anything_is_written_in_it() {
     log.forget_unwritten_epochs();
     assert_eq!(log.latest_epoch(), Some(of));
     log.begin_epoch(next);
-    let context = AppendContext { leader_epoch: next, now: NOW, origin: AppendOrigin::Client };
-    let mut batch = BatchBuilder::new(BatchOptions::default());
-    batch.append(NOW, None, Some(&value(1)), &[]);
-    log.append_as_leader(&batch.build().unwrap(), context).unwrap();
+    log.append_as_leader(&batch(&[value(1)]), context(next.0)).unwrap();
     log.forget_unwritten_epochs();
     assert_eq!(reader.end_offset_for_epoch(of), Some((of, Offset(1))));
     assert_eq!(reader.end_offset_for_epoch(next), Some((next, Offset(2))));
@@ -718,14 +597,11 @@ fn an_epoch_begins_before_anything_is_written_in_it() {
 fn a_segment_is_fully_preallocated_if_configured() {
     use std::os::unix::fs::MetadataExt;
 
-    use milena_storage::disk::{Disk, FaultDisk};
+    use milena_storage::disk::Disk;
     const SEGMENT_BYTES: u32 = 1 << 20;
-    let root = tempfile::tempdir().unwrap();
-    let disk = FaultDisk::new();
-    let directory = open_directory(root.path(), Arc::new(disk.clone()));
     let config =
         LogConfig { preallocate: true, segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
-    let mut log = open_log(&directory, config);
+    let (root, disk, directory, mut log) = new_faulty_log(config);
     let blocks = |base: i64| {
         let path = root.path().join(format!("orders-0/{base:020}.log"));
         std::fs::metadata(path).unwrap().blocks() * 512
@@ -745,9 +621,7 @@ fn a_segment_is_fully_preallocated_if_configured() {
 /// Otherwise every fetch at the end of a quiet partition goes through a blocking thread.
 #[test]
 fn a_fresh_batch_after_a_pause_is_read_without_blocking() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_root, directory, mut log) = new_log(LogConfig::default());
     append(&mut log, &[value(0)]).unwrap();
     directory.maintain().unwrap();
     append(&mut log, &[value(1)]).unwrap();
@@ -757,9 +631,7 @@ fn a_fresh_batch_after_a_pause_is_read_without_blocking() {
 /// A stopping node appends nothing that would reach the flush's offset again.
 #[test]
 fn a_flush_ends_if_the_log_is_truncated_below_its_offset() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_root, _directory, mut log) = new_log(LogConfig::default());
     for number in 0..30 {
         append(&mut log, &[value(number)]).unwrap();
         let last = append(&mut log, &[value(number)]).unwrap().last_offset;

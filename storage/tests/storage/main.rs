@@ -1,5 +1,9 @@
 //! Tests of logs and data directories through the public API, on real files.
 
+#[macro_use]
+#[path = "../support/mod.rs"]
+mod support;
+
 mod compaction;
 mod compaction_crash;
 mod compaction_model;
@@ -27,8 +31,6 @@ mod repair_sim;
 mod segment_repair;
 mod start;
 mod stop;
-#[path = "../support/mod.rs"]
-mod support;
 mod tiered;
 mod tombstones;
 mod witness;

@@ -1,12 +1,15 @@
 //! The log against a plain vector: random operations, compared after each.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use crate::segment_repair::fixture::Replica;
 use crate::support::*;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_seeds::{Rng, quick_or_long};
-use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
+use milena_storage::LogConfig;
+
+/// The operation that the caller performs, because it replaces the log.
+const RESTART: &str = "restart";
 
 /// The expected contents of a log.
 #[derive(Default)]
@@ -53,34 +56,6 @@ impl LogModel {
     }
 }
 
-struct RestartableLog {
-    directory: Option<LogDirectory>,
-    log: Option<Log>,
-    root: tempfile::TempDir,
-    config: LogConfig,
-}
-
-impl RestartableLog {
-    fn new(config: LogConfig) -> Self {
-        let root = tempfile::tempdir().unwrap();
-        let mut world = Self { directory: None, log: None, root, config };
-        world.restart();
-        world
-    }
-
-    fn restart(&mut self) {
-        self.log = None;
-        self.directory = None;
-        let directory = open_directory(self.root.path(), Arc::new(RealDisk));
-        self.log = Some(open_log(&directory, self.config.clone()));
-        self.directory = Some(directory);
-    }
-
-    fn log(&mut self) -> &mut Log {
-        self.log.as_mut().unwrap()
-    }
-}
-
 fn run(seed: u64, operations: usize) {
     let mut random = Rng::from_state(seed);
     let config = LogConfig {
@@ -90,24 +65,27 @@ fn run(seed: u64, operations: usize) {
         retention_ms: -1,
         ..LogConfig::default()
     };
-    let mut world = RestartableLog::new(config);
+    let mut world = Replica::new(config);
     let mut model = LogModel::default();
     let mut epoch = 0;
     for step in 0..operations {
         let name = operate(&mut world, &mut model, &mut random, &mut epoch);
-        check(&mut world, &model, &mut random, &format!("seed {seed} step {step} {name}"));
+        if name == RESTART {
+            world = world.restart(|_| ());
+        }
+        check(&world, &model, &mut random, &format!("seed {seed} step {step} {name}"));
     }
 }
 
 fn operate(
-    world: &mut RestartableLog,
+    world: &mut Replica,
     model: &mut LogModel,
     random: &mut Rng,
     epoch: &mut i32,
 ) -> &'static str {
     match random.below(40) {
         0 => {
-            world.log().roll(NOW).unwrap();
+            world.log.roll(NOW).unwrap();
             "roll"
         }
         1 => {
@@ -115,41 +93,37 @@ fn operate(
             let to = model.start - 1 + random.below(range) as i64;
             let to = to.max(0);
             if to >= model.start {
-                world.log().truncate_to(Offset(to), NOW).unwrap();
+                world.log.truncate_to(Offset(to), NOW).unwrap();
                 model.truncate(to);
             }
             "truncate"
         }
         2 if random.below(4) == 0 => {
             let start = model.end + random.below(100) as i64;
-            world.log().truncate_fully_and_start_at(Offset(start), NOW).unwrap();
+            world.log.truncate_fully_and_start_at(Offset(start), NOW).unwrap();
             *model = LogModel { start, end: start, ..LogModel::default() };
             "truncate fully"
         }
         3 => {
             let to = model.start + random.below((model.end - model.start) as u64 / 4 + 1) as i64;
-            world.log().update_high_watermark(Offset(to));
-            world.log().advance_log_start_offset(Offset(to)).unwrap();
-            world.log().apply_retention(NOW).unwrap();
+            world.log.update_high_watermark(Offset(to));
+            world.log.advance_log_start_offset(Offset(to)).unwrap();
+            world.log.apply_retention(NOW).unwrap();
             model.start = to;
-            let kept: Vec<(i32, i64)> = model.epochs.clone();
-            let below = kept.iter().rposition(|(_, start)| *start <= to).unwrap_or(0);
-            model.epochs = kept[below.min(kept.len())..].to_vec();
+            let below = model.epochs.iter().rposition(|(_, start)| *start <= to).unwrap_or(0);
+            model.epochs.drain(..below);
             if let Some(first) = model.epochs.first_mut() {
                 first.1 = first.1.max(to);
             }
             "delete records"
         }
-        4 | 5 => {
-            world.restart();
-            "restart"
-        }
+        4 | 5 => RESTART,
         6 | 7 => {
-            world.directory.as_ref().unwrap().maintain().unwrap();
+            world.directory.maintain().unwrap();
             "maintain"
         }
         8 => {
-            world.log().flush().unwrap();
+            world.log.flush().unwrap();
             "flush"
         }
         9 => {
@@ -159,16 +133,16 @@ fn operate(
         _ => {
             let values = random_values(random, 5, 400);
             let context = context(*epoch);
-            world.log().append_as_leader(&batch(&values), context).unwrap();
+            world.log.append_as_leader(&batch(&values), context).unwrap();
             model.append(&values, *epoch);
             "append"
         }
     }
 }
 
-fn check(world: &mut RestartableLog, model: &LogModel, random: &mut Rng, at: &str) {
-    world.log().check_invariants();
-    let log = world.log();
+fn check(world: &Replica, model: &LogModel, random: &mut Rng, at: &str) {
+    world.log.check_invariants();
+    let log = &world.log;
     assert_eq!(log.log_start_offset(), Offset(model.start), "{at}");
     assert_eq!(log.log_end_offset(), Offset(model.end), "{at}");
     let max_bytes = 1 + random.below(5000) as usize;
@@ -176,11 +150,8 @@ fn check(world: &mut RestartableLog, model: &LogModel, random: &mut Rng, at: &st
     let epochs: Vec<(i32, i64)> =
         log.reader().epochs().iter().map(|entry| (entry.epoch.0, entry.start_offset.0)).collect();
     assert_eq!(epochs, model.epochs, "{at}");
-    assert_eq!(
-        log.latest_epoch(),
-        model.epochs.last().map(|(epoch, _)| LeaderEpoch(*epoch)),
-        "{at}"
-    );
+    let latest = model.epochs.last().map(|(epoch, _)| LeaderEpoch(*epoch));
+    assert_eq!(log.latest_epoch(), latest, "{at}");
 }
 
 /// No sequence of operations may lose, duplicate or move a record.

@@ -1,20 +1,11 @@
 //! Tests of producer state after a kill.
 
-use std::path::Path;
-use std::sync::Arc;
-
 use crate::support::*;
 use milena_protocol::ids::Offset;
-use milena_storage::disk::{Disk, FaultDisk, InjectedFault};
-use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
+use milena_storage::disk::InjectedFault;
+use milena_storage::{Log, LogConfig, RealDisk};
 
 const BATCHES: i32 = 12;
-
-fn open(root: &Path, disk: Arc<dyn Disk>) -> (LogDirectory, Log) {
-    let directory = open_directory(root, disk);
-    let log = open_log(&directory, LogConfig::default());
-    (directory, log)
-}
 
 fn send(log: &mut Log, sequence: i32) -> (Offset, bool) {
     let batch = idempotent(7, 0, sequence, &[vec![7; 100]]);
@@ -27,9 +18,7 @@ fn send(log: &mut Log, sequence: i32) -> (Offset, bool) {
 #[test]
 fn all_five_batches_are_recognised_after_a_kill_at_any_step_of_a_save() {
     for step in 1.. {
-        let root = tempfile::tempdir().unwrap();
-        let disk = FaultDisk::new();
-        let (directory, mut log) = open(root.path(), Arc::new(disk.clone()));
+        let (root, disk, directory, mut log) = new_faulty_log(LogConfig::default());
         for sequence in 0..BATCHES {
             assert_eq!(send(&mut log, sequence), (Offset(sequence.into()), false));
             // After a roll there are fewer than five batches to replay.
@@ -44,7 +33,7 @@ fn all_five_batches_are_recognised_after_a_kill_at_any_step_of_a_save() {
         disk.fail_in(step, InjectedFault::Crash);
         let is_over = directory.maintain().is_ok();
         drop((log, directory));
-        let (_directory, mut log) = open(root.path(), Arc::new(RealDisk));
+        let (_directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
         for sequence in BATCHES - 5..BATCHES {
             let expected = (Offset(sequence.into()), true);
             assert_eq!(send(&mut log, sequence), expected, "step {step}");
@@ -59,14 +48,13 @@ fn all_five_batches_are_recognised_after_a_kill_at_any_step_of_a_save() {
 
 #[test]
 fn all_five_batches_are_recognised_although_only_the_snapshot_is_left() {
-    let root = tempfile::tempdir().unwrap();
-    let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    let (root, directory, mut log) = new_log(LogConfig::default());
     (0..BATCHES).for_each(|sequence| _ = send(&mut log, sequence));
     directory.stop().unwrap();
     drop((log, directory));
     std::fs::remove_file(root.path().join(format!("orders-0/{BATCHES:020}.producers"))).unwrap();
 
-    let (_directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    let (_directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
     for sequence in BATCHES - 5..BATCHES {
         assert_eq!(send(&mut log, sequence), (Offset(sequence.into()), true));
     }
@@ -75,8 +63,7 @@ fn all_five_batches_are_recognised_although_only_the_snapshot_is_left() {
 /// Producer state from a truncated history must not constrain the records that replace it.
 #[test]
 fn producers_go_with_what_they_wrote() {
-    let root = tempfile::tempdir().unwrap();
-    let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    let (root, directory, mut log) = new_log(LogConfig::default());
     for sequence in 0..8 {
         send(&mut log, sequence);
     }
@@ -88,7 +75,7 @@ fn producers_go_with_what_they_wrote() {
     assert!(log.producers().is_empty());
     directory.maintain().unwrap();
     drop((log, directory));
-    let (_directory, log) = open(root.path(), Arc::new(RealDisk));
+    let (_directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
     assert!(log.producers().is_empty());
 }
 
@@ -98,20 +85,20 @@ fn a_producer_continues_after_a_kill_that_follows_the_removal_of_all_its_batches
     let send = |log: &mut Log, sequence| {
         log.append_as_leader(&idempotent(7, 0, sequence, &[vec![1]]), context(0)).map(drop)
     };
-    let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    let (directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
     send(&mut log, 0).unwrap();
     directory.stop().unwrap();
     drop((log, directory));
 
     // The stop has left a snapshot, which the next batch outdates.
-    let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    let (directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
     send(&mut log, 1).unwrap();
     log.update_high_watermark(Offset(2));
     log.advance_log_start_offset(Offset(2)).unwrap();
     assert_eq!(log.apply_retention(NOW).unwrap().len(), 1);
     drop((log, directory));
 
-    let (_directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    let (_directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
     send(&mut log, 2).unwrap();
 }
 
@@ -120,8 +107,7 @@ fn a_producer_continues_after_a_kill_that_follows_the_removal_of_all_its_batches
 fn a_retry_from_before_the_last_two_segments_needs_the_file_of_producers() {
     let producers = "orders-0/00000000000000000004.producers";
     for lost in [None, Some(producers), Some("milena-tail-checkpoint")] {
-        let root = tempfile::tempdir().unwrap();
-        let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+        let (root, directory, mut log) = new_log(LogConfig::default());
         for sequence in 0..4 {
             send(&mut log, sequence);
             log.roll(NOW).unwrap();
@@ -132,7 +118,7 @@ fn a_retry_from_before_the_last_two_segments_needs_the_file_of_producers() {
             std::fs::remove_file(root.path().join(file)).unwrap();
         }
 
-        let (_directory, mut log) = open(root.path(), Arc::new(RealDisk));
+        let (_directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
         assert_eq!(send(&mut log, 2), (Offset(2), true), "{lost:?}");
         let retry = log.append_as_leader(&idempotent(7, 0, 0, &[vec![7; 100]]), context(0));
         assert_eq!((retry.is_ok(), log.log_end_offset()), (lost.is_none(), Offset(4)), "{lost:?}");

@@ -7,7 +7,7 @@ use milena_protocol::ids::Offset;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{Disk, Log, LogConfig, LogDirectory, LogRelocation, RealDisk, locate_log};
 
-use crate::support::{NOW, PARTITION, TOPIC, TOPIC_ID, append, open_directory, read_all};
+use crate::support::{NOW, PARTITION, TOPIC, TOPIC_ID, append, open_directory, values};
 
 /// Two directories of one node.
 struct Node {
@@ -104,10 +104,6 @@ impl Node {
         }
         self.write(sent) && moving.finish().is_ok() && self.write(sent)
     }
-}
-
-fn values(log: &Log) -> Vec<Vec<u8>> {
-    read_all(log, 4096).into_iter().map(|(_, value)| value).collect()
 }
 
 /// Also checks that readers follow the log.

@@ -10,7 +10,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
 use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::FaultDisk;
-use milena_storage::{CompactionBudget, Log, LogConfig, LogDirectory, LogRelocation, locate_log};
+use milena_storage::{Log, LogConfig, LogDirectory, LogRelocation, locate_log};
 
 type Table = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -78,15 +78,12 @@ fn compaction_goes_on_during_a_move() {
                 now += 10;
                 log.roll(Timestamp(now)).unwrap();
                 log.flush().unwrap();
-                let budget = CompactionBudget::default();
                 // A pass that began before the copy is disturbed by it; none did here.
-                let done = log.compaction().compact(&budget, Timestamp(now), &mut |_| true);
+                let done = compact_once(log, Timestamp(now));
                 passes += usize::from(done.unwrap().is_some());
             }
             2 => {
-                let writer =
-                    Writer { producer: 7, sequence, is_transactional: true, ..NO_PRODUCER };
-                let writer = Writer { epoch: 0, ..writer };
+                let writer = in_transaction(7, sequence);
                 write(log, writer, &[pair(&format!("k{}", random.below(9)), Some("aborted"))]);
                 sequence += 1;
                 end(log, 7, 0, ControlType::Abort);

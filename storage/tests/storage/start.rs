@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
@@ -19,32 +18,27 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// A disk whose segment renames block until the test releases them.
 #[derive(Debug)]
 struct SlowDisk {
+    inner: RealDisk,
     begun: Sender<()>,
     goes_on: Mutex<Receiver<()>>,
 }
 
 impl Disk for SlowDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
-        RealDisk.open(path, mode)
+    delegate! {
+        open(path: &Path, mode: OpenMode) -> io::Result<File>;
+        write_at(file: &File, bytes: &[u8], position: u64) -> io::Result<()>;
+        allocate(file: &File, start: u64, end: u64) -> io::Result<()>;
+        set_len(file: &File, len: u64) -> io::Result<()>;
+        sync_data(file: &File) -> io::Result<()>;
+        sync_directory(path: &Path) -> io::Result<()>;
+        sync_all(path: &Path) -> io::Result<()>;
+        remove_file(path: &Path) -> io::Result<()>;
+        create_directory(path: &Path) -> io::Result<()>;
+        remove_directory(path: &Path) -> io::Result<()>;
+        list(path: &Path) -> io::Result<Vec<DirectoryEntry>>;
+        space(path: &Path) -> io::Result<Option<DiskSpace>>;
     }
-    fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
-        RealDisk.write_at(file, bytes, position)
-    }
-    fn allocate(&self, file: &File, start: u64, end: u64) -> io::Result<()> {
-        RealDisk.allocate(file, start, end)
-    }
-    fn set_len(&self, file: &File, len: u64) -> io::Result<()> {
-        RealDisk.set_len(file, len)
-    }
-    fn sync_data(&self, file: &File) -> io::Result<()> {
-        RealDisk.sync_data(file)
-    }
-    fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        RealDisk.sync_directory(path)
-    }
-    fn sync_all(&self, path: &Path) -> io::Result<()> {
-        RealDisk.sync_all(path)
-    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let is_slow = [".log", "checkpoint.tmp"].iter().any(|end| {
             from.to_str().is_some_and(|from| from.ends_with(end) && !from.contains("epoch"))
@@ -56,21 +50,6 @@ impl Disk for SlowDisk {
         }
         RealDisk.rename(from, to)
     }
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_file(path)
-    }
-    fn create_directory(&self, path: &Path) -> io::Result<()> {
-        RealDisk.create_directory(path)
-    }
-    fn remove_directory(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove_directory(path)
-    }
-    fn list(&self, path: &Path) -> io::Result<Vec<DirectoryEntry>> {
-        RealDisk.list(path)
-    }
-    fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
-        RealDisk.space(path)
-    }
 }
 
 /// Producers and consumers must not block on the disk while DeleteRecords and retention rename
@@ -80,9 +59,8 @@ fn appends_go_on_while_the_start_moves() {
     let root = tempfile::tempdir().unwrap();
     let (begun, has_begun) = channel();
     let (let_go, goes_on) = channel();
-    let disk = SlowDisk { begun, goes_on: Mutex::new(goes_on) };
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let disk = SlowDisk { inner: RealDisk, begun, goes_on: Mutex::new(goes_on) };
+    let (_directory, mut log) = start_log(root.path(), disk, LogConfig::default());
     append(&mut log, &[vec![1]]).unwrap();
     log.roll(NOW).unwrap();
     append(&mut log, &[vec![2]]).unwrap();

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
-use milena_protocol::record::{BatchBuilder, BatchOptions};
-use milena_storage::disk::{FaultDisk, InjectedFault};
+use milena_storage::disk::InjectedFault;
 use milena_storage::{
     EpochEntry, LocalRetention, Log, LogConfig, LogCut, ProducerSnapshot, ReadLimit, RealDisk,
 };
 
-use crate::support::keyed::{self, NO_PRODUCER, Writer, pair};
-use crate::support::{NOW, batch, context, idempotent, open_directory, open_log};
+use crate::support::keyed::{self, Writer, in_transaction, pair};
+use crate::support::{
+    NOW, batch, batch_at, context, idempotent, new_faulty_log, new_log, open_directory, open_log,
+    start_log,
+};
 
 fn tiered() -> LogConfig {
     let local_retention = Some(LocalRetention { bytes: 0, ms: -1 });
@@ -39,9 +41,7 @@ fn starts(log: &Log) -> (i64, i64) {
 
 #[test]
 fn local_retention_removes_only_uploaded_segments() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, tiered());
+    let (_root, _directory, mut log) = new_log(tiered());
     fill(&mut log);
     assert_eq!(log.apply_retention(NOW).unwrap(), []);
     offload(&mut log, 2);
@@ -52,17 +52,14 @@ fn local_retention_removes_only_uploaded_segments() {
 
 #[test]
 fn the_start_of_both_tiers_and_its_epochs_survive_a_restart() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, tiered());
+    let (root, directory, mut log) = new_log(tiered());
     fill(&mut log);
     offload(&mut log, 3);
     log.advance_log_start_offset(Offset(1)).unwrap();
     let epochs = log.reader().epochs();
     assert_eq!(epochs.len(), 3);
     drop((log, directory));
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, tiered());
+    let (_directory, log) = start_log(root.path(), RealDisk, tiered());
     assert_eq!(starts(&log), (1, 3));
     log.start_handle().set_uploaded(Offset(0)..Offset(3), &epochs).unwrap();
     assert_eq!(starts(&log), (1, 3), "deleted records must not return");
@@ -72,9 +69,7 @@ fn the_start_of_both_tiers_and_its_epochs_survive_a_restart() {
 /// A leader whose log is in doubt would wait for the bucket, also during an outage.
 #[test]
 fn a_kill_right_after_the_last_segment_has_left_the_disk_is_no_loss() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, tiered());
+    let (root, directory, mut log) = new_log(tiered());
     fill(&mut log);
     offload(&mut log, 4);
     assert_eq!(starts(&log), (0, 4));
@@ -86,24 +81,19 @@ fn a_kill_right_after_the_last_segment_has_left_the_disk_is_no_loss() {
 /// A start that is too high would delete the records in the remote tier.
 #[test]
 fn a_lost_start_is_taken_from_the_remote_tier() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, tiered());
+    let (root, directory, mut log) = new_log(tiered());
     fill(&mut log);
     offload(&mut log, 3);
     std::fs::remove_file(log.path().join("milena-tier-start")).unwrap();
     drop((log, directory));
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, tiered());
+    let (_directory, log) = start_log(root.path(), RealDisk, tiered());
     log.start_handle().set_uploaded(Offset(0)..Offset(3), &[]).unwrap();
     assert_eq!(starts(&log), (0, 3));
 }
 
 #[test]
 fn disabling_tiering_moves_the_start_to_the_disk() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, tiered());
+    let (_root, _directory, mut log) = new_log(tiered());
     fill(&mut log);
     offload(&mut log, 2);
     log.set_config(LogConfig::default());
@@ -115,12 +105,10 @@ fn disabling_tiering_moves_the_start_to_the_disk() {
 #[test]
 fn a_log_that_starts_at_a_cut_knows_the_producers_before_it() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let directory = open_directory(first.path(), Arc::new(RealDisk));
-    let mut leader = open_log(&directory, tiered());
+    let (_directory, mut leader) = start_log(first.path(), RealDisk, tiered());
     let retried = idempotent(7, 0, 0, &[b"once".to_vec()]);
     leader.append_as_leader(&retried, context(0)).unwrap();
-    let writer =
-        Writer { producer: 8, epoch: 0, sequence: 0, is_transactional: true, ..NO_PRODUCER };
+    let writer = in_transaction(8, 0);
     keyed::write(&mut leader, writer, &[pair("a", Some("1"))]);
     keyed::write(&mut leader, Writer { sequence: 1, ..writer }, &[pair("b", Some("2"))]);
     keyed::end(&mut leader, 8, 0, ControlType::Abort);
@@ -135,8 +123,7 @@ fn a_log_that_starts_at_a_cut_knows_the_producers_before_it() {
     open_log(&directory, tiered()).start_at_cut(&cut, NOW).unwrap();
     drop(directory);
 
-    let directory = open_directory(second.path(), Arc::new(RealDisk));
-    let mut follower = open_log(&directory, tiered());
+    let (_directory, mut follower) = start_log(second.path(), RealDisk, tiered());
     assert_eq!((starts(&follower), follower.latest_epoch()), ((0, 2), Some(LeaderEpoch(0))));
     let rest = leader.reader().read(Offset(2), ReadLimit::new(Offset(4), 1 << 20)).unwrap();
     follower.append_as_follower(&rest.records, NOW).unwrap();
@@ -158,17 +145,14 @@ fn cut_without_producers() -> LogCut {
 /// A restore would write that file once for each partition, with a line for each partition.
 #[test]
 fn a_new_log_starts_at_a_cut_durably_without_the_checkpoint_of_all_logs() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let directory = open_directory(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, tiered());
+    let (root, disk, directory, mut log) = new_faulty_log(tiered());
     directory.disk().sync_all(root.path()).unwrap();
     log.start_at_cut(&cut_without_producers(), NOW).unwrap();
     assert!(!root.path().join("log-start-offset-checkpoint").exists());
     drop((log, directory));
     disk.cut_power(root.path()).unwrap();
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let log = open_log(&directory, tiered());
+    let (_directory, log) = start_log(root.path(), disk, tiered());
     assert_eq!((starts(&log), log.latest_epoch()), ((1, 5), Some(LeaderEpoch(3))));
     assert_eq!(log.incomplete().and_then(|it| it.gap), None);
 }
@@ -176,9 +160,7 @@ fn a_new_log_starts_at_a_cut_durably_without_the_checkpoint_of_all_logs() {
 #[test]
 fn a_cut_of_a_new_log_can_be_repeated_after_a_power_loss_at_any_step() {
     for step in 1.. {
-        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-        let directory = open_directory(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, tiered());
+        let (root, disk, directory, mut log) = new_faulty_log(tiered());
         directory.disk().sync_all(root.path()).unwrap();
         disk.fail_in(step, InjectedFault::Crash);
         let _ = log.start_at_cut(&cut_without_producers(), NOW);
@@ -189,8 +171,7 @@ fn a_cut_of_a_new_log_can_be_repeated_after_a_power_loss_at_any_step() {
         drop((log, directory));
         disk.cut_power(root.path()).unwrap();
 
-        let directory = open_directory(root.path(), Arc::new(disk.restarted()));
-        let mut log = open_log(&directory, tiered());
+        let (_directory, mut log) = start_log(root.path(), disk.restarted(), tiered());
         assert_eq!(log.incomplete().and_then(|it| it.gap), None, "step {step}");
         assert_eq!(log.local_start_offset(), log.log_end_offset(), "step {step}");
         assert!(matches!(starts(&log), (0, 0) | (1, 5)), "step {step}: {:?}", starts(&log));
@@ -209,9 +190,7 @@ fn seconds_from_now(seconds: i64) -> Timestamp {
 fn total_retention_frees_the_disk_while_the_remote_tier_is_unknown() {
     let by_size = LogConfig { retention_ms: -1, retention_bytes: 1, ..tiered() };
     for (config, expected) in [(tiered(), (4, 4)), (by_size, (3, 3))] {
-        let root = tempfile::tempdir().unwrap();
-        let directory = open_directory(root.path(), Arc::new(RealDisk));
-        let mut log = open_log(&directory, config.clone());
+        let (_root, _directory, mut log) = new_log(config.clone());
         fill(&mut log);
         log.start_handle().set_uploaded(Offset(0)..Offset(1), &[]).unwrap();
         log.set_config(LogConfig { retention_bytes: -1, ..config.clone() });
@@ -225,15 +204,11 @@ fn total_retention_frees_the_disk_while_the_remote_tier_is_unknown() {
 
 #[test]
 fn a_timestamp_in_the_future_does_not_keep_an_uploaded_segment_on_the_disk() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
     let local_retention = Some(LocalRetention { bytes: -1, ms: 1000 });
     let timestamp_after_max_ms = i64::MAX;
     let config = LogConfig { local_retention, timestamp_after_max_ms, ..LogConfig::default() };
-    let mut log = open_log(&directory, config);
-    let mut builder = BatchBuilder::new(BatchOptions::default());
-    builder.append(seconds_from_now(1800), None, Some(b"early"), &[]);
-    log.append_as_leader(&builder.build().unwrap(), context(0)).unwrap();
+    let (_root, _directory, mut log) = new_log(config);
+    log.append_as_leader(&batch_at(seconds_from_now(1800), &[vec![1]]), context(0)).unwrap();
     log.update_high_watermark(Offset(1));
     log.start_handle().set_uploaded(Offset(0)..Offset(1), &[]).unwrap();
     log.apply_retention(seconds_from_now(60)).unwrap();

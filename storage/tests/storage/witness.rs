@@ -24,8 +24,7 @@ fn first_process(root: &Path, disk: &FaultDisk, last: impl FnOnce(&LogDirectory)
 fn a_kill_alone_is_lossless() {
     let root = tempfile::tempdir().unwrap();
     first_process(root.path(), &FaultDisk::new(), |_| ());
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, LogConfig::default());
+    let (directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
     assert_eq!(directory.previous_witness().unwrap().broker_epoch, BrokerEpoch(7));
     assert!(directory.is_lossless_restart());
     assert_eq!(log.flushed_offset(), log.log_end_offset());
@@ -71,8 +70,7 @@ fn a_registration_without_a_response_is_left_to_the_next_process() {
 /// Otherwise a replica whose disk failed stays in the ISR without its records.
 #[test]
 fn a_process_that_met_a_failure_leaves_no_witness() {
-    let root = tempfile::tempdir().unwrap();
-    let disk = FaultDisk::new();
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
     first_process(root.path(), &disk, |directory| {
         disk.fail_in(1, InjectedFault::Error(Errno::IO));
         assert!(directory.maintain().is_err() && directory.is_offline());
@@ -80,8 +78,7 @@ fn a_process_that_met_a_failure_leaves_no_witness() {
         assert!(directory.persist_broker_epoch(BrokerEpoch(8)).is_err());
         assert!(directory.maintain().is_err());
     });
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let _log = open_log(&directory, LogConfig::default());
+    let (directory, _log) = start_log(root.path(), RealDisk, LogConfig::default());
     assert_eq!(directory.previous_witness(), None);
     assert!(!directory.is_lossless_restart());
 }
@@ -92,8 +89,7 @@ fn a_failure_between_two_processes_is_found() {
     let root = tempfile::tempdir().unwrap();
     first_process(root.path(), &FaultDisk::new(), |_| ());
     let disk = FaultDisk::new();
-    let directory = open_directory(root.path(), Arc::new(disk.clone()));
-    let _log = open_log(&directory, LogConfig::default());
+    let (directory, _log) = start_log(root.path(), disk.clone(), LogConfig::default());
     disk.fail_in(1, InjectedFault::Error(Errno::IO));
     assert!(!directory.is_lossless_restart());
     assert!(directory.is_offline());
@@ -103,10 +99,7 @@ fn a_failure_between_two_processes_is_found() {
 /// the same name.
 #[test]
 fn whose_records_they_are_is_as_durable_as_the_records() {
-    let root = tempfile::tempdir().unwrap();
-    let disk = FaultDisk::new();
-    let directory = open_directory(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, disk, directory, mut log) = new_faulty_log(LogConfig::default());
     append(&mut log, &[vec![1]]).unwrap();
     log.flush().unwrap();
     drop((log, directory));
@@ -148,13 +141,8 @@ fn records_without_a_topic_id_are_given_to_no_topic() {
 fn a_log_that_cannot_be_cut_is_whole_or_offline() {
     let mut outcomes = [0, 0];
     for step in 1..40 {
-        let root = tempfile::tempdir().unwrap();
-        let disk = FaultDisk::new();
-        let directory = open_directory(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, LogConfig::default());
-        for value in 0..4 {
-            append(&mut log, &[vec![value]]).unwrap();
-        }
+        let (_root, disk, directory, mut log) = new_faulty_log(LogConfig::default());
+        append_each(&mut log, (0..4).map(|value| vec![value]));
         let end = log.log_end_offset();
         let limit = ReadLimit::new(end, 1 << 20);
         let view = log.reader().read_blocking(Offset(0), limit).unwrap().records;
@@ -174,14 +162,9 @@ fn a_log_that_cannot_be_cut_is_whole_or_offline() {
 /// A slow consumer on a full disk must not take all of the broker's logs offline.
 #[test]
 fn a_log_with_a_reader_is_truncated_once_there_is_space() {
-    let root = tempfile::tempdir().unwrap();
-    let disk = FaultDisk::new();
-    let directory = open_directory(root.path(), Arc::new(disk.clone()));
     let config = LogConfig { segment_bytes: 300, ..LogConfig::default() };
-    let mut log = open_log(&directory, config.clone());
-    for value in 0..9 {
-        append(&mut log, &[vec![value]]).unwrap();
-    }
+    let (root, disk, directory, mut log) = new_faulty_log(config.clone());
+    append_each(&mut log, (0..9).map(|value| vec![value]));
     let end = log.log_end_offset();
     let limit = ReadLimit::new(end, 1 << 20);
     let view = log.reader().read_blocking(Offset(0), limit).unwrap().records;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::compression::{Compression, decompress};
@@ -14,7 +14,7 @@ use milena_storage::{
     AppendContext, AppendInfo, AppendOrigin, Log, LogCleanupPolicy, LogConfig, ReadLimit,
 };
 
-use super::NOW;
+use super::{NOW, context};
 
 /// A key and a value; no value is a tombstone.
 pub type Pair = (Vec<u8>, Option<Vec<u8>>);
@@ -44,6 +44,11 @@ pub const NO_PRODUCER: Writer = Writer {
     is_transactional: false,
     compression: Compression::None,
 };
+
+/// A transactional producer in its first epoch.
+pub fn in_transaction(producer: i64, sequence: i32) -> Writer {
+    Writer { producer, epoch: 0, sequence, is_transactional: true, ..NO_PRODUCER }
+}
 
 pub fn compacted() -> LogConfig {
     LogConfig {
@@ -80,9 +85,7 @@ pub fn keyed_batch(writer: Writer, at: Timestamp, pairs: &[Pair]) -> Vec<u8> {
 
 /// Appends and commits.
 pub fn write(log: &mut Log, writer: Writer, pairs: &[Pair]) -> AppendInfo {
-    let context =
-        AppendContext { leader_epoch: LeaderEpoch(0), now: NOW, origin: AppendOrigin::Client };
-    let appended = log.append_as_leader(&keyed_batch(writer, NOW, pairs), context).unwrap();
+    let appended = log.append_as_leader(&keyed_batch(writer, NOW, pairs), context(0)).unwrap();
     log.update_high_watermark(log.log_end_offset());
     appended
 }
@@ -91,8 +94,7 @@ pub fn write(log: &mut Log, writer: Writer, pairs: &[Pair]) -> AppendInfo {
 pub fn end(log: &mut Log, producer: i64, epoch: i16, marker: ControlType) -> AppendInfo {
     let marker =
         end_transaction_marker(marker, ProducerId(producer), ProducerEpoch(epoch), 0, NOW).unwrap();
-    let context =
-        AppendContext { leader_epoch: LeaderEpoch(0), now: NOW, origin: AppendOrigin::Coordinator };
+    let context = AppendContext { origin: AppendOrigin::Coordinator, ..context(0) };
     let appended = log.append_as_leader(&marker, context).unwrap();
     log.update_high_watermark(log.log_end_offset());
     appended
@@ -202,9 +204,7 @@ pub fn batches(log: &Log) -> Vec<Vec<u8>> {
     let offsets = reader.offsets();
     let (mut found, mut at) = (Vec::new(), offsets.log_start_offset);
     while at < offsets.log_end_offset {
-        let upper = offsets.log_end_offset;
-        let limit = ReadLimit::new(upper, 1 << 20);
-        let slice = reader.read(at, limit).unwrap();
+        let slice = reader.read(at, ReadLimit::new(offsets.log_end_offset, 1 << 20)).unwrap();
         for batch in Batches::new(&slice.records) {
             found.push(batch.bytes().to_vec());
             at = batch.next_offset();
@@ -223,4 +223,11 @@ pub fn table(records: &[Found]) -> BTreeMap<Vec<u8>, Vec<u8>> {
         };
     }
     table
+}
+
+/// Producer, epoch, last sequence and open transaction of each.
+pub fn producer_states(log: &Log) -> Vec<(i64, i16, i32, Option<Offset>)> {
+    Vec::from_iter(log.producers().into_iter().map(|it| {
+        (it.producer_id.0, it.producer_epoch.0, it.last_sequence.0, it.transaction_start_offset)
+    }))
 }

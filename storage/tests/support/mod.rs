@@ -3,7 +3,7 @@
 #![allow(dead_code, reason = "each test binary uses its part")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_protocol::ids::{
@@ -12,13 +12,16 @@ use milena_protocol::ids::{
 };
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
+use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use milena_seeds::{Rng, quick_or_long};
+use milena_storage::disk::FaultDisk;
 use milena_storage::{
-    AppendContext, AppendError, AppendInfo, AppendOrigin, DirectoryOptions, Disk, Log, LogConfig,
-    LogDirectory, ReadLimit,
+    AppendContext, AppendError, AppendInfo, AppendOrigin, CompactError, CompactionBudget,
+    CompactionStats, DirectoryOptions, Disk, Log, LogConfig, LogDirectory, ReadLimit, RealDisk,
 };
+use tempfile::TempDir;
 
 pub mod keyed;
 
@@ -35,6 +38,65 @@ pub fn open_directory(path: &Path, disk: Arc<dyn Disk>) -> LogDirectory {
 
 pub fn open_log(directory: &LogDirectory, config: LogConfig) -> Log {
     directory.open_log(TOPIC, TOPIC_ID, PARTITION, config).unwrap()
+}
+
+/// Opens the directory and the log as a new process does.
+pub fn start_log(root: &Path, disk: impl Disk, config: LogConfig) -> (LogDirectory, Log) {
+    let directory = open_directory(root, Arc::new(disk));
+    let log = open_log(&directory, config);
+    (directory, log)
+}
+
+/// An empty log in a temporary directory.
+pub fn new_log(config: LogConfig) -> (TempDir, LogDirectory, Log) {
+    let root = tempfile::tempdir().unwrap();
+    let (directory, log) = start_log(root.path(), RealDisk, config);
+    (root, directory, log)
+}
+
+/// As [`new_log`], on a disk that the test can fail.
+pub fn new_faulty_log(config: LogConfig) -> (TempDir, FaultDisk, LogDirectory, Log) {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let (directory, log) = start_log(root.path(), disk.clone(), config);
+    (root, disk, directory, log)
+}
+
+/// Runs one unthrottled pass of compaction.
+pub fn compact_once(log: &Log, now: Timestamp) -> Result<Option<CompactionStats>, CompactError> {
+    log.compaction().compact(&CompactionBudget::default(), now, &mut |_| true)
+}
+
+/// The entries of a directory whose names end with `suffix`, sorted.
+pub fn files_ending_in(directory: &Path, suffix: &str) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let mut paths = Vec::from_iter(paths.filter(|path| path.to_str().unwrap().ends_with(suffix)));
+    paths.sort();
+    paths
+}
+
+pub fn is_segment(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "log")
+}
+
+/// Copies the content of a directory into an existing one.
+pub fn copy_tree(from: &Path, to: &Path) {
+    for path in files_ending_in(from, "") {
+        let target = to.join(path.file_name().unwrap());
+        if path.is_dir() {
+            std::fs::create_dir(&target).unwrap();
+            copy_tree(&path, &target);
+        } else {
+            std::fs::copy(path, target).unwrap();
+        }
+    }
+}
+
+/// Implements methods of [`Disk`] by those of the field `inner`.
+#[allow(unused_macros, reason = "each test binary uses its part")]
+macro_rules! delegate {
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
+        $(fn $name(&self, $($argument: $type),*) -> $result { self.inner.$name($($argument),*) })*
+    };
 }
 
 /// A batch of values, each a record of the given time.
@@ -70,6 +132,30 @@ pub fn context(epoch: i32) -> AppendContext {
 
 pub fn append(log: &mut Log, values: &[Vec<u8>]) -> Result<AppendInfo, AppendError> {
     log.append_as_leader(&batch(values), context(0))
+}
+
+/// Appends each value as a batch of its own.
+pub fn append_each(log: &mut Log, values: impl IntoIterator<Item = Vec<u8>>) {
+    for value in values {
+        append(log, &[value]).unwrap();
+    }
+}
+
+/// Appends the marker of a producer's first epoch, in a leader epoch.
+pub fn append_marker(log: &mut Log, producer: i64, kind: ControlType, at: Timestamp, epoch: i32) {
+    let marker = end_transaction_marker(kind, ProducerId(producer), ProducerEpoch(0), 0, at);
+    let context = AppendContext { origin: AppendOrigin::Coordinator, ..context(epoch) };
+    log.append_as_leader(&marker.unwrap(), context).unwrap();
+}
+
+/// The values of all records.
+pub fn values(log: &Log) -> Vec<Vec<u8>> {
+    read_all(log, 1 << 20).into_iter().map(|(_, value)| value).collect()
+}
+
+/// The values that a new process finds.
+pub fn values_at_start(root: &Path, disk: impl Disk, config: LogConfig) -> Vec<Vec<u8>> {
+    values(&start_log(root, disk, config).1)
 }
 
 /// All records of a log, read as a consumer would, `max_bytes` at a time.

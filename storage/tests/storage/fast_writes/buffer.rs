@@ -16,17 +16,15 @@ use milena_storage::{
 };
 
 use super::fixture::{
-    CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, open, options, values,
+    CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, new_fast_log, open, options,
 };
-use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log};
+use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log, values};
 
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 #[test]
 fn buffered_records_survive_a_kill() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     let expected = fill_buffer(&directory, &mut log);
     assert_eq!(values(&log), expected, "readers see the buffer");
     drop((log, directory));
@@ -57,9 +55,7 @@ fn a_buffered_log_is_saved_at_the_next_tick() {
 /// Apache Kafka and earlier releases read only the segments.
 #[test]
 fn ending_fast_writes_leaves_everything_in_the_segments() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     let mut expected = fill_buffer(&directory, &mut log);
     directory.end_fast_writes().unwrap();
     expected.extend((0..20).map(|_| append_numbered(&mut log, 1000)));
@@ -90,9 +86,7 @@ fn kafka_and_earlier_releases_cannot_open_a_directory_until_it_is_replayed() {
 
 #[test]
 fn a_view_keeps_its_bytes_when_its_chunk_is_reused() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     fill_buffer(&directory, &mut log);
     let view = log.reader().read(Offset(30), ReadLimit::new(Offset(40), 1 << 20)).unwrap().records;
     let copy = view.to_vec();
@@ -106,9 +100,7 @@ fn a_view_keeps_its_bytes_when_its_chunk_is_reused() {
 /// Followers would otherwise take two thirds of the buffer from the leaders' consumers.
 #[test]
 fn written_chunks_stay_only_while_their_log_has_readers() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     let mut expected = fill_buffer(&directory, &mut log);
     let mut chunks_after = |count, log: &mut Log| {
         for _ in 0..count {
@@ -126,9 +118,7 @@ fn written_chunks_stay_only_while_their_log_has_readers() {
 
 #[test]
 fn a_chunk_restores_saved_records_that_are_damaged_in_the_segment() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     let mut expected = fill_buffer(&directory, &mut log);
     let saved_bytes = log.reader().size_bytes();
     directory.maintain().unwrap();
@@ -144,9 +134,7 @@ fn a_chunk_restores_saved_records_that_are_damaged_in_the_segment() {
 
 #[test]
 fn a_chunk_restores_saved_records_that_were_cut_from_the_segment() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     let expected = fill_buffer(&directory, &mut log);
     let saved_bytes = log.reader().size_bytes();
     directory.maintain().unwrap();
@@ -161,9 +149,7 @@ fn a_chunk_restores_saved_records_that_were_cut_from_the_segment() {
 /// `sendfile` would send the zeros that the file still has.
 #[test]
 fn buffered_records_are_not_sent_from_the_file() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     fill_buffer(&directory, &mut log);
     let records = log.reader().read(Offset(39), ReadLimit::new(Offset(40), 1)).unwrap().records;
     let view = FileView::new(log.reader(), Offset(39), records.clone());
@@ -174,9 +160,7 @@ fn buffered_records_are_not_sent_from_the_file() {
 /// The table is on the disk with its entries when the log is truncated, as after a writeback.
 #[test]
 fn a_power_cut_does_not_undo_a_truncation() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let directory = open(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, disk, directory, mut log) = new_fast_log(LogConfig::default());
     let mut expected = fill_buffer(&directory, &mut log);
     log.flush().unwrap();
     directory.disk().sync_all(root.path()).unwrap();
@@ -191,9 +175,7 @@ fn a_power_cut_does_not_undo_a_truncation() {
 
 #[test]
 fn a_segment_that_another_program_truncated_is_not_extended() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     fill_buffer(&directory, &mut log);
     OpenOptions::new().write(true).open(first_segment(root.path())).unwrap().set_len(100).unwrap();
     let _ = directory.maintain();
@@ -203,9 +185,7 @@ fn a_segment_that_another_program_truncated_is_not_extended() {
 
 #[test]
 fn a_log_whose_chunks_are_not_written_is_congested_and_loses_nothing() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     let mut expected = fill_buffer(&directory, &mut log);
     while directory.buffered_bytes() < 12 * CHUNK_BYTES {
         expected.push(append_numbered(&mut log, CHUNK_BYTES));

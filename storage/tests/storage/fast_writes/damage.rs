@@ -10,9 +10,11 @@ use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
 
 use super::fixture::{
     CHUNK_BYTES, FIRST_SEGMENT, Holder, append_numbered, commit, crash_with, durable, edit,
-    file_has, files_ending_in, fill_buffer, fill_journal, is_tail_lost, open, values,
+    file_has, fill_buffer, fill_journal, is_tail_lost, new_fast_log, open,
 };
-use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log};
+use crate::support::{
+    NOW, TOPIC, TOPIC_ID, files_ending_in, open_directory, open_log, start_log, values,
+};
 
 const CHUNKS: &str = "write-buffer";
 const TABLE: &str = "write-buffer-table";
@@ -102,8 +104,8 @@ fn records_that_are_lost_with_the_buffer_are_reported() {
         assert!(found.len() < expected.len() && expected.starts_with(&found), "{name}");
         assert!(!is_tail_lost(&open_idle_log(&directory)), "{name}: an idle log is marked");
         drop(directory);
-        let directory = open_directory(root.path(), Arc::new(RealDisk));
-        let incomplete = open_log(&directory, LogConfig::default()).incomplete().unwrap();
+        let (_directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
+        let incomplete = log.incomplete().unwrap();
         assert!(incomplete.is_tail_lost || incomplete.expected_end.is_some(), "{name}");
     }
 }
@@ -195,11 +197,6 @@ fn chunks_that_a_power_loss_has_torn_are_not_reported() {
     assert!(!open_directory(root.path(), Arc::new(RealDisk)).has_lost_buffer());
 }
 
-fn kill_with_journal(root: &Path, disk: &FaultDisk) -> Vec<Vec<u8>> {
-    let directory = open(root, Arc::new(disk.clone()));
-    fill_journal(&directory, &mut open_log(&directory, durable()))
-}
-
 #[test]
 fn records_that_are_lost_with_the_journal_are_reported() {
     let damages: [(&str, Damage); 7] = [
@@ -221,13 +218,11 @@ fn records_that_are_lost_with_the_journal_are_reported() {
     ];
     for (name, damage) in damages {
         let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-        let expected = kill_with_journal(root.path(), &disk);
-        disk.cut_power(root.path()).unwrap();
+        let expected = crash_with(Holder::Journal, root.path(), &disk);
         change_witness(root.path(), "boot.id=");
         damage(root.path());
 
-        let directory = open_directory(root.path(), Arc::new(RealDisk));
-        let log = open_log(&directory, durable());
+        let (directory, log) = start_log(root.path(), RealDisk, durable());
         assert!(values(&log).len() < expected.len(), "{name}: nothing is lost");
         assert!(directory.has_damaged_journal() && is_tail_lost(&log), "{name}");
     }
@@ -235,13 +230,13 @@ fn records_that_are_lost_with_the_journal_are_reported() {
 
 #[test]
 fn a_journal_that_is_deleted_after_a_kill_loses_nothing_in_a_later_power_cut() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let expected = kill_with_journal(root.path(), &disk);
+    let (root, disk, directory, mut log) = new_fast_log(durable());
+    let expected = fill_journal(&directory, &mut log);
+    drop((log, directory));
     delete(root.path(), &[JOURNAL]);
     assert!(open_directory(root.path(), Arc::new(disk.clone())).has_damaged_journal());
     disk.cut_power(root.path()).unwrap();
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let log = open_log(&directory, durable());
+    let (_directory, log) = start_log(root.path(), disk, durable());
     assert_eq!((values(&log), is_tail_lost(&log)), (expected, false));
 }
 
@@ -255,9 +250,7 @@ fn any_one_damaged_block_of_the_journal_loses_nothing() {
 pub fn check_damaged_blocks_of_journal(change: fn(&mut Vec<u8>)) {
     // The header, five groups of one block and one of three in two copies, and the last block.
     for block in (0..17).chain([33]) {
-        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-        let directory = open(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, durable());
+        let (root, disk, directory, mut log) = new_fast_log(durable());
         let mut expected = fill_journal(&directory, &mut log);
         expected.push(append_numbered(&mut log, 2 * BLOCK));
         log.flush_handle().flush(log.log_end_offset()).unwrap();
@@ -266,8 +259,7 @@ pub fn check_damaged_blocks_of_journal(change: fn(&mut Vec<u8>)) {
         edit(root.path(), JOURNAL, change);
         edit(root.path(), JOURNAL, |it| it[block * BLOCK..][..BLOCK].fill(0xa5));
 
-        let directory = open_directory(root.path(), Arc::new(disk));
-        let log = open_log(&directory, durable());
+        let (directory, log) = start_log(root.path(), disk, durable());
         assert_eq!(values(&log), expected, "block {block}");
         assert!(!directory.has_damaged_journal() && !is_tail_lost(&log), "block {block}");
     }
@@ -288,9 +280,7 @@ fn a_copy_of_only_the_logs_and_their_identity_reports_the_missing_buffer() {
 
 #[test]
 fn an_older_copy_of_the_same_journal_is_reported() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let directory = open(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, durable());
+    let (root, disk, directory, mut log) = new_fast_log(durable());
     let older = fill_journal(&directory, &mut log);
     let copy = fs::read(root.path().join(JOURNAL)).unwrap();
     commit(&mut log);
@@ -300,8 +290,7 @@ fn an_older_copy_of_the_same_journal_is_reported() {
     disk.cut_power(root.path()).unwrap();
     fs::write(root.path().join(JOURNAL), copy).unwrap();
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let log = open_log(&directory, durable());
+    let (_directory, log) = start_log(root.path(), disk, durable());
     assert_eq!((values(&log).len(), is_tail_lost(&log)), (older.len() + 1, true));
 }
 
@@ -316,8 +305,7 @@ fn a_damaged_witness_is_no_loss() {
             let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
             let expected = crash_with(holder, root.path(), &disk);
             edit(root.path(), name, damage);
-            let directory = open_directory(root.path(), Arc::new(disk));
-            let log = open_log(&directory, LogConfig::default());
+            let (_directory, log) = start_log(root.path(), disk, LogConfig::default());
             assert_eq!((values(&log), log.incomplete()), (expected, None), "{name}");
         }
     }
@@ -325,16 +313,13 @@ fn a_damaged_witness_is_no_loss() {
 
 #[test]
 fn a_log_that_reaches_its_written_mark_has_lost_nothing_with_the_buffer() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     let expected = fill_buffer(&directory, &mut log);
     log.flush().unwrap();
     drop((log, directory));
     delete(root.path(), &[CHUNKS]);
 
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, LogConfig::default());
+    let (_directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
     assert_eq!((values(&log), log.incomplete()), (expected, None));
 }
 
@@ -346,25 +331,21 @@ fn the_offsets_of_a_tail_of_unknown_length_are_not_used_again() {
     // The first start ends before the log leads.
     drop(open_log(&open_directory(root.path(), Arc::new(disk.clone())), durable()));
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let mut log = open_log(&directory, durable());
+    let (_directory, mut log) = start_log(root.path(), disk, durable());
     log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
     assert!(log.log_end_offset().0 >= expected.len() as i64, "{}", log.log_end_offset());
 }
 
 #[test]
 fn committed_records_that_are_missing_after_a_reboot_are_known() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let directory = open(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, disk, directory, mut log) = new_fast_log(LogConfig::default());
     let end = Offset(fill_buffer(&directory, &mut log).len() as i64);
     log.update_high_watermark(end);
     drop((log, directory));
     disk.reboot(root.path()).unwrap();
     garble_chunks(root.path());
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_directory, mut log) = start_log(root.path(), disk, LogConfig::default());
     assert_eq!(log.incomplete(), None, "other replicas would have them");
     log.expect_end_before_reboot().unwrap();
     assert_eq!(log.incomplete().unwrap().expected_end, Some(end));
@@ -392,8 +373,7 @@ fn an_entry_replaces_damaged_bytes_of_the_segment_and_they_are_quarantined() {
             it[position..][..6].copy_from_slice(b"damage");
         });
 
-        let directory = open_directory(root.path(), Arc::new(disk));
-        let log = open_log(&directory, LogConfig::default());
+        let (_directory, log) = start_log(root.path(), disk, LogConfig::default());
         assert_eq!((values(&log), log.incomplete()), (expected, None), "{holder:?}");
         assert_eq!(log.repairs_at_open().len(), 1, "{holder:?}");
         let kept = files_ending_in(log.path(), ".quarantined");
@@ -410,8 +390,7 @@ fn a_chunk_replaces_damaged_bytes_after_a_reboot_too() {
     });
     change_witness(root.path(), "boot.id=");
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let log = open_log(&directory, LogConfig::default());
+    let (_directory, log) = start_log(root.path(), disk, LogConfig::default());
     assert_eq!((values(&log), log.incomplete()), (expected, None));
 }
 
@@ -419,15 +398,13 @@ fn a_chunk_replaces_damaged_bytes_after_a_reboot_too() {
 #[test]
 fn an_entry_does_not_replace_other_intact_batches() {
     let (other, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let directory = open_directory(other.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_directory, mut log) = start_log(other.path(), RealDisk, LogConfig::default());
     let expected: Vec<_> = (0..20).map(|_| append_numbered(&mut log, 70)).collect();
     let disk = FaultDisk::new();
     crash_with(Holder::Journal, root.path(), &disk);
     fs::copy(other.path().join(FIRST_SEGMENT), root.path().join(FIRST_SEGMENT)).unwrap();
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let log = open_log(&directory, LogConfig::default());
+    let (_directory, log) = start_log(root.path(), disk, LogConfig::default());
     assert_eq!((values(&log), is_tail_lost(&log)), (expected, true));
 }
 

@@ -10,9 +10,9 @@ use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{Log, LogConfig, LogDirectory};
 
 use super::fixture::{
-    Holder, append_numbered, commit, crash_with, durable, fill_journal, first_segment, open, values,
+    Holder, append_numbered, commit, crash_with, durable, fill_journal, first_segment, open,
 };
-use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log};
+use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log, values};
 
 fn restart(root: &Path, disk: &FaultDisk) -> LogDirectory {
     open_directory(root, Arc::new(disk.clone()))

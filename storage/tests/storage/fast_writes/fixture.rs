@@ -8,8 +8,9 @@ use std::time::Duration;
 use milena_protocol::ids::NodeId;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{DirectoryOptions, Disk, Log, LogConfig, LogDirectory, WriteOptions};
+use tempfile::TempDir;
 
-use crate::support::{append, open_log, read_all};
+use crate::support::{append, open_log};
 
 pub const CHUNK_BYTES: usize = 8 << 10;
 pub const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
@@ -31,6 +32,14 @@ pub fn open(root: &Path, disk: Arc<dyn Disk>) -> LogDirectory {
     directory
 }
 
+/// An empty log in a temporary directory that has fast writes.
+pub fn new_fast_log(config: LogConfig) -> (TempDir, FaultDisk, LogDirectory, Log) {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let fast = open(root.path(), Arc::new(disk.clone()));
+    let log = open_log(&fast, config);
+    (root, disk, fast, log)
+}
+
 pub fn durable() -> LogConfig {
     LogConfig { flush_messages: 1, ..LogConfig::default() }
 }
@@ -45,10 +54,6 @@ pub fn append_numbered(log: &mut Log, bytes: usize) -> Vec<u8> {
 /// A value without zeros.
 pub fn numbered(number: u64, bytes: usize) -> Vec<u8> {
     format!("{number}/{bytes};").bytes().cycle().take(bytes).collect()
-}
-
-pub fn values(log: &Log) -> Vec<Vec<u8>> {
-    read_all(log, 1 << 20).into_iter().map(|(_, value)| value).collect()
 }
 
 pub fn first_segment(root: &Path) -> PathBuf {
@@ -110,11 +115,6 @@ pub fn edit(root: &Path, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = fs::read(root.join(name)).unwrap();
     change(&mut bytes);
     fs::write(root.join(name), bytes).unwrap();
-}
-
-pub fn files_ending_in(directory: &Path, suffix: &str) -> Vec<PathBuf> {
-    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    paths.filter(|path| path.to_str().unwrap().ends_with(suffix)).collect()
 }
 
 pub fn is_tail_lost(log: &Log) -> bool {

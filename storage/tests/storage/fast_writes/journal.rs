@@ -9,17 +9,15 @@ use rustix::io::Errno;
 
 use super::fixture::{
     Holder, append_numbered, commit, crash_with, durable, edit, file_has, fill_buffer,
-    fill_journal, is_tail_lost, open, values,
+    fill_journal, is_tail_lost, new_fast_log, open,
 };
-use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log};
+use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log, start_log, values};
 
 /// Cuts the power after `work`, and returns what it expects and what is left.
 fn after_power_cut(
     work: impl FnOnce(&LogDirectory, Log, &mut Vec<Vec<u8>>),
 ) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let directory = open(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, durable());
+    let (root, disk, directory, mut log) = new_fast_log(durable());
     let mut expected = fill_journal(&directory, &mut log);
     work(&directory, log, &mut expected);
     drop(directory);
@@ -45,9 +43,7 @@ fn records_that_were_flushed_together_survive_a_power_cut() {
 
 #[test]
 fn a_log_that_the_journal_cannot_take_is_left_to_the_caller() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, durable());
+    let (_root, _disk, directory, mut log) = new_fast_log(durable());
     fill_journal(&directory, &mut log);
     append_numbered(&mut log, 200 << 10);
     assert_eq!(FlushHandle::flush_together([&log.flush_handle()]), [false]);
@@ -67,9 +63,7 @@ fn the_segment_alone_lacks_them() {
 /// The journal drops its entries once the segment's file is synced.
 #[test]
 fn a_log_that_becomes_durable_commits_buffered_records_to_its_file() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
     fill_buffer(&directory, &mut log);
     log.set_config(durable());
     for _ in 0..3 {
@@ -131,9 +125,7 @@ fn a_kill_and_then_a_power_cut_lose_nothing() {
 #[test]
 fn a_journal_that_runs_out_of_space_leaves_the_logs_to_sync_their_segments() {
     for is_retired in [false, true] {
-        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-        let directory = open(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, durable());
+        let (root, disk, directory, mut log) = new_fast_log(durable());
         let mut expected = fill_journal(&directory, &mut log);
         let full = InjectedFault::Error(Errno::NOSPC);
         if is_retired {
@@ -168,8 +160,7 @@ fn a_last_group_whose_copies_are_damaged_in_different_places_loses_nothing() {
             it[LAST_GROUP + 4096 + second] ^= 1;
         });
 
-        let directory = open_directory(root.path(), Arc::new(disk));
-        let log = open_log(&directory, durable());
+        let (_directory, log) = start_log(root.path(), disk, durable());
         assert!(values(&log) == expected && !is_tail_lost(&log), "bytes {first} and {second}");
     }
 }

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::ops::Range;
-use std::sync::Arc;
 
 use milena_seeds::Rng;
-use milena_storage::disk::{FaultDisk, InjectedFault};
+use milena_storage::disk::InjectedFault;
 use rustix::io::Errno;
 
-use super::fixture::{commit, durable, edit, files_ending_in, is_tail_lost, open, values};
-use crate::support::{append, open_directory, open_log};
+use super::fixture::{commit, durable, edit, is_tail_lost, new_fast_log};
+use crate::support::{append, files_ending_in, start_log, values};
 
 const JOURNAL: &str = "sync-journal";
 const SECTOR: usize = 512;
@@ -22,9 +21,7 @@ const HISTORIES: [(usize, usize); 7] =
 /// Cuts the power, and lets `change` edit the last write, given the bytes that it has replaced.
 /// Returns whether its record is lost, and whether a loss is reported.
 fn restart((earlier, bytes): (usize, usize), change: impl FnOnce(&mut [u8], &[u8])) -> [bool; 2] {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let directory = open(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, durable());
+    let (root, disk, directory, mut log) = new_fast_log(durable());
     commit(&mut log);
     let mut old = Vec::new();
     for number in 0..=earlier {
@@ -43,8 +40,7 @@ fn restart((earlier, bytes): (usize, usize), change: impl FnOnce(&mut [u8], &[u8
         change(&mut new[written.clone()], &old[written]);
     });
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let log = open_log(&directory, durable());
+    let (_directory, log) = start_log(root.path(), disk, durable());
     let (count, is_reported) = (values(&log).len(), is_tail_lost(&log));
     assert!(count > earlier, "an earlier record is lost");
     assert_eq!(files_ending_in(root.path(), ".quarantined").len(), usize::from(is_reported));
@@ -90,9 +86,7 @@ fn a_last_write_of_which_any_sectors_are_missing_is_not_reported() {
 #[test]
 fn a_write_that_a_full_disk_has_cut_short_is_not_reported() {
     let write = |is_full: bool| {
-        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-        let directory = open(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, durable());
+        let (root, disk, directory, mut log) = new_fast_log(durable());
         commit(&mut log);
         directory.maintain().unwrap();
         append(&mut log, &[vec![7; 9000]]).unwrap();
@@ -116,8 +110,7 @@ fn a_write_that_a_full_disk_has_cut_short_is_not_reported() {
         assert!(step < 200, "the journal is not removed");
         let first = BLOCK..2 * BLOCK;
         edit(root.path(), JOURNAL, |it| it[first.clone()].copy_from_slice(&complete[first]));
-        let directory = open_directory(root.path(), Arc::new(disk));
-        let log = open_log(&directory, durable());
+        let (_directory, log) = start_log(root.path(), disk, durable());
         assert_eq!((values(&log).len(), is_tail_lost(&log)), (2, false), "at step {step}");
     }
 }

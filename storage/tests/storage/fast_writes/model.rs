@@ -8,8 +8,8 @@ use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{Log, LogConfig, LogDirectory};
 
-use super::fixture::{CHUNK_BYTES, numbered, open, values};
-use crate::support::{NOW, TOPIC, TOPIC_ID, append, seeds};
+use super::fixture::{CHUNK_BYTES, numbered, open};
+use crate::support::{NOW, TOPIC, TOPIC_ID, append, seeds, values};
 
 /// What a log must hold.
 #[derive(Default)]

@@ -11,25 +11,21 @@ use milena_storage::disk::{DirectoryEntry, Disk, DiskSpace, FaultDisk, MountIden
 
 use super::damage::check_damaged_blocks_of_journal;
 use super::failed_syncs::{check_records_after_failed_sync, check_replay_after_failed_sync};
-use super::fixture::{Holder, files_ending_in};
+use super::fixture::Holder;
 use super::undelivered::check_moved_log;
-use crate::support::{fails, open_directory};
+use crate::support::{fails, files_ending_in, open_directory};
 
 /// Skips a write if the page cache shows its bytes.
 #[derive(Debug)]
-struct TrustsPageCache(FaultDisk);
-
-macro_rules! delegate {
-    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
-        $(fn $name(&self, $($argument: $type),*) -> $result { self.0.$name($($argument),*) })*
-    };
+struct TrustsPageCache {
+    inner: FaultDisk,
 }
 
 impl Disk for TrustsPageCache {
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
         let mut cached = vec![0; bytes.len()];
         let is_cached = file.read_exact_at(&mut cached, position).is_ok() && cached == bytes;
-        if is_cached { Ok(()) } else { self.0.write_at(file, bytes, position) }
+        if is_cached { Ok(()) } else { self.inner.write_at(file, bytes, position) }
     }
 
     delegate! {
@@ -51,7 +47,7 @@ impl Disk for TrustsPageCache {
 }
 
 fn restart_trusting_page_cache(root: &Path, disk: &FaultDisk) -> LogDirectory {
-    open_directory(root, Arc::new(TrustsPageCache(disk.clone())))
+    open_directory(root, Arc::new(TrustsPageCache { inner: disk.clone() }))
 }
 
 #[test]

@@ -3,16 +3,18 @@
 use std::fs;
 use std::sync::Arc;
 
-use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
-use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch};
 use milena_protocol::record::control::ControlType;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{Log, LogConfig, RealDisk};
 
-use super::fixture::{FIRST_SEGMENT, Holder, crash_with, durable, edit, fill_journal, open};
-use crate::support::keyed::{NO_PRODUCER, Writer, batches, end, pair, write};
+use super::fixture::{
+    FIRST_SEGMENT, Holder, crash_with, durable, edit, fill_journal, new_fast_log,
+};
+use crate::support::keyed::{Writer, batches, end, in_transaction, keyed_batch, pair, write};
 use crate::support::{
-    NOW, PARTITION, TOPIC, TOPIC_ID, append, context, open_directory, open_log, read_all,
+    NOW, PARTITION, TOPIC, TOPIC_ID, append, context, new_log, open_directory, open_log, read_all,
+    start_log,
 };
 
 #[test]
@@ -51,18 +53,9 @@ fn a_transaction_that_is_open_before_a_tail_of_unknown_length_is_aborted() {
 }
 
 fn check_open_transaction_is_aborted(is_length_unknown: bool, end: Offset) {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
-    let mut builder = BatchBuilder::new(BatchOptions {
-        producer_id: ProducerId(7),
-        producer_epoch: ProducerEpoch(3),
-        base_sequence: Sequence(0),
-        is_transactional: true,
-        ..BatchOptions::default()
-    });
-    builder.append(NOW, None, Some(b"aborted"), &[]);
-    let first = builder.build().unwrap();
+    let (root, directory, mut log) = new_log(LogConfig::default());
+    let writer = Writer { epoch: 3, ..in_transaction(7, 0) };
+    let first = keyed_batch(writer, NOW, &[pair("k", Some("aborted"))]);
     log.append_as_leader(&first, context(0)).unwrap();
     match is_length_unknown {
         true => log.mark_tail_lost().unwrap(),
@@ -71,8 +64,7 @@ fn check_open_transaction_is_aborted(is_length_unknown: bool, end: Offset) {
     drop((log, directory));
     edit(root.path(), FIRST_SEGMENT, |it| it.truncate(first.len()));
 
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
     log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
     let [producer] = log.producers()[..] else { panic!("one producer") };
     assert_eq!(producer.transaction_start_offset, None);
@@ -82,8 +74,7 @@ fn check_open_transaction_is_aborted(is_length_unknown: bool, end: Offset) {
 /// Opens two transactions, and returns the size of the log.
 fn open_two_transactions(log: &mut Log) -> usize {
     for producer in [7, 8] {
-        let writer =
-            Writer { producer, epoch: 0, sequence: 0, is_transactional: true, ..NO_PRODUCER };
+        let writer = in_transaction(producer, 0);
         write(log, writer, &[pair("k", Some("v"))]);
     }
     batches(log).concat().len()
@@ -95,32 +86,26 @@ fn has_open_transaction(log: &Log) -> bool {
 
 #[test]
 fn more_transactions_than_lost_offsets_are_all_aborted() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, directory, mut log) = new_log(LogConfig::default());
     let size = open_two_transactions(&mut log);
     end(&mut log, 8, 0, ControlType::Abort);
     drop((log, directory));
     edit(root.path(), FIRST_SEGMENT, |it| it.truncate(size));
 
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (_directory, mut log) = start_log(root.path(), RealDisk, LogConfig::default());
     log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
     assert!(!has_open_transaction(&log));
 }
 
 #[test]
 fn salvaged_batches_leave_an_offset_for_the_marker_of_each_open_transaction() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let directory = open(root.path(), Arc::new(disk.clone()));
-    let mut log = open_log(&directory, durable());
+    let (root, disk, directory, mut log) = new_fast_log(durable());
     let size = open_two_transactions(&mut log);
     fill_journal(&directory, &mut log);
     drop((log, directory));
     edit(root.path(), FIRST_SEGMENT, |it| it.truncate(size));
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    let mut log = open_log(&directory, durable());
+    let (_directory, mut log) = start_log(root.path(), disk, durable());
     let salvaged = log.find_salvage().remove(0);
     log.append_salvaged(&salvaged, NOW).unwrap();
     assert_eq!((has_open_transaction(&log), log.log_end_offset()), (false, Offset(8)));

@@ -9,10 +9,11 @@ use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{Log, LogConfig, LogDirectory, OpenLogError, RealDisk, locate_log};
 
 use super::fixture::{
-    FIRST_SEGMENT, Holder, append_numbered, crash_with, edit, files_ending_in, is_tail_lost,
-    options, values,
+    FIRST_SEGMENT, Holder, append_numbered, crash_with, edit, is_tail_lost, options,
 };
-use crate::support::{PARTITION, TOPIC, TOPIC_ID, open_directory, open_log};
+use crate::support::{
+    PARTITION, TOPIC, TOPIC_ID, files_ending_in, open_directory, open_log, values,
+};
 
 const LOG: &str = "orders-0";
 

@@ -11,7 +11,7 @@ use milena_protocol::record::run::Batches;
 use milena_seeds::quick_or_long;
 use milena_storage::{LogRepair, ReadError, ReadLimit, inspect_damage};
 
-use super::stopped_log::{LAST_EPOCH, Stop, StoppedLog, is_segment};
+use super::stopped_log::{LAST_EPOCH, Stop, StoppedLog};
 use crate::segment_repair::fixture::Replica;
 use crate::support::keyed::*;
 use crate::support::*;

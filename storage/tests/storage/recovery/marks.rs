@@ -38,9 +38,7 @@ fn the_high_watermark_and_the_followed_epoch_survive_a_kill() {
 /// As the leader, it would make its followers truncate the records of the epoch that it lacks.
 #[test]
 fn an_older_copy_of_a_log_with_allocated_space_is_incomplete() {
-    let root = tempfile::tempdir().unwrap();
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let mut log = open_log(&directory, LogConfig::default());
+    let (root, directory, mut log) = new_log(LogConfig::default());
     append(&mut log, &[vec![1]]).unwrap();
     directory.maintain().unwrap();
     let paths =
@@ -52,8 +50,7 @@ fn an_older_copy_of_a_log_with_allocated_space_is_incomplete() {
     drop((log, directory));
     paths.iter().zip(older).for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
 
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, LogConfig::default());
+    let (_directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
     let expected_end = log.incomplete().and_then(|it| it.expected_end);
     assert_eq!((log.log_end_offset(), expected_end), (Offset(1), Some(Offset(2))));
 }

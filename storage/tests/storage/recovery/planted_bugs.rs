@@ -6,8 +6,8 @@ use milena_storage::{Log, LogConfig, LogDirectory, RecoveryRules};
 
 use super::enumeration::{check, damages};
 use super::marks::{check_torn_power_cuts, check_unsynced_tail_mark};
-use super::stopped_log::{Stop, StoppedLog, is_segment};
-use crate::support::{PARTITION, TOPIC, TOPIC_ID, fails};
+use super::stopped_log::{Stop, StoppedLog};
+use crate::support::{PARTITION, TOPIC, TOPIC_ID, fails, is_segment};
 
 fn open_with<R: RecoveryRules>(directory: &LogDirectory, config: LogConfig) -> Log {
     directory.open_log_with_rules::<R>(TOPIC, TOPIC_ID, PARTITION, config).unwrap()
@@ -85,10 +85,8 @@ fn a_durable_mark_that_is_not_synced_with_its_records_is_found() {
 
 #[test]
 fn a_segment_list_that_is_not_synced_with_its_records_is_found() {
-    assert!(is_found(
-        with_stale_file(Stop::PowerCut, true, "orders-0/milena-segments"),
-        "cut before"
-    ));
+    let stopped = with_stale_file(Stop::PowerCut, true, "orders-0/milena-segments");
+    assert!(is_found(stopped, "cut before"));
 }
 
 #[test]

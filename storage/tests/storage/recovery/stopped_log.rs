@@ -8,7 +8,7 @@ use std::sync::Arc;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::disk::FaultDisk;
-use milena_storage::{AppendContext, AppendOrigin, CompactionBudget, Log, LogConfig, LogDirectory};
+use milena_storage::{AppendContext, AppendOrigin, Log, LogConfig, LogDirectory};
 
 use crate::segment_repair::fixture::Replica;
 use crate::support::keyed::*;
@@ -60,12 +60,7 @@ fn write_round(log: &mut Log, round: i32, epoch: i32) {
         keyed_batch(writer, NOW, &[pair(&key, Some(&value)), pair(&key, Some("again"))])
     };
     let idempotent = Writer { producer: 1, sequence: 2 * round, ..Writer::default() };
-    let transactional = |part| Writer {
-        producer: 2,
-        sequence: 4 * round + 2 * part,
-        is_transactional: true,
-        ..idempotent
-    };
+    let transactional = |part| in_transaction(2, 4 * round + 2 * part);
     for batch in [
         batch(transactional(0), format!("first {round}")),
         batch(NO_PRODUCER, "overwritten".to_owned()),
@@ -100,8 +95,7 @@ impl StoppedLog {
         let mut replica = Replica { log: open_log(&directory, config.clone()), directory, root };
         (0..3).for_each(|round| write_round(&mut replica.log, round, round));
         replica.settle();
-        let budget = CompactionBudget::default();
-        replica.log.compaction().compact(&budget, NOW, &mut |_| true).unwrap();
+        compact_once(&replica.log, NOW).unwrap();
         replica.settle();
         let older_files = read_files(replica.root.path());
         let epoch = if begins_epoch { LAST_EPOCH - 2 } else { LAST_EPOCH };
@@ -163,8 +157,4 @@ impl StoppedLog {
     pub fn kill(&mut self, replica: Replica) {
         self.root = Some(replica.root);
     }
-}
-
-pub fn is_segment(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "log")
 }

@@ -9,9 +9,9 @@ mod histories;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use crate::segment_repair::driver;
+use crate::segment_repair::fixture::scrub_segments;
 use crate::support::keyed::*;
 use crate::support::*;
 use histories::{all_damaged, ambiguous_damage, damaged_copy};
@@ -20,8 +20,7 @@ use milena_protocol::record::run::Batches;
 use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
-    CompactionBudget, Log, LogConfig, LogDirectory, ReadLimit, RepairError, RepairRules,
-    SafeRepairRules, SegmentScrub,
+    Log, LogConfig, LogDirectory, ReadLimit, RepairError, RepairRules, SafeRepairRules,
 };
 
 /// With seed 52 a crash interrupts a rebuild, and the next repair could patch the log.
@@ -56,8 +55,8 @@ struct Replica {
 impl Replica {
     fn open(root: tempfile::TempDir) -> Self {
         let disk = FaultDisk::new();
-        let directory = open_directory(root.path(), Arc::new(disk.clone()));
-        let mut log = open_log(&directory, LogConfig { segment_bytes: 340, ..compacted() });
+        let (directory, mut log) =
+            start_log(root.path(), disk.clone(), LogConfig { segment_bytes: 340, ..compacted() });
         log.update_high_watermark(log.log_end_offset());
         Self { log, directory, disk, root }
     }
@@ -83,8 +82,7 @@ impl Replica {
             replica.log.roll(NOW).unwrap();
             replica.directory.maintain().unwrap();
             if pass < passes {
-                let (budget, now) = (CompactionBudget::default(), NOW.0 + pass as i64 * 5_000);
-                replica.log.compaction().compact(&budget, Timestamp(now), &mut |_| true).unwrap();
+                compact_once(&replica.log, Timestamp(NOW.0 + pass as i64 * 5_000)).unwrap();
             }
         }
         append(&mut replica.log, &filler);
@@ -101,22 +99,14 @@ impl Replica {
 
     /// The sealed segments that have batches.
     fn segments(&self) -> Vec<PathBuf> {
-        let entries = std::fs::read_dir(self.log.path()).unwrap();
-        let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
-        files.retain(|path| path.extension().is_some_and(|it| it == "log"));
-        files.sort();
+        let mut files = files_ending_in(self.log.path(), ".log");
         files.pop();
         files.retain(|path| path.metadata().unwrap().len() > 0);
         files
     }
 
     fn scrub(&self) {
-        let (reader, mut from) = (self.log.reader(), Offset::ZERO);
-        while let Some(mut scrub) = SegmentScrub::begin(&reader, from).unwrap() {
-            while scrub.step().unwrap() > 0 {}
-            from = scrub.base_offset().plus(1);
-            drop(scrub.finish());
-        }
+        scrub_segments(&self.log);
     }
 
     /// The table of a consumer; `None` if damage stops it.

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
-use milena_storage::CompactionBudget;
 
 use super::fixture::{Replica, damage_batch, set_len};
 use crate::support::keyed::*;
@@ -40,8 +39,7 @@ fn a_gap_in_the_active_segment_brings_no_deleted_key_back() {
     replica.settle();
     let expected = table(&replica.committed());
     let replica = replica.restart(|files| damage_batch(&files[0], 0));
-    drop(replica.scrub());
-    assert_eq!(replica.repair_from(&source), Ok(()));
+    replica.scrub_and_repair(&source);
     assert_eq!(table(&replica.committed()), expected);
 }
 
@@ -49,12 +47,10 @@ fn a_gap_in_the_active_segment_brings_no_deleted_key_back() {
 fn a_copy_of_a_compacted_log_is_not_patched_with_a_deleted_key() {
     let (source, leader) = source_and_compacted_leader();
     let mut replica = leader.follower();
-    replica.log.roll(NOW).unwrap();
-    replica.settle();
+    replica.seal();
     let expected = table(&replica.committed());
     let replica = replica.restart(|files| damage_batch(&files[0], 0));
-    drop(replica.scrub());
-    assert_eq!(replica.repair_from(&source), Ok(()));
+    replica.scrub_and_repair(&source);
     assert_eq!(table(&replica.committed()), expected);
 }
 
@@ -125,8 +121,7 @@ fn a_more_compacted_replica_takes_no_tombstone_away() {
 fn compaction_does_not_erase_a_hole() {
     let (_, replica) = with_tombstone();
     let replica = replica.restart(|files| set_len(&files[1], 0));
-    let compacted =
-        replica.log.compaction().compact(&CompactionBudget::default(), NOW, &mut |_| true);
+    let compacted = compact_once(&replica.log, NOW);
     assert!(compacted.is_err(), "{compacted:?}");
     assert_eq!(replica.scrub().len(), 1);
 }

@@ -182,18 +182,13 @@ fn a_damaged_header_is_restored_without_another_replica() {
 /// No later batch contradicts the last one, and an epoch above the partition's stops a replica.
 #[test]
 fn a_raised_epoch_in_the_last_batch_is_restored() {
+    let batch = batch(&random_values(&mut Rng::from_state(1), 2, 20));
     // After a reboot, and as an earlier release leaves the tail checkpoint.
     for (count, has_tail_mark) in [(1, false), (1, true), (3, false), (3, true)] {
         let case = format!("{count} batches, tail mark: {has_tail_mark}");
         let mut replica = Replica::new(config());
         for _ in 0..count {
-            replica
-                .log
-                .append_as_leader(
-                    &batch(&random_values(&mut Rng::from_state(1), 2, 20)),
-                    context(1),
-                )
-                .unwrap();
+            replica.log.append_as_leader(&batch, context(1)).unwrap();
         }
         replica.settle();
         let written = batches(&replica.log);
@@ -217,10 +212,7 @@ fn a_raised_epoch_in_the_last_batch_is_restored() {
         assert_eq!(kinds, [DamageKind::LeaderEpoch], "{case}");
         assert_eq!(replica.repair_from(&Replica::new(config())), Ok(()), "{case}");
         assert_eq!(batches(&replica.log), written, "{case}");
-        replica
-            .log
-            .append_as_leader(&batch(&random_values(&mut Rng::from_state(1), 2, 20)), context(2))
-            .unwrap();
+        replica.log.append_as_leader(&batch, context(2)).unwrap();
     }
 }
 

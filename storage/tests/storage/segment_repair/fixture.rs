@@ -8,8 +8,8 @@ use milena_protocol::record::control::ControlType;
 use milena_protocol::record::run::Batches;
 use milena_seeds::Rng;
 use milena_storage::{
-    CompactionBudget, DamagedRange, Disk, Log, LogConfig, LogDirectory, ReadError, ReadLimit,
-    RealDisk, RepairError, SafeRepairRules, SegmentScrub, inspect_damage,
+    DamagedRange, Disk, Log, LogConfig, LogDirectory, LogRepair, ReadError, ReadLimit, RealDisk,
+    RepairError, SafeRepairRules, SegmentScrub, inspect_damage,
 };
 
 use super::driver::repair;
@@ -41,11 +41,8 @@ impl Replica {
         let mut replica = Self::new(config());
         let mut random = Rng::from_state(5);
         for number in 0..45 {
-            let context = context([0, 3, 5][number / 15]);
-            replica
-                .log
-                .append_as_leader(&batch(&random_values(&mut random, 4, 100)), context)
-                .unwrap();
+            let batch = batch(&random_values(&mut random, 4, 100));
+            replica.log.append_as_leader(&batch, context([0, 3, 5][number / 15])).unwrap();
         }
         replica.settle();
         replica
@@ -65,6 +62,12 @@ impl Replica {
         self.directory.maintain().unwrap();
     }
 
+    /// Rolls the log and finalizes all sealed segments.
+    pub fn seal(&mut self) {
+        self.log.roll(NOW).unwrap();
+        self.settle();
+    }
+
     /// Changes the files while the log is closed.
     pub fn restart(self, change: impl FnOnce(&[PathBuf])) -> Self {
         self.restart_on(Arc::new(RealDisk), change)
@@ -79,11 +82,7 @@ impl Replica {
     }
 
     pub fn files(&self, extension: &str) -> Vec<PathBuf> {
-        let entries = std::fs::read_dir(self.root.path().join("orders-0")).unwrap();
-        let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
-        files.retain(|path| path.extension().is_some_and(|it| it == extension));
-        files.sort();
-        files
+        files_ending_in(&self.root.path().join("orders-0"), &format!(".{extension}"))
     }
 
     pub fn segments(&self) -> Vec<PathBuf> {
@@ -91,13 +90,8 @@ impl Replica {
     }
 
     pub fn scrub(&self) -> Vec<DamagedRange> {
-        let (reader, mut from) = (self.log.reader(), Offset::ZERO);
-        while let Some(mut scrub) = SegmentScrub::begin(&reader, from).unwrap() {
-            while scrub.step().unwrap() > 0 {}
-            from = scrub.base_offset().plus(1);
-            drop(scrub.finish());
-        }
-        inspect_damage(&reader, NOW).unwrap()
+        scrub_segments(&self.log);
+        inspect_damage(&self.log.reader(), NOW).unwrap()
     }
 
     /// The batches that a reader gets from an offset on, and the error that stops it.
@@ -122,16 +116,36 @@ impl Replica {
         repair::<SafeRepairRules>(&self.log.reader(), &[source.log.reader()], true)
     }
 
+    /// Scrubs, and expects a source to repair all that is found.
+    pub fn scrub_and_repair(&self, source: &Self) {
+        self.scrub();
+        assert_eq!(self.repair_from(source), Ok(()));
+    }
+
+    /// Gives up the records of a damaged range.
+    pub fn skip(&self, damage: &DamagedRange) {
+        let mut repair = LogRepair::begin(&self.log.reader(), damage).unwrap();
+        repair.skip(&damage.offsets).unwrap();
+        repair.commit().unwrap();
+    }
+
     pub fn compact(&mut self, after_ms: i64) {
         write(&mut self.log, NO_PRODUCER, &[pair("filler", Some("x"))]);
-        self.log.roll(NOW).unwrap();
-        self.settle();
-        let now = Timestamp(NOW.0 + after_ms);
-        self.log.compaction().compact(&CompactionBudget::default(), now, &mut |_| true).unwrap();
+        self.seal();
+        compact_once(&self.log, Timestamp(NOW.0 + after_ms)).unwrap();
     }
 
     pub fn committed(&self) -> Vec<Found> {
         consume(&self.log, Offset(0), 500, true)
+    }
+}
+
+pub fn scrub_segments(log: &Log) {
+    let (reader, mut from) = (log.reader(), Offset::ZERO);
+    while let Some(mut scrub) = SegmentScrub::begin(&reader, from).unwrap() {
+        while scrub.step().unwrap() > 0 {}
+        from = scrub.base_offset().plus(1);
+        drop(scrub.finish());
     }
 }
 
@@ -165,13 +179,7 @@ pub fn set_len(path: &Path, len: usize) {
 pub fn transactional() -> Replica {
     let mut replica = Replica::new(config());
     for number in 0..24 {
-        let writer = Writer {
-            producer: 7,
-            epoch: 0,
-            sequence: number,
-            is_transactional: true,
-            ..NO_PRODUCER
-        };
+        let writer = in_transaction(7, number);
         write(&mut replica.log, writer, &[pair("k", Some(&format!("{number:0200}")))]);
         if number % 2 == 1 {
             let marker = if number % 4 == 1 { ControlType::Abort } else { ControlType::Commit };

@@ -3,14 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::run::Batches;
 use milena_storage::disk::{FaultDisk, InjectedFault};
-use milena_storage::{
-    CompactionBudget, DamageKind, DirectoryOptions, LogDirectory, LogRelocation, LogVerifier,
-    ReadError, RealDisk,
-};
+use milena_storage::{DamageKind, LogRelocation, LogVerifier, ReadError, RealDisk};
 
 use super::fixture::{Replica, config, damage_batch, flip, positions};
 use crate::support::keyed::*;
@@ -122,8 +119,7 @@ fn a_scan_witnesses_a_segment_of_an_earlier_release() {
 fn witnesses_move_to_another_directory() {
     let Replica { mut log, directory, root: _old } = with_gaps();
     let root = tempfile::tempdir().unwrap();
-    let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
-    let target = Arc::new(LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap());
+    let target = Arc::new(open_directory(root.path(), Arc::new(RealDisk)));
     let mut relocation =
         LogRelocation::begin(&log.reader(), Arc::new(directory), Arc::clone(&target)).unwrap();
     while relocation.copy(1 << 20, NOW).unwrap() > 0 {}
@@ -150,9 +146,8 @@ fn a_repair_keeps_the_witness_of_a_second_damaged_batch() {
 fn compaction_does_not_adopt_a_moved_batch() {
     let mut replica = with_gaps().restart(|files| set_base_offset(&files[0], 1, 1));
     write(&mut replica.log, NO_PRODUCER, &[pair("key 1", None)]);
-    replica.log.roll(NOW).unwrap();
-    replica.settle();
-    let pass = replica.log.compaction().compact(&CompactionBudget::default(), NOW, &mut |_| true);
+    replica.seal();
+    let pass = compact_once(&replica.log, NOW);
     assert!(pass.is_err(), "{pass:?}");
 }
 
@@ -183,8 +178,7 @@ fn damaged_or_outdated_witnesses_change_nothing() {
 #[test]
 fn a_log_without_gaps_has_no_witnesses() {
     let replica = Replica::filled().follower().restart(|files| damage_batch(&files[0], 1));
-    drop(replica.scrub());
-    assert_eq!(replica.repair_from(&Replica::filled()), Ok(()));
+    replica.scrub_and_repair(&Replica::filled());
     assert_eq!((replica.scrub(), replica.files("gaps")), (vec![], vec![]));
 }
 
@@ -247,8 +241,7 @@ fn a_second_repair_keeps_the_quarantine_of_the_first() {
     let (source, mut replica) = (Replica::filled(), Replica::filled());
     for bit in [1, 2] {
         replica = replica.restart(|files| flip(&files[0], positions(&files[0])[1] + 62, bit));
-        drop(replica.scrub());
-        assert_eq!(replica.repair_from(&source), Ok(()));
+        replica.scrub_and_repair(&source);
     }
     let kept = Vec::from_iter(replica.files("quarantined").iter().map(|it| std::fs::read(it).ok()));
     assert!(kept.len() == 2 && kept[0] != kept[1], "{kept:?}");
@@ -262,8 +255,7 @@ fn indexed_by_earlier_release() -> Replica {
         patch::place(&mut batch, Offset(4 * number), LeaderEpoch(0));
         replica.log.append_as_follower(&batch, NOW).unwrap();
     }
-    replica.log.roll(NOW).unwrap();
-    replica.settle();
+    replica.seal();
     replica.restart(|files| std::fs::remove_file(files[0].with_extension("gaps")).unwrap())
 }
 

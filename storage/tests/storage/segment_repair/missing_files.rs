@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 use milena_storage::disk::{FaultDisk, InjectedFault};
-use milena_storage::{
-    CompactionBudget, Disk, Log, LogConfig, LogVerifier, RealDisk, inspect_damage,
-};
+use milena_storage::{Disk, Log, LogConfig, LogVerifier, RealDisk, inspect_damage};
 
 use super::fixture::{Replica, positions, set_len, small_segments_on};
 use crate::support::keyed::*;
@@ -47,8 +45,7 @@ fn every_lost_segment_of_a_compacted_log_is_found_at_the_start_and_repaired() {
             let case = format!("segment {index} {name}, compacted: {is_compacted}");
             let mut replica = source.follower();
             if is_compacted {
-                let budget = CompactionBudget::default();
-                replica.log.compaction().compact(&budget, NOW, &mut |_| true).unwrap().unwrap();
+                compact_once(&replica.log, NOW).unwrap().unwrap();
                 replica.settle();
             }
             let replica = replica.restart(|files| change(&files[index]));
@@ -105,7 +102,7 @@ fn a_crash_at_any_step_of_a_change_causes_no_false_alarm() {
         ("roll", |log| log.roll(NOW).is_ok()),
         ("compaction", |log| {
             log.set_config(compacted());
-            log.compaction().compact(&CompactionBudget::default(), NOW, &mut |_| true).is_ok()
+            compact_once(log, NOW).is_ok()
         }),
         ("truncation", |log| log.truncate_to(Offset(7), NOW).is_ok()),
         ("restart", |log| log.truncate_fully_and_start_at(Offset(4), NOW).is_ok()),

@@ -1,24 +1,31 @@
 //! Valid batches in the value of a damaged record do not become part of the log.
 
+use std::ops::Range;
 use std::path::Path;
 
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
-use milena_storage::{LogRepair, ReadLimit};
+use milena_storage::ReadLimit;
 
 use super::fixture::{Replica, config, flip, positions};
 use crate::support::keyed::batches;
 use crate::support::*;
 
+/// A valid batch at an offset, to be put into a record.
+fn inner_batch(offset: i64, value: &[u8]) -> Vec<u8> {
+    let mut inner = batch(&[value.to_vec()]);
+    patch::place(&mut inner, Offset(offset), LeaderEpoch(0));
+    inner
+}
+
+fn damaged_offsets(replica: &Replica) -> Vec<Range<Offset>> {
+    replica.scrub().into_iter().map(|it| it.offsets).collect()
+}
+
 /// The batch at offsets 2 to 4 ends with a value that holds batches at `nested`.
 fn with_nested(nested: &[i64], is_last: bool) -> Replica {
-    let mut value = Vec::new();
-    for offset in nested {
-        let mut inner = batch(&[b"inner".to_vec()]);
-        patch::place(&mut inner, Offset(*offset), LeaderEpoch(0));
-        value.append(&mut inner);
-    }
+    let value = nested.iter().flat_map(|offset| inner_batch(*offset, b"inner")).collect();
     let mut replica = Replica::new(config());
     append(&mut replica.log, &[vec![1; 9], vec![2; 9]]).unwrap();
     append(&mut replica.log, &[vec![3; 9], vec![4; 9], value]).unwrap();
@@ -26,8 +33,7 @@ fn with_nested(nested: &[i64], is_last: bool) -> Replica {
         replica.log.roll(NOW).unwrap();
     }
     (5..9).for_each(|number| _ = append(&mut replica.log, &[vec![number; 9]]).unwrap());
-    replica.log.roll(NOW).unwrap();
-    replica.settle();
+    replica.seal();
     replica
 }
 
@@ -63,15 +69,13 @@ fn the_damage_ends_where_the_outer_batch_does() {
 
 /// The batch at offsets 2 to 5 has a batch for offset 3 and then `suffix` in its second value.
 fn with_fitting_batch(suffix: &[u8]) -> Replica {
-    let mut inner = batch(&[b"inner".to_vec()]);
-    patch::place(&mut inner, Offset(3), LeaderEpoch(0));
+    let inner = inner_batch(3, b"inner");
     let mut replica = Replica::new(config());
     append(&mut replica.log, &[vec![1; 9], vec![2; 9]]).unwrap();
     let values = [vec![3; 9], [&inner[..], suffix].concat(), vec![4; 40], vec![5; 40]];
     append(&mut replica.log, &values).unwrap();
     append(&mut replica.log, &[vec![6; 9]]).unwrap();
-    replica.log.roll(NOW).unwrap();
-    replica.settle();
+    replica.seal();
     replica
 }
 
@@ -88,8 +92,7 @@ fn destroy_second_header(replica: Replica, len: usize) -> Replica {
 #[test]
 fn a_batch_that_the_rest_of_a_record_follows_is_not_the_logs_own() {
     let replica = destroy_second_header(with_fitting_batch(&[]), 64);
-    let found = Vec::from_iter(replica.scrub().into_iter().map(|it| it.offsets));
-    assert_eq!(found, [Offset(2)..Offset(6)]);
+    assert_eq!(damaged_offsets(&replica), [Offset(2)..Offset(6)]);
 }
 
 #[test]
@@ -118,42 +121,36 @@ fn a_damaged_length_that_leads_to_a_later_batch_hides_none() {
 #[test]
 fn the_records_of_a_batch_without_a_header_show_where_it_ends() {
     let replica = destroy_second_header(with_fitting_batch(&[0xff; 9]), 61);
-    let found = Vec::from_iter(replica.scrub().into_iter().map(|it| it.offsets));
-    assert_eq!(found, [Offset(2)..Offset(6)]);
+    assert_eq!(damaged_offsets(&replica), [Offset(2)..Offset(6)]);
 }
 
 #[test]
 fn a_batch_that_ends_the_damaged_one_does_not_take_its_offset() {
     let filled = || {
-        let mut inner = batch(&[b"inner".to_vec()]);
-        patch::place(&mut inner, Offset(1), LeaderEpoch(0));
+        let inner = inner_batch(1, b"inner");
         let mut outer = BatchBuilder::new(BatchOptions::default());
         outer.append(NOW, None, Some(b"outer"), &[("last", Some(&inner[..]))]);
         let mut replica = Replica::new(config());
         append(&mut replica.log, &[vec![1; 9]]).unwrap();
         replica.log.append_as_leader(&outer.build().unwrap(), context(0)).unwrap();
         append(&mut replica.log, &[vec![2; 9]]).unwrap();
-        replica.log.roll(NOW).unwrap();
-        replica.settle();
+        replica.seal();
         replica
     };
     let (source, replica) = (filled(), destroy_second_header(filled(), 64));
-    drop(replica.scrub());
-    assert_eq!(replica.repair_from(&source), Ok(()));
+    replica.scrub_and_repair(&source);
     assert!(batches(&replica.log) == batches(&source.log));
 }
 
 #[test]
 fn a_start_takes_no_batch_from_the_last_value_of_a_log() {
-    let mut inner = batch(&[b"inner".to_vec()]);
-    patch::place(&mut inner, Offset(2), LeaderEpoch(0));
+    let inner = inner_batch(2, b"inner");
     let mut replica = Replica::new(config());
     append(&mut replica.log, &[vec![1; 9]]).unwrap();
     append(&mut replica.log, &[vec![2; 9], inner]).unwrap();
     replica.log.update_high_watermark(Offset(3));
     let replica = destroy_second_header(replica, 64);
-    let found = Vec::from_iter(replica.scrub().into_iter().map(|it| it.offsets));
-    assert_eq!(found, [Offset(1)..Offset(3)]);
+    assert_eq!(damaged_offsets(&replica), [Offset(1)..Offset(3)]);
 }
 
 #[test]
@@ -174,21 +171,14 @@ fn indexed_batches_between_destroyed_ones_stay_through_repairs_and_restarts() {
         let damage = replica.scrub();
         let found = Vec::from_iter(damage.iter().map(|it| it.offsets.clone()));
         assert_eq!(found, Vec::from_iter(left.iter().map(|it| Offset(*it)..Offset(it + 1))));
-        let mut repair = LogRepair::begin(&replica.log.reader(), &damage[0]).unwrap();
-        repair.skip(&damage[0].offsets).unwrap();
-        repair.commit().unwrap();
+        replica.skip(&damage[0]);
         replica = replica.restart(|_| ());
     }
 }
 
 /// Every batch has one offset, except that at 1 to 5, which ends with batches at 2 to 5.
 fn with_forged_end() -> Replica {
-    let forge = |offset| {
-        let mut inner = batch(&[vec![0xff; 60]]);
-        patch::place(&mut inner, Offset(offset), LeaderEpoch(0));
-        inner
-    };
-    let forged = Vec::from_iter((2..6).flat_map(forge));
+    let forged = Vec::from_iter((2..6).flat_map(|offset| inner_batch(offset, &[0xff; 60])));
     let mut outer = BatchBuilder::new(BatchOptions::default());
     for _ in 0..4 {
         outer.append(NOW, None, Some(b"outer"), &[]);
@@ -200,13 +190,6 @@ fn with_forged_end() -> Replica {
     (6..12).for_each(|number| _ = append(&mut replica.log, &[vec![number; 9]]).unwrap());
     replica.settle();
     replica
-}
-
-fn skip_last_range(replica: &Replica) {
-    let damage = replica.scrub().pop().unwrap();
-    let mut repair = LogRepair::begin(&replica.log.reader(), &damage).unwrap();
-    repair.skip(&damage.offsets).unwrap();
-    repair.commit().unwrap();
 }
 
 #[test]
@@ -239,12 +222,12 @@ fn batches_that_may_end_a_destroyed_one_are_withheld_until_it_is_repaired_or_ski
             assert_eq!(served(replica), [0, 6, 7]);
         };
         assert_withheld(&replica);
-        skip_last_range(&replica);
+        replica.skip(&replica.scrub().pop().unwrap());
         assert_withheld(&replica);
         let replica = replica.restart(|_| ());
         assert_withheld(&replica);
         if is_skipped {
-            skip_last_range(&replica);
+            replica.skip(&replica.scrub().pop().unwrap());
         } else {
             let source = with_forged_end();
             assert_eq!(replica.repair_from(&source), Ok(()));

@@ -9,8 +9,7 @@ use milena_seeds::quick_or_long;
 use milena_storage::{DamageKind, LogConfig, LogRepair, ReadError, ReadLimit};
 
 use super::fixture::{Replica, config, damage_batch, flip, positions, transactional};
-use crate::support::NOW;
-use crate::support::keyed::{NO_PRODUCER, Writer, end, pair, write};
+use crate::support::keyed::{NO_PRODUCER, Writer, end, in_transaction, pair, write};
 
 #[test]
 fn a_repaired_segment_knows_its_aborted_transactions() {
@@ -20,8 +19,7 @@ fn a_repaired_segment_knows_its_aborted_transactions() {
             std::fs::remove_file(files[1].with_extension(extension)).unwrap();
         }
     });
-    drop(replica.scrub());
-    assert_eq!(replica.repair_from(&source), Ok(()));
+    replica.scrub_and_repair(&source);
     assert_eq!(replica.restart(|_| ()).committed(), source.committed());
 }
 
@@ -36,8 +34,7 @@ fn a_repair_keeps_no_index_entry_from_a_damaged_abort_marker() {
     let (reader, end) = (replica.log.reader(), replica.log.log_end_offset());
     let first = reader.read(Offset(0), ReadLimit::new(Offset(1), 1 << 20)).unwrap();
     drop(reader.aborted_in(&first, end));
-    drop(replica.scrub());
-    assert_eq!(replica.repair_from(&source), Ok(()));
+    replica.scrub_and_repair(&source);
     let aborted = |replica: &Replica| replica.log.reader().aborted_transactions(Offset(0), end);
     assert_eq!(aborted(&replica), aborted(&source));
 }
@@ -77,8 +74,7 @@ fn skipping_a_marker_that_no_index_has_yet_does_not_join_two_transactions() {
     {
         let mut replica = Replica::new(config());
         for (marker, sequence) in markers.into_iter().zip(0..) {
-            let writer =
-                Writer { producer: 7, epoch: 0, sequence, is_transactional: true, ..NO_PRODUCER };
+            let writer = in_transaction(7, sequence);
             write(&mut replica.log, writer, &[pair("k", Some("v"))]);
             end(&mut replica.log, 7, 0, marker);
         }
@@ -86,10 +82,7 @@ fn skipping_a_marker_that_no_index_has_yet_does_not_join_two_transactions() {
         let replica = replica.restart(|files| {
             (0..bits).for_each(|bit| flip(&files[0], positions(&files[0])[1] + 69, bit));
         });
-        let damage = replica.scrub().remove(0);
-        let mut repair = LogRepair::begin(&replica.log.reader(), &damage).unwrap();
-        repair.skip(&damage.offsets).unwrap();
-        repair.commit().unwrap();
+        replica.skip(&replica.scrub()[0]);
         assert_eq!((replica.scrub(), replica.committed()), (vec![], committed), "{markers:?}");
     }
 }
@@ -98,13 +91,7 @@ fn skipping_a_marker_that_no_index_has_yet_does_not_join_two_transactions() {
 /// of a second producer. With `bumps`, each marker bumps the epoch.
 fn scripted(script: &str, bumps: bool) -> Replica {
     let mut replica = Replica::new(LogConfig { segment_bytes: 1 << 16, ..config() });
-    let mut writers = [7, 8].map(|producer| Writer {
-        producer,
-        epoch: 3,
-        sequence: 0,
-        is_transactional: true,
-        ..NO_PRODUCER
-    });
+    let mut writers = [7, 8].map(|producer| Writer { epoch: 3, ..in_transaction(producer, 0) });
     for letter in script.chars() {
         let writer = &mut writers[usize::from(letter.is_uppercase())];
         if letter.eq_ignore_ascii_case(&'w') {
@@ -145,8 +132,7 @@ fn lose_batches(mut replica: Replica, lost: &[usize], evidence: Evidence) -> Rep
         return replica;
     }
     if evidence != Evidence::None {
-        replica.log.roll(NOW).unwrap();
-        replica.settle();
+        replica.seal();
         replica.directory.stop().unwrap();
     }
     replica.restart(|files| {
