@@ -86,7 +86,6 @@ impl LoggerName {
         Self { bytes, length: PREFIX.len() + path.len() }
     }
 
-    /// The name as text.
     pub const fn as_str(&self) -> &str {
         match std::str::from_utf8(self.bytes.split_at(self.length).0) {
             Ok(name) => name,

@@ -39,7 +39,6 @@ pub struct UncleanElection {
 }
 
 impl MetadataCache {
-    /// Creates a cache with an initial image.
     pub fn new(image: Arc<MetadataImage>) -> Self {
         Self {
             image: ArcSwap::new(image),

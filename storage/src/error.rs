@@ -17,7 +17,6 @@ pub enum StorageError {
     /// Out of descriptors, maps or memory. Nothing was changed; the same call may succeed later.
     #[error("{operation}: {reason}")]
     Exhausted {
-        /// The operation that failed.
         operation: &'static str,
         /// The operating system's error message.
         reason: String,
@@ -56,10 +55,7 @@ impl StorageError {
 pub enum AppendError {
     /// Not a record batch, or its checksum does not match.
     #[error("corrupt batch: {reason}")]
-    Corrupt {
-        /// The parse error.
-        reason: String,
-    },
+    Corrupt { reason: String },
     /// The batch is larger than `max.message.bytes`.
     #[error("the batch has {batch_bytes} bytes, but max.message.bytes allows {limit_bytes}")]
     TooLarge {
@@ -81,7 +77,6 @@ pub enum AppendError {
     /// UNSUPPORTED_COMPRESSION_TYPE…).
     #[error("{code}: {message}")]
     Invalid {
-        /// The error code for the response.
         code: ErrorCode,
         /// A human-readable message.
         message: String,
@@ -106,7 +101,6 @@ pub enum AppendError {
         producer_id: ProducerId,
         /// The newest epoch known.
         current: ProducerEpoch,
-        /// The batch's epoch.
         found: ProducerEpoch,
     },
     /// A non-transactional write inside an open transaction.
@@ -118,7 +112,6 @@ pub enum AppendError {
     /// Offsets of a follower's batches do not continue the log.
     #[error("cannot append a batch at offset {found} to a log that ends at {log_end_offset}")]
     UnexpectedOffset {
-        /// The current log end offset.
         log_end_offset: Offset,
         /// The batch's base offset.
         found: Offset,
@@ -128,7 +121,6 @@ pub enum AppendError {
     StaleLeaderEpoch {
         /// The newest epoch in the log.
         latest: LeaderEpoch,
-        /// The batch's epoch.
         found: LeaderEpoch,
     },
     /// The disk refused.
@@ -142,7 +134,6 @@ pub enum ReadError {
     /// The offset is below the log's start or above its end.
     #[error("offset {offset} is outside of {log_start_offset}..{log_end_offset}")]
     OutOfRange {
-        /// The requested offset.
         offset: Offset,
         /// First readable offset.
         log_start_offset: Offset,
@@ -222,7 +213,6 @@ pub enum OpenDirectoryError {
         key: &'static str,
         /// The value in `meta.properties`.
         found: String,
-        /// The expected value.
         expected: String,
     },
     /// `meta.properties` exists but cannot be parsed.
@@ -245,7 +235,6 @@ pub enum OpenDirectoryError {
 /// Why a log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenLogError {
-    /// It is open already.
     #[error("the log is already open")]
     AlreadyOpen,
     /// The directory of that name holds another topic id's log.

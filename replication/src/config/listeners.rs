@@ -43,7 +43,6 @@ impl SecurityProtocol {
         }
     }
 
-    /// Whether it is encrypted.
     pub fn is_encrypted(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
@@ -109,9 +108,6 @@ impl HostPort {
     }
 
     /// Resolves the addresses to bind, in the order in which to try them.
-    ///
-    /// # Errors
-    /// When the name cannot be resolved.
     pub fn bind_addresses(&self) -> std::io::Result<Vec<SocketAddr>> {
         if self.host.is_empty() {
             let any = [IpAddr::from([0u16; 8]), IpAddr::from([0u8; 4])];
@@ -166,7 +162,6 @@ impl fmt::Display for ListenerConfig {
 /// A listener for HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpListener {
-    /// The endpoint to bind.
     pub endpoint: HostPort,
     /// Whether it uses TLS.
     pub is_encrypted: bool,
@@ -190,7 +185,6 @@ impl fmt::Display for HttpListener {
 /// A listener for ZooKeeper's client protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZooKeeperListener {
-    /// The endpoint to bind.
     pub endpoint: HostPort,
     /// Whether it uses TLS.
     pub is_encrypted: bool,

@@ -20,7 +20,6 @@ impl<'a> ConfigReader<'a> {
         Self { settings, problems }
     }
 
-    /// Whether the key is set.
     pub fn is_set(&self, name: &str) -> bool {
         self.settings.contains_key(name)
     }

@@ -18,9 +18,7 @@ pub enum SettingSource {
         /// The 1-based line number.
         line: usize,
     },
-    /// An environment variable.
     Environment {
-        /// The variable's name.
         variable: String,
     },
     /// `--set` on the command line.

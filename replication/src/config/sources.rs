@@ -9,7 +9,6 @@ use milena_cluster::configs::Secret;
 pub struct ConfigSources {
     /// The properties file, if any.
     pub file: Option<PathBuf>,
-    /// The environment variables.
     pub environment: Vec<(String, Secret<String>)>,
     /// The arguments of `--set`, in their order.
     pub set: Vec<Secret<String>>,

@@ -94,7 +94,6 @@ pub struct Config {
     pub controller_listener_names: Vec<String>,
     /// The HTTP listeners; empty if HTTP is off.
     pub http_listeners: Vec<HttpListener>,
-    /// The security settings of the HTTP listeners.
     pub http_security: ListenerSecurity,
     /// The ZooKeeper listeners; empty if that service is off.
     pub zookeeper_listeners: Vec<ZooKeeperListener>,

@@ -101,7 +101,6 @@ impl ClientLimits {
         &self.connections
     }
 
-    /// The throttle for wrong passwords.
     pub fn passwords(&self) -> &PasswordThrottle {
         &self.passwords
     }
@@ -121,7 +120,6 @@ impl ClientLimits {
         &self.node_responses
     }
 
-    /// The quotas of clients.
     pub fn quotas(&self) -> &Arc<QuotaMeters> {
         &self.quotas
     }

@@ -30,7 +30,6 @@ impl ConnectionRate {
         if excess < 0.001 { Duration::ZERO } else { Duration::from_secs_f64(excess / rate) }
     }
 
-    /// Counts a connection.
     pub fn count(&mut self) {
         self.count += 1.0;
     }

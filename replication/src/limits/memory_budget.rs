@@ -25,7 +25,6 @@ impl MemoryBudget {
         Self { limit_bytes, held_bytes: AtomicUsize::new(0), freed: Notify::new() }
     }
 
-    /// Bytes held now.
     pub fn held_bytes(&self) -> usize {
         self.held_bytes.load(Ordering::Relaxed)
     }
@@ -62,7 +61,6 @@ pub struct MemoryReservation<'a> {
 }
 
 impl<'a> MemoryReservation<'a> {
-    /// Creates an empty reservation.
     pub fn new(budget: &'a MemoryBudget) -> Self {
         Self { budget, bytes: 0 }
     }

@@ -14,7 +14,6 @@ pub trait BatchedRequest: Send + Sync + 'static {
     /// The request that holds the items.
     type Request: Request + Send + Sync;
 
-    /// The key of an item.
     fn key(item: &Self::Item) -> Self::Key;
 
     /// Merges the items into as few requests as possible.

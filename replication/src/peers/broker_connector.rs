@@ -44,7 +44,6 @@ impl BrokerConnector {
         Self { metadata, listener, dialer: NodeDialer::new(purpose, config) }
     }
 
-    /// Connects to a broker.
     pub async fn dial(&self, broker: NodeId) -> Result<Connection, BrokerUnreachable> {
         let address = {
             let image = self.metadata.image();

@@ -20,7 +20,6 @@ pub(super) struct ConnectTimeouts {
 }
 
 impl ConnectTimeouts {
-    /// Reads the timeouts from the configuration.
     pub(super) fn new(config: &Config) -> Self {
         Self::between(
             config.get(broker_keys::SOCKET_CONNECTION_SETUP_TIMEOUT_MS),

@@ -33,7 +33,6 @@ pub struct NodeDialer {
 }
 
 impl NodeDialer {
-    /// Creates a dialer from a node's configuration.
     pub fn new(purpose: PeerPurpose, config: &Config) -> Self {
         Self {
             options: purpose.connection_options(config),

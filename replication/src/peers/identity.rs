@@ -28,9 +28,6 @@ pub enum PeerIdentity {
 }
 
 /// Probes whether the peer is `member`. A key without a directory id matches any directory.
-///
-/// # Errors
-/// When the connection fails.
 pub async fn identify_controller(
     connection: &Connection,
     link: &WireContext,

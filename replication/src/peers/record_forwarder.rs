@@ -57,9 +57,6 @@ impl RecordForwarder {
     }
 
     /// Appends records as [`Producer::append_at`] does, and waits for the acknowledgement.
-    ///
-    /// # Errors
-    /// As [`Producer::append_at`].
     pub async fn append_at(
         &self,
         partition: PartitionIndex,

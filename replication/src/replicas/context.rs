@@ -214,7 +214,6 @@ impl ReplicaContext {
         &self.tier_changes
     }
 
-    /// The quotas of throttled replicas.
     pub fn throttles(&self) -> &ReplicationQuotas {
         &self.throttles
     }

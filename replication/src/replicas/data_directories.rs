@@ -220,7 +220,6 @@ impl DataDirectories {
         self.all.iter().find(has_copy).map(|found| found.id())
     }
 
-    /// Deletes a partition's log from a directory.
     pub(super) fn delete_log(&self, id: Uuid, topic: &str, index: PartitionIndex) {
         let deleted = self.find(id).map(|directory| directory.delete_log(topic, index));
         if let Some(Err(error)) = deleted {

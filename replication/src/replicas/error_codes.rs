@@ -8,7 +8,6 @@ use crate::replicas::partition::ProduceError;
 /// The response to a rejected append.
 #[derive(Debug)]
 pub struct AppendFault {
-    /// The partition's error.
     pub code: ErrorCode,
     /// A human-readable message, which Produce has from version 8.
     pub message: Option<String>,

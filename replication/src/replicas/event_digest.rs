@@ -40,7 +40,6 @@ pub struct PartitionEventDigest {
 }
 
 impl PartitionEventDigest {
-    /// Records an event for a partition.
     pub fn note(&self, event: PartitionEvent, partition: &impl fmt::Display) {
         debug!(%partition, %event, "a partition has changed");
         self.events.lock().entry(event).or_default().insert(partition.to_string());

@@ -79,7 +79,6 @@ fn fetch_result(
 /// The timing parameters for applying a response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchResponseTiming {
-    /// The time of the append.
     pub(super) appended_at: Timestamp,
     /// The monotonic time, for the follower's backoff.
     pub(super) now: MonotonicTime,

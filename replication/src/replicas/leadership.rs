@@ -36,12 +36,10 @@ impl Leadership {
         NodeId(self.leader.load(Ordering::Acquire))
     }
 
-    /// The leader's epoch.
     pub fn epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// Whether this broker leads.
     pub fn is_own(&self) -> bool {
         self.is_own.load(Ordering::Acquire)
     }

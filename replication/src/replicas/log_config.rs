@@ -58,7 +58,6 @@ impl TopicConfigs {
         Self { node, static_values, record_validation, throttled_replicas }
     }
 
-    /// Returns a resolver for a metadata image.
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node, static_values: &self.static_values, image }
     }
@@ -69,7 +68,6 @@ impl TopicConfigs {
         resolve(&resolver, topic, self.record_validation, &self.throttled_replicas)
     }
 
-    /// Forgets a topic that is deleted.
     pub fn forget_topic(&self, topic: &str) {
         self.throttled_replicas.forget_topic(topic);
     }

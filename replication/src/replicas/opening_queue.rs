@@ -72,7 +72,6 @@ impl UnopenedLogs {
         self.waiting.remove(partition) | self.deferred.remove(partition)
     }
 
-    /// Removes the logs of a topic.
     pub(super) fn remove_topic(&mut self, topic_id: Uuid) -> Vec<TopicIdPartition> {
         let key = |index| TopicIdPartition::new(topic_id, PartitionIndex(index));
         let all = key(i32::MIN)..=key(i32::MAX);

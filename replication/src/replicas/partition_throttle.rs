@@ -18,9 +18,7 @@ use super::context::ReplicaContext;
 /// The roles in which a broker's replica of a partition is throttled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ThrottledRoles {
-    /// Whether it is throttled as the leader.
     pub as_leader: bool,
-    /// Whether it is throttled as a follower.
     pub as_follower: bool,
 }
 

@@ -36,7 +36,6 @@ impl PartitionWaiters {
         self.change(|lists| lists.waiters.push(waiter.clone()));
     }
 
-    /// Removes a waiter.
     pub fn leave(&self, waiter: &Arc<Notify>) {
         self.change(|WaiterLists { waiters, .. }| {
             if let Some(index) = waiters.iter().position(|other| Arc::ptr_eq(other, waiter)) {
@@ -71,7 +70,6 @@ impl PartitionWaiters {
         Self::wake_all([self]);
     }
 
-    /// Wakes the waiters of all these lists.
     pub fn wake_all<const N: usize>(lists: [&Self; N]) {
         // Pairs with the store in join: either the waiter sees the new offsets in its final check,
         // or we see the waiter here.

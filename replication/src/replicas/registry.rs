@@ -87,7 +87,6 @@ impl PartitionRegistry {
         self.topics.store(Arc::new(topics));
     }
 
-    /// The partitions of one topic.
     pub fn of_topic(&self, topic_id: Uuid) -> Vec<Arc<Partition>> {
         let topics = self.topics.load();
         topics.get(&topic_id).map(|hosted| hosted.all().collect()).unwrap_or_default()

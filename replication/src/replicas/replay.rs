@@ -22,9 +22,6 @@ pub fn each_batch(
 }
 
 /// As [`each_batch`], but only up to `end`, which must be the end of a batch.
-///
-/// # Errors
-/// As [`each_batch`].
 pub fn each_batch_below(
     reader: &LogReader,
     from: Offset,

@@ -14,7 +14,6 @@ use super::initial_copy::InitialCopyState;
 /// The role of this broker in a partition.
 #[derive(Debug)]
 pub(super) enum ReplicaRole {
-    /// It leads.
     Leading(LeaderState),
     /// It follows a leader, or waits for one.
     Following(FollowerState),
@@ -60,7 +59,6 @@ pub(super) struct FollowerState {
 /// A follower's fetch parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaFetch {
-    /// The leader, and its epoch.
     pub leadership: LeaderAndEpoch,
     /// The first offset wanted.
     pub fetch_offset: Offset,
@@ -82,7 +80,6 @@ pub struct ReplicaFetch {
 /// When a follower fetches next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextFetch {
-    /// Now.
     Now(ReplicaFetch),
     /// After a while.
     Later {

@@ -18,7 +18,6 @@ const UNBOUNDED: Offset = Offset(i64::MAX);
 pub(super) struct UndecidedFrom(Arc<AtomicI64>);
 
 impl UndecidedFrom {
-    /// The last stable offset of a log with this high watermark.
     pub(super) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         Offset(self.0.load(Ordering::Acquire)).min(high_watermark)
     }
@@ -68,7 +67,6 @@ impl StableOffsetTracker {
         self.open_from = open_from;
     }
 
-    /// Publishes the last stable offset for this high watermark.
     pub(super) fn publish(&mut self, high_watermark: Offset) {
         while self.held.front().is_some_and(|held| held.released_at <= high_watermark) {
             self.held.pop_front();

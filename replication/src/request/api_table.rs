@@ -303,7 +303,6 @@ impl ServedApi {
         self.request.trim_end_matches("Request")
     }
 
-    /// Whether the API is served on listeners of this scope.
     pub fn is_served_on(&self, scope: ListenerScope) -> bool {
         match scope {
             ListenerScope::All => true,

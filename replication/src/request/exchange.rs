@@ -96,7 +96,6 @@ pub enum ListenerScope {
 }
 
 impl ConnectionPeer {
-    /// Creates an unauthenticated peer.
     pub fn anonymous(
         listener: Arc<str>,
         scope: ListenerScope,
@@ -227,7 +226,6 @@ pub struct RequestContext {
     /// The client.
     pub peer: Arc<ConnectionPeer>,
     pub api: ApiKey,
-    /// The API's version.
     pub version: i16,
     /// The client's number for the request, which the response echoes.
     pub correlation_id: i32,
@@ -235,7 +233,6 @@ pub struct RequestContext {
     pub client_id: Text,
     /// When the frame was complete.
     pub received_at: std::time::Instant,
-    /// The frame's size.
     pub frame_bytes: usize,
 }
 
@@ -250,7 +247,6 @@ pub enum ResponseAction {
     SendFiles(Vec<Bytes>, Vec<FileView>, ResponseAccounting),
     /// Nothing, after a produce with acks=0.
     Nothing,
-    /// It closes.
     Close(RequestRejection),
 }
 
@@ -304,7 +300,6 @@ pub enum StartedRequest {
 }
 
 impl RequestContext {
-    /// Returns the requester and the API.
     pub fn origin(&self) -> RequestOrigin<'_> {
         RequestOrigin { requester: &self.peer.requester, api: self.api.into() }
     }

@@ -26,22 +26,16 @@ pub const NO_AUTHORIZER: &str = "No Authorizer is configured on the broker, so a
 /// The resource of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclResource<'a> {
-    /// The whole cluster.
     Cluster,
-    /// A topic by name.
     Topic(&'a str),
-    /// A consumer group.
     Group(&'a str),
-    /// A transactional id.
     TransactionalId(&'a str),
-    /// A delegation token by its id.
     DelegationToken(&'a str),
     /// A user, as `User:alice`.
     User(&'a str),
 }
 
 impl<'a> AclResource<'a> {
-    /// The type of the resource.
     pub fn resource_type(&self) -> AclResourceType {
         match self {
             Self::Cluster => AclResourceType::Cluster,
@@ -245,7 +239,6 @@ fn question<'a>(
 }
 
 impl Requester {
-    /// Returns the requester as an ACL subject.
     pub fn as_subject(&self) -> AclSubject<'_> {
         AclSubject { kind: &self.principal.kind, name: &self.principal.name, address: self.address }
     }

@@ -20,17 +20,13 @@ pub type CredentialCheck = Arc<dyn Fn(&MetadataImage) -> bool + Send + Sync>;
 pub enum Credential {
     /// The password of a SCRAM user.
     Password {
-        /// The user's name.
         user: Text,
         /// Valid while the user has one of these stored keys. There are several only after the
         /// session has itself changed the password.
         stored_keys: Vec<SecretBytes>,
     },
     /// A delegation token. Its expiry is read from the metadata, because it can change.
-    DelegationToken {
-        /// The token's id.
-        id: Text,
-    },
+    DelegationToken { id: Text },
     /// A bearer token of an identity provider.
     BearerToken {
         /// When the token expires.
@@ -109,7 +105,6 @@ impl Credential {
         Self::Certificate { expires_at, check }
     }
 
-    /// Its kind.
     pub fn kind(&self) -> CredentialKind {
         match self {
             Self::Password { .. } => CredentialKind::Password,

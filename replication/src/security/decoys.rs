@@ -22,9 +22,6 @@ struct DecoySource {
 
 /// The decoy for a user without a credential for `mechanism`. Call it for every user, so that the
 /// time does not reveal who exists.
-///
-/// # Errors
-/// When the system provides no random bytes.
 pub fn user_decoy(
     image: &MetadataImage,
     mechanism: ScramMechanism,
@@ -38,9 +35,6 @@ pub fn user_decoy(
 }
 
 /// The decoy for an unknown delegation token.
-///
-/// # Errors
-/// As [`user_decoy`].
 pub fn token_decoy(
     image: &MetadataImage,
     mechanism: ScramMechanism,

@@ -84,9 +84,6 @@ fn users(text: &str) -> Result<Vec<InitialUser>, String> {
 }
 
 /// The records that add users, with a credential for each mechanism.
-///
-/// # Errors
-/// When the system's random number generator fails.
 pub fn records(users: &[InitialUser]) -> Result<Vec<MetadataRecord>, SaslError> {
     let mut records = Vec::new();
     for user in users {

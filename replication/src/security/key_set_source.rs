@@ -18,7 +18,6 @@ const KEY_SET_TYPES: &str = "application/jwk-set+json, application/json, */*;q=0
 /// The location of a key set.
 #[derive(Debug)]
 pub enum KeySetSource {
-    /// A file on this machine.
     File(PathBuf),
     /// An identity provider.
     Provider(HttpUrl, Box<HttpClient>),

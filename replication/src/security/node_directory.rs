@@ -72,7 +72,6 @@ impl NodeDirectory {
         true
     }
 
-    /// The current view.
     pub fn view(&self) -> Arc<TrustView> {
         self.view.borrow().clone()
     }

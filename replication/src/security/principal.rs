@@ -48,7 +48,6 @@ impl Principal {
         Self::user(ANONYMOUS)
     }
 
-    /// The user with this name.
     pub fn user(name: &str) -> Self {
         Self::new(USER, name)
     }

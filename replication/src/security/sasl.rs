@@ -74,7 +74,6 @@ impl SaslMechanism {
 #[derive(Clone, Debug)]
 pub struct AuthenticatedUser {
     pub principal: Principal,
-    /// The mechanism with which the user authenticated.
     pub mechanism: SaslMechanism,
     /// The session lifetime; `None` if the session does not expire.
     pub lifetime: Option<Duration>,

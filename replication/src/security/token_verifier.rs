@@ -71,9 +71,6 @@ impl TokenVerifier {
 
     /// Validates a token. If the key set lacks its key, this waits a few seconds for a new key set:
     /// clients take a rejection as final, and would stop when the provider rotates its keys.
-    ///
-    /// # Errors
-    /// When the token is rejected.
     pub async fn check(&self, token: &str) -> Result<TokenOwner, TokenError> {
         let mut fetches = self.last_fetch.subscribe();
         let mut outcome = self.check_with_current_keys(token);

@@ -36,7 +36,6 @@ pub struct TaskState {
     pub thread: Option<u32>,
     /// How often it has run.
     pub runs: u64,
-    /// Whether it has ended.
     pub has_ended: bool,
 }
 
@@ -69,7 +68,6 @@ impl TaskBoard {
         }
     }
 
-    /// Starts a task with a name.
     pub fn spawn<F>(&self, name: &'static str, future: F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send> + Send + 'static,

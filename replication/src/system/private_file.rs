@@ -43,9 +43,6 @@ pub fn is_open_to_all(directory: &Path) -> bool {
 }
 
 /// Removes a file, if there is one.
-///
-/// # Errors
-/// On a disk error.
 pub fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

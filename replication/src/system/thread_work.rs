@@ -29,7 +29,6 @@ macro_rules! works {
 works! {
     /// Waits for a lock that another thread holds.
     Wait "wait for it",
-    /// Appends records.
     Append "append",
     /// Checks whether a producer may write in its transaction.
     CheckTransaction "check a transaction",
@@ -41,17 +40,13 @@ works! {
     Follow "follow its leader",
     /// Starts or stops leading or following.
     ChangeRole "change its role",
-    /// Deletes records.
     Delete "delete records",
     /// Switches to the log in another directory.
     Move "move it to another directory",
     /// Reads the partition's state.
     Describe "describe it",
-    /// Opens or creates a file.
     Open "open",
-    /// Writes to a file.
     Write "write to",
-    /// Reserves space.
     Allocate "reserve space for",
     /// Truncates or extends a file.
     Resize "resize",
@@ -73,7 +68,6 @@ pub enum WorkKind {
 /// One piece of a thread's work. Two equal samples mean that nothing has changed in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThreadWork {
-    /// The thread's id.
     pub thread: u32,
     /// Whether it is about a lock or the disk.
     pub kind: WorkKind,

@@ -15,12 +15,10 @@ const SHORT_WAIT: Duration = Duration::from_millis(1);
 pub struct YieldingMutex<T>(Mutex<T>);
 
 impl<T> YieldingMutex<T> {
-    /// Creates an unlocked mutex.
     pub fn new(value: T) -> Self {
         Self(Mutex::new(value))
     }
 
-    /// Waits for the lock.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.try_lock_for(SHORT_WAIT).unwrap_or_else(|| run_blocking_in_place(|| self.0.lock()))
     }

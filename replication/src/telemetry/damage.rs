@@ -20,7 +20,6 @@ pub struct DamageBoard {
     pub changed: Notify,
     /// Bytes that the scrubber has checked.
     pub scrubbed_bytes: AtomicU64,
-    /// Complete passes of the scrubber.
     pub scrub_passes: AtomicU64,
     /// Repairs that were swapped in.
     pub repairs: AtomicU64,

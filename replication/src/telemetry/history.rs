@@ -141,7 +141,6 @@ impl History {
         }
     }
 
-    /// Returns the samples of the node.
     pub fn of_node(&self) -> Samples {
         let node = self.node.lock();
         let mut samples = node.empty_samples(INTERVAL);

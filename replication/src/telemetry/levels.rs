@@ -78,7 +78,6 @@ impl LogLevel {
         ("WARN", Self::Warn),
     ];
 
-    /// The level with this name.
     pub fn of_name(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(other, _)| *other == name).map(|(_, level)| *level)
     }

@@ -90,9 +90,6 @@ pub fn init(format: LogFormat, level: Option<&str>) -> Result<(), LoggingError> 
 }
 
 /// A subscriber that writes lines to `writer`.
-///
-/// # Errors
-/// When the filter is malformed.
 pub fn subscriber(
     format: LogFormat,
     filter: &str,

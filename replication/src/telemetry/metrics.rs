@@ -41,7 +41,6 @@ impl MonotonicCounter {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// The current count.
     pub fn now(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -129,11 +128,9 @@ pub struct TopicCounters(Arc<Striped<TopicCounts>>);
 pub struct CompactionCounts {
     /// Logs that were compacted.
     pub passes: MonotonicCounter,
-    /// Bytes that were read.
     pub read_bytes: MonotonicCounter,
     /// Bytes that remained.
     pub kept_bytes: MonotonicCounter,
-    /// Bytes that were removed.
     pub removed_bytes: MonotonicCounter,
     uncleanable: AtomicUsize,
     dirtiest_percent: AtomicUsize,
@@ -287,7 +284,6 @@ impl NodeCounters {
         }
     }
 
-    /// Counts a request that failed as a whole.
     pub fn request_failed(&self, key: ApiKey) {
         if let Some(api) = self.own_api(key) {
             api.errors.add(1);
@@ -338,7 +334,6 @@ impl NodeCounters {
         self.connections_opened.add(1);
     }
 
-    /// Counts a connection that was closed.
     pub fn connection_closed(&self) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }

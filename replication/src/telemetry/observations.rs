@@ -23,7 +23,6 @@ pub struct Observed {
     pub rates: TopicRates,
     /// The current and recent stalls.
     pub stalls: StallBoard,
-    /// Damaged logs.
     pub damage: DamageBoard,
     pub clients: ClientMetrics,
     /// Failures to keep the cluster's own state in the bucket.

@@ -12,17 +12,13 @@ use rustix::time::{ClockId, clock_gettime};
 pub struct ProcessMetrics {
     /// Processor time of all threads.
     pub cpu: Duration,
-    /// Resident memory.
     pub resident_bytes: Option<u64>,
-    /// Virtual memory.
     pub virtual_bytes: Option<u64>,
     pub open_descriptors: Option<u64>,
     /// The limit of open descriptors.
     pub max_descriptors: Option<u64>,
     pub threads: Option<u64>,
-    /// Bytes that this process has read from disks.
     pub disk_read_bytes: Option<u64>,
-    /// Bytes that this process has written to disks.
     pub disk_written_bytes: Option<u64>,
     /// Reads of files and sockets.
     pub reads: Option<u64>,

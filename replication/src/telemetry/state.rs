@@ -30,7 +30,6 @@ pub struct NodeState {
     /// The advertised address, as `host:port`; empty if each client gets the address it connected
     /// to.
     pub address: String,
-    /// Whether this node is the active controller.
     pub is_active_controller: bool,
     /// Brokers that are registered and not fenced.
     pub active_brokers: usize,
@@ -46,7 +45,6 @@ pub struct NodeState {
     pub unclean_leader_elections: u64,
     /// The metadata quorum as this node sees it.
     pub quorum: QuorumState,
-    /// The data directories of this node.
     pub log_directories: Vec<LogDirectoryState>,
     /// The replicas that move between them.
     pub directory_moves: DirectoryMovesState,
@@ -77,7 +75,6 @@ pub struct NodeState {
     pub throttled_clients: Vec<ThrottledClient>,
     /// The maximum number of client series on the page.
     pub client_series: usize,
-    /// Incremental fetch sessions.
     pub fetch_sessions: usize,
     /// Request bytes held by all connections.
     pub request_bytes_held: usize,
@@ -89,7 +86,6 @@ pub struct ThrottleTotals {
     pub kind: QuotaKind,
     /// The number of throttled requests.
     pub requests: u64,
-    /// The total throttle time.
     pub waited: Duration,
 }
 
@@ -123,7 +119,6 @@ pub struct QuorumState {
     pub high_watermark: Offset,
     /// The end of this node's metadata log.
     pub log_end_offset: Offset,
-    /// The number of voters.
     pub voters: usize,
     /// The progress of all replicas, if this node leads.
     pub replicas: Vec<QuorumReplicaState>,
@@ -145,9 +140,7 @@ pub struct QuorumPerformance {
 /// A latency in milliseconds; not a number if there was nothing to measure.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct LatencyStats {
-    /// The average.
     pub avg_ms: f64,
-    /// The maximum.
     pub max_ms: f64,
 }
 
@@ -155,7 +148,6 @@ pub struct LatencyStats {
 #[derive(Clone, Debug, Default)]
 pub struct QuorumReplicaState {
     pub node: NodeId,
-    /// Whether it votes.
     pub is_voter: bool,
     /// Its lag in records; −1 if unknown.
     pub lag: i64,
@@ -211,7 +203,6 @@ pub struct PartitionState {
     pub partition: PartitionIndex,
     /// The leader; −1 if there is none.
     pub leader: NodeId,
-    /// Whether this node is the leader.
     pub is_leader: bool,
     pub leader_epoch: LeaderEpoch,
     /// Whether the leader is the first of the replicas.
@@ -253,7 +244,6 @@ pub struct GroupsState {
 #[derive(Clone, Debug, Default)]
 pub struct GroupState {
     pub group: String,
-    /// The number of members.
     pub members: usize,
     /// The group's generation, which counts its rebalances.
     pub generation: i32,

@@ -58,7 +58,6 @@ impl IoThrottle {
         Self { bytes_per_second, paid_until: None }
     }
 
-    /// Changes the limit.
     pub fn set_limit(&mut self, bytes_per_second: f64) {
         self.bytes_per_second = bytes_per_second;
     }

@@ -69,9 +69,6 @@ impl DetachedCompaction {
 
     /// Notes the keys of the next dirty batches, with the aborted transactions that overlap them.
     /// Returns whether the map has room for more.
-    ///
-    /// # Errors
-    /// If a batch cannot be decoded.
     pub fn learn(
         &mut self,
         batches: &[u8],
@@ -109,9 +106,6 @@ impl DetachedCompaction {
     }
 
     /// Appends what is retained of the next batches to `out`.
-    ///
-    /// # Errors
-    /// If a batch cannot be decoded.
     pub fn filter(
         &mut self,
         batches: &[u8],

@@ -69,11 +69,9 @@ pub(super) struct FilterState {
 /// The outcome of filtering a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BatchRetention<'s> {
-    /// The batch is retained unchanged.
     Retain,
     /// It is replaced by this batch.
     Rewrite(&'s [u8]),
-    /// It is removed.
     Delete,
 }
 

@@ -31,9 +31,7 @@ pub(super) struct SegmentFacts {
 /// The properties of a log that planning needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LogFacts<'f> {
-    /// The sealed segments.
     pub(super) sealed: &'f [SegmentFacts],
-    /// Base offset of the active segment.
     pub(super) active_base: Offset,
     pub(super) log_start: Offset,
     pub(super) log_end: Offset,

@@ -42,17 +42,14 @@ impl CompactionHandle {
         Self { replicated_end, ..self }
     }
 
-    /// Returns the topic name.
     pub fn topic(&self) -> &str {
         &self.state.topic
     }
 
-    /// Returns the topic id.
     pub fn topic_id(&self) -> Uuid {
         self.state.topic_id
     }
 
-    /// Returns the partition index.
     pub fn partition(&self) -> PartitionIndex {
         self.state.partition
     }

@@ -44,20 +44,15 @@ impl LogDirectory {
             .is_some_and(|path| read_topic_id(&path).ok().flatten() == Some(topic_id))
     }
 
-    /// Lists the future logs in the directory.
     pub fn future_logs(&self) -> Vec<(String, PartitionIndex)> {
         self.futures.lock().keys().map(|key| (key.topic.to_string(), key.partition)).collect()
     }
 
-    /// Reads the move mark in a log's directory.
     pub fn move_mark(&self, topic: &str, partition: PartitionIndex) -> Option<MoveMark> {
         move_progress::read_mark(&**self.disk(), &self.log_path(topic, partition))
     }
 
     /// Clears a log's move marks, once its source is permanently gone from the other directory.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn forget_move(&self, topic: &str, partition: PartitionIndex) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let path = self.log_path(topic, partition);
@@ -66,9 +61,6 @@ impl LogDirectory {
     }
 
     /// Syncs the directory, so that the names of its logs are durable.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn sync_names(&self) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let synced = environment.disk.sync_directory(&environment.root);
@@ -76,9 +68,6 @@ impl LogDirectory {
     }
 
     /// Renames a copy that already has the log's name back to a future log.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn set_copy_apart(
         &self,
         topic: &str,
@@ -95,9 +84,6 @@ impl LogDirectory {
     }
 
     /// Promotes a future log whose source is lost. It may lack the newest records.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn promote_orphan(
         &self,
         topic: &str,
@@ -116,9 +102,6 @@ impl LogDirectory {
     }
 
     /// Removes a future log.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn remove_future_log(
         &self,
         topic: &str,
@@ -151,7 +134,6 @@ impl LogDirectory {
         environment.root.join(name)
     }
 
-    /// Creates the directory of a future log.
     pub(crate) fn create_future_log(
         &self,
         topic: &str,

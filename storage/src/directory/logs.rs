@@ -70,9 +70,6 @@ impl LogDirectory {
     ///
     /// A new log's files are not synced, because an empty log can be recreated from the metadata
     /// log.
-    ///
-    /// # Errors
-    /// See [`OpenLogError`].
     pub fn open_log(
         &self,
         topic: &str,
@@ -84,9 +81,6 @@ impl LogDirectory {
     }
 
     /// As [`Self::open_log`] under other rules, for tests.
-    ///
-    /// # Errors
-    /// See [`OpenLogError`].
     pub fn open_log_with_rules<R: RecoveryRules>(
         &self,
         topic: &str,
@@ -264,9 +258,6 @@ impl LogDirectory {
 
     /// Deletes a log because a committed record deleted its topic. Its directory is renamed
     /// immediately and unlinked after `file.delete.delay.ms`; readers keep the data they hold.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn delete_log(&self, topic: &str, partition: PartitionIndex) -> Result<(), StorageError> {
         if let Some((path, delay)) = self.rename_log_directory(topic, partition, "delete", None)? {
             self.registry.unlink_directory(path, delay);
@@ -288,9 +279,6 @@ impl LogDirectory {
     }
 
     /// Quarantines a log that no committed record refers to. It is renamed, never deleted.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn quarantine_log(
         &self,
         topic: &str,

@@ -89,9 +89,6 @@ impl LogDirectory {
     }
 
     /// Marks a closed log that has no segment as having lost an unknown number of records. Blocks.
-    ///
-    /// # Errors
-    /// When the disk fails or is full.
     pub fn doubt_missing_log(
         &self,
         topic: &str,
@@ -115,9 +112,6 @@ impl LogDirectory {
     /// Marks a closed log as possibly missing its newest records, because it was moved here after
     /// a crash, from a directory that the node no longer has. Does nothing if the log was idle, or
     /// has been opened here before. Blocks.
-    ///
-    /// # Errors
-    /// When the disk fails or is full.
     pub fn doubt_moved_log(&self, topic: &str, log: TopicIdPartition) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let (disk, path) = (&*environment.disk, self.log_path(topic, log.partition));
@@ -135,9 +129,6 @@ impl LogDirectory {
 
     /// Quarantines a log whose `partition.metadata` does not have `expected_id`. Checkpoints that
     /// have this id stay, so that [`Self::replace_missing_log`] knows which records are lost.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn quarantine_mismatched_log(
         &self,
         topic: &str,

@@ -149,9 +149,6 @@ pub struct LogDirectory {
 
 impl LogDirectory {
     /// Opens and locks a data directory, creating it if necessary.
-    ///
-    /// # Errors
-    /// See [`OpenDirectoryError`].
     pub fn open(
         path: &Path,
         options: DirectoryOptions,
@@ -338,7 +335,6 @@ impl LogDirectory {
         Arc::downgrade(&self.lock)
     }
 
-    /// Returns the directory id.
     pub fn id(&self) -> Uuid {
         self.id
     }
@@ -348,7 +344,6 @@ impl LogDirectory {
         self.cluster_id.as_deref()
     }
 
-    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.registry.environment.root
     }
@@ -357,7 +352,6 @@ impl LogDirectory {
         &self.registry.environment
     }
 
-    /// Returns the disk that holds the directory.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.registry.environment.disk
     }
@@ -394,9 +388,6 @@ impl LogDirectory {
 
     /// Runs the periodic work of the directory's threads now: syncs, saves, releases the resources
     /// of logs idle for 10 s, writes the checkpoints and unlinks files that are due.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn maintain(&self) -> Result<(), StorageError> {
         let maintenance = &self.registry.environment.maintenance;
         maintenance.take_page_requests().into_iter().for_each(|one| self.registry.make_ready(one));

@@ -51,9 +51,6 @@ impl LogDirectory {
 
     /// Persists the broker epoch for the next process. Call it after registration and before any
     /// partition takes a role under that epoch. Idempotent.
-    ///
-    /// # Errors
-    /// Fails if the epoch cannot be made durable.
     pub fn persist_broker_epoch(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
         self.update_witness(|witness| {
             // Logs are opened next, which would write the file again.
@@ -71,9 +68,6 @@ impl LogDirectory {
 
     /// Persists the incarnation id for the next process, until the epoch replaces it. Call it
     /// before the broker registers.
-    ///
-    /// # Errors
-    /// Fails if the id cannot be made durable.
     pub fn persist_incarnation(&self, incarnation_id: Uuid) -> Result<(), StorageError> {
         self.update_witness(|witness| witness.incarnation_id = Some(incarnation_id))
     }

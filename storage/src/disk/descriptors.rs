@@ -57,7 +57,6 @@ impl DescriptorCache {
         }
     }
 
-    /// Allocates a file id.
     pub(crate) fn next_id(&self) -> FileId {
         FileId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }

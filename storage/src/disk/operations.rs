@@ -44,7 +44,6 @@ pub struct DirectoryEntry {
 /// Space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// The total capacity.
     pub total_bytes: u64,
     /// The space available to this process.
     pub usable_bytes: u64,
@@ -74,7 +73,6 @@ impl DiskSpace {
 /// of them or crash the process after any of them. Files are real, because they are mapped. Reads
 /// need no hook.
 pub trait Disk: Send + Sync + fmt::Debug + 'static {
-    /// Opens or creates a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File>;
     /// Opens an existing file for aligned writes that bypass the page cache. Fails as unsupported
     /// unless the file system keeps them coherent with its mappings.
@@ -115,13 +113,9 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     }
     /// Renames a file or directory, replacing the target.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
     /// Removes a file that another thread may have removed already.
-    ///
-    /// # Errors
-    /// As [`Disk::remove_file`], unless the file is missing.
     fn remove_if_present(&self, path: &Path) -> io::Result<()> {
         match self.remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -173,9 +173,6 @@ impl Disk for RealDisk {
 
 /// Creates a data directory and its parents, without access for other users. Existing directories
 /// are left unchanged.
-///
-/// # Errors
-/// Fails if a directory cannot be created.
 pub fn create_data_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
 }

@@ -41,7 +41,6 @@ impl FileWitness {
     pub(crate) const BUFFER: Self = Self("loss-witness-writes");
     pub(crate) const JOURNAL: Self = Self("loss-witness-syncs");
 
-    /// Returns a random id for a new file.
     pub(crate) fn new_id() -> u64 {
         RandomState::new().hash_one(0_u8)
     }

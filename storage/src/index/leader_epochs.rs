@@ -56,7 +56,6 @@ impl LeaderEpochHistory {
         hasher.finalize()
     }
 
-    /// The newest epoch.
     pub(crate) fn latest(&self) -> Option<LeaderEpoch> {
         self.entries.last().map(|entry| entry.epoch)
     }

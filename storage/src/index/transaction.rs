@@ -17,9 +17,7 @@ const ENTRY_BYTES: usize = 34;
 /// A transaction that was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// The producer that wrote it.
     pub producer_id: ProducerId,
-    /// The offset of its first record.
     pub first_offset: Offset,
     /// The offset of its abort marker.
     pub last_offset: Offset,

@@ -51,9 +51,6 @@ impl Log {
     }
 
     /// Durably stores or clears the source that the log is being copied from. Blocks.
-    ///
-    /// # Errors
-    /// When the file cannot be written or removed.
     pub fn set_copy_source(&mut self, source: Option<CopySource>) -> Result<(), StorageError> {
         self.state.ensure_available()?;
         let environment = &*self.state.environment;

@@ -18,7 +18,6 @@ impl LogPlace {
         Arc::new(Self(ArcSwap::new(state)))
     }
 
-    /// Returns the current state.
     pub(crate) fn load(&self) -> Guard<Arc<LogState>> {
         self.0.load()
     }

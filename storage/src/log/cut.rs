@@ -69,9 +69,6 @@ pub struct LogCut {
 impl LogReader {
     /// Returns the producers as of a batch boundary in the local log. Blocks, and may read the
     /// batch headers of a whole segment.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn producers_at(&self, end: Offset) -> Result<ProducerSnapshot, StorageError> {
         let state = self.state();
         // Retention must not remove the saved state or the batches that follow it.
@@ -87,9 +84,6 @@ impl LogReader {
 
 impl Log {
     /// Empties the local log and continues it at a cut. Blocks.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn start_at_cut(&mut self, cut: &LogCut, now: Timestamp) -> Result<(), StorageError> {
         let mut epochs = LeaderEpochHistory::default();
         for entry in cut.epochs.iter().filter(|entry| entry.start_offset < cut.end) {

@@ -55,9 +55,6 @@ impl FlushHandle {
     }
 
     /// Blocks until the followed epoch of a log whose records are durable survives a power loss.
-    ///
-    /// # Errors
-    /// Fails if the sync fails.
     pub fn flush_marks(&self) -> Result<(), StorageError> {
         self.place.with(|state| {
             state.refresh_durable_mark();

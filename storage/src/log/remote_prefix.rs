@@ -23,9 +23,6 @@ use crate::log::writer::Log;
 impl Log {
     /// Empties a follower's log and restarts it at `start`. A tiered log stores that start, unless
     /// it is only assumed, because the manifest may still list records that the leader has deleted.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn reset_as_follower(&mut self, start: Offset, now: Timestamp) -> Result<(), StorageError> {
         let is_assumed = self.state.remote.assumes_start() && start <= self.log_start_offset();
         self.truncate_fully_and_start_at(start, now)?;

@@ -38,11 +38,8 @@ impl RetentionReason {
 /// A segment that retention removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemovedSegment {
-    /// Its first offset.
     pub base_offset: Offset,
-    /// Its size in bytes.
     pub bytes: u64,
-    /// The reason for its removal.
     pub reason: RetentionReason,
 }
 

@@ -49,9 +49,6 @@ impl StartHandle {
     /// Notes that the remote tier has this log's records in a range, so that local retention may
     /// remove them. `epochs` are the remote tier's, and supply those that the log has lost. Has no
     /// effect on a log that is not tiered, and does not survive a restart.
-    ///
-    /// # Errors
-    /// Fails if the log start offset cannot be persisted.
     pub fn set_uploaded(
         &self,
         uploaded: Range<Offset>,
@@ -62,9 +59,6 @@ impl StartHandle {
 
     /// Lowers a start of both tiers that is only assumed to `start`, and stores the result. Has no
     /// effect on any other start.
-    ///
-    /// # Errors
-    /// Fails if the offset cannot be persisted.
     pub fn settle_start(&self, start: Offset) -> Result<(), StorageError> {
         self.place.with(|state| state.settle_start(start))
     }

@@ -33,9 +33,7 @@ use crate::log::state::{LogState, LogTail};
 pub struct AppendContext {
     /// The leader's epoch, written into the batch.
     pub leader_epoch: LeaderEpoch,
-    /// The time of the append.
     pub now: Timestamp,
-    /// The origin of the batch.
     pub origin: AppendOrigin,
 }
 
@@ -44,7 +42,6 @@ pub struct AppendContext {
 pub struct AppendInfo {
     /// Offset of its first record.
     pub base_offset: Offset,
-    /// Offset of its last record.
     pub last_offset: Offset,
     /// The assigned timestamp, on topics that use log append time.
     pub log_append_time: Option<Timestamp>,
@@ -95,17 +92,14 @@ impl Log {
         }
     }
 
-    /// Returns the topic name.
     pub fn topic(&self) -> &str {
         &self.state.topic
     }
 
-    /// The topic's id.
     pub fn topic_id(&self) -> Uuid {
         self.state.topic_id
     }
 
-    /// Returns the partition index.
     pub fn partition(&self) -> PartitionIndex {
         self.state.partition
     }
@@ -164,7 +158,6 @@ impl Log {
         self.state.high_watermark()
     }
 
-    /// The newest leader epoch in the log.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.state.epochs.read().latest()
     }
@@ -193,7 +186,6 @@ impl Log {
         &self.state.repairs
     }
 
-    /// Returns the current configuration.
     pub fn config(&self) -> Arc<LogConfig> {
         self.state.config.load_full()
     }
@@ -209,7 +201,6 @@ impl Log {
         self.state.tail.lock().producers.active()
     }
 
-    /// Whether a producer has a transaction open here, in this epoch.
     pub fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.state.tail.lock().producers.has_open_transaction(id, epoch)
     }
@@ -253,9 +244,6 @@ impl Log {
     }
 
     /// Appends a batch that [`LogReader::admit`] has checked.
-    ///
-    /// # Errors
-    /// As [`Log::append_as_leader`].
     pub fn append_admitted(
         &mut self,
         admitted: AdmittedBatch<'_>,
@@ -417,9 +405,6 @@ impl Log {
     }
 
     /// Removes segments, as [`StartHandle::apply_retention`] does.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn apply_retention(&mut self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
         self.start_handle().apply_retention(now)
     }
@@ -438,17 +423,11 @@ impl Log {
     /// Truncates the log to `end`, or to the start of the batch that contains `end`. A gap before
     /// that offset is removed too, unless this replica has compacted it. Readers keep the bytes
     /// they hold.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn truncate_to(&mut self, end: Offset, now: Timestamp) -> Result<(), StorageError> {
         self.state.truncate_to(end, now).map(|()| self.note_truncation())
     }
 
     /// Empties the log and restarts it at `start`.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     pub fn truncate_fully_and_start_at(
         &mut self,
         start: Offset,

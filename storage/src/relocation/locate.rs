@@ -23,9 +23,6 @@ pub struct LogLocation {
 /// If several have it for no known reason, for example because an operator copied it, the directory
 /// with the id `named` wins, otherwise the first; the other logs are quarantined. Offline
 /// directories are ignored.
-///
-/// # Errors
-/// Fails on a disk error.
 pub fn locate_log(
     directories: &[Arc<LogDirectory>],
     (topic, topic_id, partition): (&str, Uuid, PartitionIndex),

@@ -59,7 +59,6 @@ pub(super) enum CopyForm {
 /// Segments that are in the copy.
 #[derive(Debug)]
 pub(super) struct WholeSegments {
-    /// Their end offset.
     end: Offset,
     epochs: LeaderEpochHistory,
     next: Option<SegmentCopy>,
@@ -67,9 +66,6 @@ pub(super) struct WholeSegments {
 
 impl LogRelocation {
     /// Starts moving a log to another directory, or resumes from an existing copy.
-    ///
-    /// # Errors
-    /// [`MoveError`].
     pub fn begin(
         log: &LogReader,
         source_directory: Arc<LogDirectory>,

@@ -22,7 +22,6 @@ use crate::segment::manifest::SegmentManifest;
 /// The result of checking one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VerifiedLog {
-    /// The number of segments.
     pub segments: usize,
     /// The size of the segments.
     pub bytes: u64,
@@ -46,9 +45,6 @@ impl LogVerifier {
     }
 
     /// Checks every batch of the log in `directory`. `progress` gets the size of each step.
-    ///
-    /// # Errors
-    /// When the directory or a file cannot be opened.
     pub fn verify(
         &self,
         directory: &Path,

@@ -68,7 +68,6 @@ impl SegmentScrub {
         Ok(Self { state, segment, scan, is_sealed, truncation_count })
     }
 
-    /// The segment's base offset.
     pub fn base_offset(&self) -> Offset {
         self.segment.base_offset
     }

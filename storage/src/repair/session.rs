@@ -128,9 +128,6 @@ impl LogRepair {
 
 impl<R: RepairRules> LogRepair<R> {
     /// As [`rebuild`](LogRepair::rebuild) under other rules, for the simulation.
-    ///
-    /// # Errors
-    /// As [`rebuild`](LogRepair::rebuild).
     pub fn rebuild_with_rules(log: &LogReader) -> Result<Self, RepairError> {
         let state = log.state();
         if !R::may_add_records(gaps::is_being_copied(&state)) {
@@ -180,9 +177,6 @@ impl<R: RepairRules> LogRepair<R> {
 
     /// Tries to complete the repair from the damaged bytes themselves, which works if only one
     /// batch's fields outside the checksum have changed. Returns whether it did.
-    ///
-    /// # Errors
-    /// When a disk operation fails.
     pub fn restore_headers(&mut self) -> Result<bool, RepairError> {
         let RepairScope::Range { damage, remains, .. } = &mut self.scope else { return Ok(false) };
         let len = damage.bytes.end - damage.bytes.start;

@@ -50,7 +50,6 @@ impl fmt::Display for DamageKind {
 pub struct DamagedRange {
     /// The segment's file.
     pub path: PathBuf,
-    /// The segment's base offset.
     pub segment: Offset,
     /// The damaged bytes; empty where the file ends too early.
     pub bytes: Range<u64>,

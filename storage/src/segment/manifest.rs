@@ -34,7 +34,6 @@ const LINE_BYTES: usize = 62;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ManifestEntry {
     pub(crate) base_offset: Offset,
-    /// The last offset of its last batch.
     pub(crate) last_offset: Offset,
     /// Its size. Another size is a reason for a scan, not yet damage.
     pub(crate) bytes: u64,

@@ -84,7 +84,6 @@ impl SegmentFileKind {
         }
     }
 
-    /// Parses the offset and kind from the name of a segment file.
     pub(crate) fn parse(name: &str) -> Option<(Offset, Self)> {
         let (stem, extension) = name.split_once('.')?;
         let kind = Self::ALL.into_iter().find(|kind| kind.extension() == extension)?;
@@ -92,7 +91,6 @@ impl SegmentFileKind {
         Some((Offset(is_number.then(|| stem.parse().ok())??), kind))
     }
 
-    /// The path of this kind of file at an offset.
     pub(crate) fn path(self, directory: &Path, offset: Offset) -> PathBuf {
         directory.join(format!("{:020}.{}", offset.0, self.extension()))
     }

@@ -14,7 +14,6 @@ use crate::telemetry::state::DirectoryMovesState;
 /// Move counters since startup.
 #[derive(Debug, Default)]
 pub struct MoveCounts {
-    /// Bytes that were copied.
     pub copied_bytes: AtomicU64,
     /// Replicas that are in their new directory.
     pub completed: AtomicU64,
@@ -38,7 +37,6 @@ impl ActiveMoves {
         self.moves.lock().values().cloned().collect()
     }
 
-    /// Returns the metrics of the moves.
     pub fn state(&self) -> DirectoryMovesState {
         let progress: Vec<_> = self.all().iter().map(|moving| moving.progress()).collect();
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
@@ -52,12 +50,10 @@ impl ActiveMoves {
         }
     }
 
-    /// The move of a partition.
     pub fn find(&self, replica: TopicIdPartition) -> Option<Arc<ReplicaMove>> {
         self.moves.lock().get(&replica).cloned()
     }
 
-    /// Queues a move.
     pub fn add(&self, added: ReplicaMove) {
         let added = Arc::new(added);
         self.moves.lock().insert(added.key(), Arc::clone(&added));
@@ -65,7 +61,6 @@ impl ActiveMoves {
         self.added.notify_one();
     }
 
-    /// Removes a move that has ended.
     pub fn remove(&self, ended: &Arc<ReplicaMove>) {
         let mut moves = self.moves.lock();
         if moves.get(&ended.key()).is_some_and(|known| Arc::ptr_eq(known, ended)) {

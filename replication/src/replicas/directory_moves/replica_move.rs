@@ -14,7 +14,6 @@ use super::super::partition::Partition;
 /// The progress of a move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MoveProgress {
-    /// Bytes of the copy.
     pub copied_bytes: u64,
     /// Bytes that are left to be copied.
     pub bytes_left: u64,
@@ -64,7 +63,6 @@ impl ReplicaMove {
         &self.partition
     }
 
-    /// The directory to which it moves.
     pub fn target(&self) -> &Arc<LogDirectory> {
         &self.target
     }
@@ -127,18 +125,12 @@ impl ReplicaMove {
 
     /// Prepares the copy to take over. Call it once the copy has caught up and the controller knows
     /// the new directory. Blocks.
-    ///
-    /// # Errors
-    /// As [`copy`](Self::copy).
     pub fn settle(&self) -> Result<(), MoveError> {
         self.in_copy(LogRelocation::settle)
     }
 
     /// Replaces the partition's log by the copy. Returns false if records were appended that have
     /// to be copied first. Blocks.
-    ///
-    /// # Errors
-    /// As [`copy`](Self::copy).
     pub fn take_over(&self, now: Timestamp) -> Result<bool, MoveError> {
         let target = self.target.id();
         if !self.in_copy(|copy| self.partition.move_log(copy, target, now))? {

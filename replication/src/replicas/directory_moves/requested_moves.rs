@@ -45,7 +45,6 @@ impl RequestedDirectories {
         Self { place, requests: Mutex::new(stored.unwrap_or_default()) }
     }
 
-    /// Returns the directory requested for a replica.
     pub fn find(&self, replica: TopicIdPartition) -> Option<Uuid> {
         self.requests.lock().get(&replica).copied()
     }

@@ -167,7 +167,6 @@ impl FetchSessionCache {
         }
     }
 
-    /// Closes a session.
     pub fn close(&self, id: i32) {
         self.remove(&mut self.usage.lock(), id);
     }

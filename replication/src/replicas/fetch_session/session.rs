@@ -38,7 +38,6 @@ pub struct FetchPartitionKey {
 /// A client's fetch parameters for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetchParams {
-    /// The offset to read from.
     pub fetch_offset: Offset,
     /// The leader epoch that the client knows; −1 if not provided.
     pub current_leader_epoch: LeaderEpoch,
@@ -74,7 +73,6 @@ pub struct SentOffsets {
 /// A partition's state in a response.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionUpdate {
-    /// The current offsets.
     pub offsets: SentOffsets,
     /// Whether there are records.
     pub has_records: bool,

@@ -144,7 +144,6 @@ impl FetcherManager {
         }
     }
 
-    /// Stops fetching a partition.
     pub fn remove(&self, topic_id: Uuid, index: PartitionIndex) {
         self.places.lock().take_out(TopicIdPartition::new(topic_id, index));
     }

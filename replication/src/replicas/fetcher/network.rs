@@ -16,10 +16,8 @@ pub struct LeaderUnreachable(pub String);
 
 /// Opens channels to leaders.
 pub trait LeaderConnector: Send + Sync + 'static {
-    /// The channel to one leader.
     type Channel: LeaderChannel;
 
-    /// Connects to a leader.
     fn connect(
         &self,
         leader: NodeId,

@@ -21,7 +21,6 @@ pub(super) struct FetchSessionHandler {
 }
 
 impl FetchSessionHandler {
-    /// Fills in the session's next request.
     pub(super) fn fill(&self, plan: &mut FetchPlan, max_bytes: i32, request: &mut FetchRequest) {
         request.session_id = self.id;
         request.session_epoch = self.epoch;

@@ -37,7 +37,6 @@ pub struct MaintenanceContext {
 }
 
 impl MaintenanceContext {
-    /// Returns a resolver for the dynamic configurations in an image.
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node_id, static_values: self.config.static_values(), image }
     }

@@ -79,7 +79,6 @@ impl Partition {
         self.state.lock(Work::Append).log.spend_sequences(rejected);
     }
 
-    /// Whether this producer has a transaction open here.
     pub fn has_open_transaction(&self, producer: ProducerIdentity) -> bool {
         self.state
             .lock(Work::CheckTransaction)
@@ -121,9 +120,6 @@ impl Partition {
     }
 
     /// Appends the marker that ends a producer's transaction here, open or not.
-    ///
-    /// # Errors
-    /// As [`Partition::append_as_coordinator`].
     pub fn append_marker(
         &self,
         marker: TxnMarker,

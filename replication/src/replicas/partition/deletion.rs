@@ -99,9 +99,6 @@ impl Partition {
     }
 
     /// Removes the segments that retention has expired, and returns their number. Blocks.
-    ///
-    /// # Errors
-    /// On a disk error.
     pub fn retain(&self, now: Timestamp) -> Result<usize, StorageError> {
         let start = self.state.lock(Work::Delete).log.start_handle();
         let removed = start.apply_retention(now)?.len();

@@ -208,7 +208,6 @@ impl Partition {
         self.leadership.leader()
     }
 
-    /// Whether this broker leads it.
     pub fn is_leading(&self) -> bool {
         self.leadership.is_own()
     }
@@ -218,7 +217,6 @@ impl Partition {
         self.leadership.own_since()
     }
 
-    /// The epoch of its leader.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leadership.epoch()
     }
@@ -238,22 +236,18 @@ impl Partition {
         self.is_leading() && high_watermark() < self.leadership.epoch_start()
     }
 
-    /// Returns the counters of its topic.
     pub fn counters(&self, metrics: &Metrics) -> &TopicCounters {
         self.counters.get_or_init(|| metrics.topic(self.topic()))
     }
 
-    /// The replication throttle of this partition.
     pub fn throttle(&self) -> &PartitionThrottle {
         &self.throttle
     }
 
-    /// The log, for reading.
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
     }
 
-    /// The log, for compacting it.
     pub fn compaction(&self) -> CompactionHandle {
         self.state.lock(Work::Describe).log.compaction()
     }
@@ -289,7 +283,6 @@ impl Partition {
         &self.progress
     }
 
-    /// The requests that wait for the log's end.
     pub fn log_end_waiters(&self) -> &PartitionWaiters {
         &self.log_end_waiters
     }

@@ -111,9 +111,6 @@ impl Partition {
     }
 
     /// Raises the log start, at most to the high watermark. Blocks.
-    ///
-    /// # Errors
-    /// If the offset cannot be persisted.
     pub fn raise_log_start(&self, offset: Offset) -> Result<(), StorageError> {
         let offsets = self.reader.offsets();
         let offset = offset.min(offsets.high_watermark);
@@ -133,9 +130,6 @@ impl Partition {
 
     /// Continues a follower's log at a cut, unless it has got that far. Returns whether it did.
     /// Its records from `unbacked` on are quarantined. Blocks.
-    ///
-    /// # Errors
-    /// On a disk error.
     pub fn follow_from_cut(
         &self,
         cut: &LogCut,
@@ -165,9 +159,6 @@ impl Partition {
 
     /// Replaces the log of a replica that is about to lead in `epoch` with a cut, and aborts the
     /// `open` transactions in their order. Its records from `diverged` on are quarantined. Blocks.
-    ///
-    /// # Errors
-    /// On a disk error.
     pub fn lead_from_cut(
         &self,
         epoch: LeaderEpoch,
@@ -195,9 +186,6 @@ impl Partition {
     }
 
     /// Aborts transactions in their order, on a replica that is about to lead in `epoch`. Blocks.
-    ///
-    /// # Errors
-    /// On a disk error.
     pub fn abort_before_leading(
         &self,
         epoch: LeaderEpoch,
@@ -213,9 +201,6 @@ impl Partition {
     }
 
     /// Reports records that were deleted from the bucket, as the log reports its own losses.
-    ///
-    /// # Errors
-    /// If the report cannot be written.
     pub fn report_tier_loss(&self, description: &str) -> Result<(), StorageError> {
         error!(partition = %self, "{description}");
         self.state.lock(Work::Describe).log.report_loss(description)

@@ -84,9 +84,6 @@ impl Partition {
 
     /// Becomes a follower of a leader, or waits for one. Returns whether that is a change. Blocks
     /// if the log must be on stable storage before it is acknowledged.
-    ///
-    /// # Errors
-    /// On a disk error.
     pub fn follow(&self, leadership: LeaderAndEpoch) -> Result<bool, StorageError> {
         let mut state = self.state.lock(Work::ChangeRole);
         let is_known = match &state.role {

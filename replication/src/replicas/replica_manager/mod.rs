@@ -121,7 +121,6 @@ impl ReplicaManager {
         }
     }
 
-    /// The data directories.
     pub fn directories(&self) -> &[Arc<LogDirectory>] {
         self.directories.all()
     }
@@ -158,9 +157,6 @@ impl ReplicaManager {
     }
 
     /// A partition that this broker leads or follows.
-    ///
-    /// # Errors
-    /// As [`ReplicaManager::leading`].
     pub fn hosting(
         &self,
         topic_id: &Uuid,
@@ -203,7 +199,6 @@ impl ReplicaManager {
         self.image.load_full()
     }
 
-    /// Every partition.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         self.registry.all()
     }

@@ -49,7 +49,6 @@ pub enum AuditedDeed {
     Changed(AuditedChange),
     /// A client failed to authenticate, as the user if it named one.
     AuthenticationFailed {
-        /// The listener's name.
         listener: String,
         /// As in [`AuthenticationFailure`].
         mechanism: &'static str,
@@ -70,7 +69,6 @@ pub enum AuditedDeed {
 pub struct AuthenticationFailure<'a> {
     /// The client's address.
     pub address: IpAddr,
-    /// The listener's name.
     pub listener: &'a str,
     /// A SASL mechanism, an HTTP scheme or `TLS`; `unknown` if the client chose none that is valid.
     pub mechanism: &'static str,
@@ -102,7 +100,6 @@ impl AuditedChange {
         Self { resource: shortened(resource), change: shortened(change.into()) }
     }
 
-    /// Creates a change of the cluster as a whole.
     pub fn of_cluster(change: impl Into<String>) -> Self {
         Self::new(resource(AclResourceType::Cluster, CLUSTER_NAME), change)
     }

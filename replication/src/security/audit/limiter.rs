@@ -17,7 +17,6 @@ const MAX_SOURCES: usize = 2000;
 /// Who is charged for an event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventSource {
-    /// An authenticated principal.
     Principal(String),
     /// The network of an unauthenticated client, which can claim any name.
     Network(IpAddr),
@@ -26,7 +25,6 @@ pub enum EventSource {
 /// What to do with an event.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Log it.
     Log {
         /// How often it was suppressed since it was last logged.
         repeated: u64,

@@ -115,7 +115,6 @@ impl AuditLog {
         self.enqueue(AuditEvent::new(WallClock.now(), origin, AuditedDeed::Changed(changed)));
     }
 
-    /// Records a failed authentication.
     pub fn authentication_failed(&self, failure: &AuthenticationFailure<'_>) {
         let AuthenticationFailure { address: host, listener, mechanism, .. } = *failure;
         if let Some(metrics) = &self.0.metrics {

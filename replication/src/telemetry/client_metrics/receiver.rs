@@ -48,18 +48,12 @@ impl ClientMetrics {
     }
 
     /// Handles a client's request for its subscription.
-    ///
-    /// # Errors
-    /// As [`ClientTable::subscribe`].
     pub fn subscribe(&self, id: Uuid, wanted: &RequestedMetrics) -> Result<(), ErrorCode> {
         self.table.lock().subscribe(self.clock.now(), id, wanted)
     }
 
     /// Admits a client's push. The metrics are then stored with [`ClientMetrics::keep`] or rejected
     /// with [`ClientMetrics::reject`].
-    ///
-    /// # Errors
-    /// As [`ClientTable::push`].
     pub fn push(
         &self,
         id: Uuid,
@@ -73,7 +67,6 @@ impl ClientMetrics {
         })
     }
 
-    /// Keeps the metrics of a client.
     pub fn keep(&self, id: Uuid, report: ClientReport) {
         self.taken.fetch_add(1, Ordering::Relaxed);
         self.table.lock().keep(self.clock.now(), id, report);

@@ -105,7 +105,6 @@ impl OpenSpan {
         self.0.span.lock().attributes.push(attribute);
     }
 
-    /// Adds a stage.
     pub fn add_stage(&self, name: &'static str, began_at: Instant, ended_at: Instant) {
         let mut span = self.0.span.lock();
         if span.stages.len() < MAX_STAGES {

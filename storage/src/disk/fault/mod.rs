@@ -111,7 +111,6 @@ enum StepAdmission {
 }
 
 impl FaultDisk {
-    /// Creates a disk without faults.
     pub fn new() -> Self {
         Self::default()
     }

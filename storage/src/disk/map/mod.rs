@@ -354,7 +354,6 @@ impl MapWriter {
         self.map.fault_position().is_none()
     }
 
-    /// Returns the map for readers.
     pub(crate) fn map(&self) -> &Arc<SegmentMap> {
         &self.map
     }

@@ -157,7 +157,6 @@ impl MarkStore {
         read_table(&root.join(DURABLE), seed(directory_id, "")).unwrap_or_default()
     }
 
-    /// Returns the marks of a log.
     pub(crate) fn marks(&self, log: TopicIdPartition) -> StoredMarks {
         self.slots.lock().by_log.get(&log).map(|slot| slot.load()).unwrap_or_default()
     }

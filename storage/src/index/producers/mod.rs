@@ -36,9 +36,7 @@ const SNAPSHOT_ENTRY_BYTES: usize = 46;
 /// The retained metadata of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerBatch {
-    /// Sequence of its last record.
     pub last_sequence: Sequence,
-    /// Offset of its last record.
     pub last_offset: Offset,
     /// Its record count minus one.
     pub offset_delta: i32,
@@ -47,13 +45,11 @@ pub struct ProducerBatch {
 }
 
 impl ProducerBatch {
-    /// Sequence of its first record.
     pub fn first_sequence(&self) -> Sequence {
         let first = i64::from(self.last_sequence.0) - i64::from(self.offset_delta);
         Sequence((first & 0x7fff_ffff) as i32)
     }
 
-    /// Offset of its first record.
     pub fn first_offset(&self) -> Offset {
         self.last_offset.plus(-i64::from(self.offset_delta))
     }
@@ -324,7 +320,6 @@ impl ProducerStateManager {
         }
     }
 
-    /// Returns whether there is state for a producer.
     pub(crate) fn knows(&self, id: ProducerId) -> bool {
         self.by_id.contains_key(&id)
     }
@@ -334,7 +329,6 @@ impl ProducerStateManager {
         Some(self.by_id.get(&id)?.recent_batches().last()?.last_offset)
     }
 
-    /// Whether a producer has a transaction open, in this epoch.
     pub(crate) fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         let known = self.by_id.get(&id);
         known.is_some_and(|known| known.epoch == epoch && known.transaction_start.is_some())

@@ -160,9 +160,6 @@ impl LogReader {
     /// Validates a client's batch for a leader append: size, checksum and every record. This is
     /// most of the work of an append and needs no lock, so it runs before the partition's lock is
     /// taken.
-    ///
-    /// # Errors
-    /// Returns the reason why the batch is rejected.
     pub fn admit<'a>(
         &self,
         batch: Batch<'a>,
@@ -172,7 +169,6 @@ impl LogReader {
         self.place.load().admit(batch, origin, now)
     }
 
-    /// Returns the log's current offsets.
     pub fn offsets(&self) -> LogOffsets {
         let state = self.place.load();
         let local_start_offset = state.log_start();
@@ -229,9 +225,6 @@ impl LogReader {
     /// Like [`read`](Self::read), for a thread that must not block: returns `None` if the batches
     /// are in a segment that may not be in memory. Check the first segment with
     /// [`may_block`](Self::may_block) beforehand.
-    ///
-    /// # Errors
-    /// As [`read`](Self::read) does.
     pub fn read_in_memory(
         &self,
         from: Offset,
@@ -287,9 +280,6 @@ impl LogReader {
     }
 
     /// Finds the first record at or after a timestamp and before `upper`. May block.
-    ///
-    /// # Errors
-    /// When a segment cannot be read.
     pub fn offset_for_timestamp(
         &self,
         timestamp: Timestamp,
@@ -302,9 +292,6 @@ impl LogReader {
     /// batches and those for which `is_hidden` is true. Below the log start, the search starts at
     /// the log's first record. Examines at most `MAX_SKIPPED_BATCHES`; at that limit it returns the
     /// offset after the last of them, with that batch's timestamp. May block.
-    ///
-    /// # Errors
-    /// As [`read_blocking`](Self::read_blocking).
     pub fn first_record_from(
         &self,
         from: Offset,
@@ -337,9 +324,6 @@ impl LogReader {
     }
 
     /// Finds the first record with the log's largest timestamp (KIP-734). May block.
-    ///
-    /// # Errors
-    /// When a segment cannot be read.
     pub fn max_timestamp_offset(&self) -> Result<Option<FoundOffset>, ReadError> {
         self.place.read(|state| state.suspect_after(max_timestamp_offset(state)))
     }

@@ -58,9 +58,6 @@ struct MergeEvidence {
 
 impl LogMerge {
     /// Starts replacing all sealed segments, with the help of so many other replicas.
-    ///
-    /// # Errors
-    /// As [`LogRepair::rebuild`].
     pub fn begin(log: &LogReader, other_replicas: usize) -> Result<Self, RepairError> {
         Self::begin_with_rules(log, other_replicas)
     }
@@ -68,9 +65,6 @@ impl LogMerge {
 
 impl<R: RepairRules> LogMerge<R> {
     /// As [`begin`](LogMerge::begin) under other rules, for the simulation.
-    ///
-    /// # Errors
-    /// As [`LogRepair::rebuild`].
     pub fn begin_with_rules(log: &LogReader, other_replicas: usize) -> Result<Self, RepairError> {
         let (rebuild, state) = (LogRepair::<R>::rebuild_with_rules(log)?, log.state());
         let Range { start, end } = rebuild.rules().offsets;
@@ -153,9 +147,6 @@ impl<R: RepairRules> LogMerge<R> {
     }
 
     /// Swaps the merged segments in, as [`LogRepair::commit`] does.
-    ///
-    /// # Errors
-    /// As [`LogRepair::commit`].
     pub fn commit(mut self) -> Result<Range<Offset>, RepairError> {
         if self.offsets.is_empty() {
             self.rebuild.complete();

@@ -47,7 +47,6 @@ pub struct OtlpSettings {
 /// A variable for a certificate or key that cannot be used.
 #[derive(Debug)]
 pub struct TlsVariableError {
-    /// The variable's name.
     pub variable: String,
     /// What it should be, and why it is not. The value is not quoted: it may be a key, and no path.
     pub expected: String,
@@ -70,9 +69,6 @@ pub fn parse_endpoint(text: &str) -> Result<HttpUrl, &'static str> {
 impl OtlpSettings {
     /// Combines `milena.otlp.endpoint` and `milena.traces.sample.ratio`, where they are set, with
     /// the environment. Reads certificate files, and opens no connection.
-    ///
-    /// # Errors
-    /// When a certificate or key cannot be used.
     pub fn read(
         endpoint: Option<&HttpUrl>,
         sample_ratio: Option<f64>,
