@@ -63,8 +63,7 @@ impl LogDirectory {
     /// Syncs the directory, so that the names of its logs are durable.
     pub fn sync_names(&self) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
-        let synced = environment.disk.sync_directory(&environment.root);
-        synced.map_err(|error| environment.health.classify_sync_failure("sync a directory", &error))
+        environment.sync_directory(&environment.root)
     }
 
     /// Renames a copy that already has the log's name back to a future log.

@@ -82,11 +82,5 @@ pub(crate) fn make_successor(disk: &dyn Disk, log: &Path) -> io::Result<()> {
 
 /// Removes the move marks, once the other log is gone.
 pub(crate) fn remove_marks(disk: &dyn Disk, log: &Path) -> io::Result<()> {
-    for name in [COPY, SUCCESSOR] {
-        match disk.remove_file(&log.join(name)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            removed => removed?,
-        }
-    }
-    Ok(())
+    [COPY, SUCCESSOR].into_iter().try_for_each(|name| disk.remove_if_present(&log.join(name)))
 }

@@ -17,6 +17,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::disk::paths::with_suffix;
 use crate::disk::{Disk, OpenMode};
 
 /// The kind of failure that a replaced file must survive.
@@ -39,9 +40,7 @@ pub fn replace_atomically(
     content: &[u8],
     survives: DurabilityLevel,
 ) -> io::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".tmp");
-    let temporary = Path::new(&temporary);
+    let temporary = &with_suffix(path, ".tmp");
     let file = disk.open(temporary, OpenMode::Replace)?;
     disk.write_at(&file, content, 0)?;
     check_written(&file, content)?;

@@ -12,8 +12,8 @@ use std::path::Path;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 
-/// Direct IO needs positions, lengths and addresses that are multiples of this.
-const BLOCK_BYTES: usize = 4096;
+use super::aligned::BLOCK_BYTES;
+
 /// The smallest read, unless the file is shorter.
 pub(crate) const WINDOW_BYTES: usize = 1 << 20;
 

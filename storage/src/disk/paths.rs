@@ -35,13 +35,16 @@ pub(crate) fn create_segment_file(disk: &dyn Disk, path: &Path) -> io::Result<Fi
     }
 }
 
+/// Returns `path` with a suffix after its extension.
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    PathBuf::from(name)
+}
+
 /// Returns `path` with a suffix, and with a number before the suffix if that name is taken.
 pub(crate) fn unused_name(path: &Path, suffix: &str) -> PathBuf {
-    let named = |infix: &str| {
-        let mut name = path.as_os_str().to_owned();
-        name.push(format!("{infix}{suffix}"));
-        PathBuf::from(name)
-    };
+    let named = |infix: &str| with_suffix(path, &format!("{infix}{suffix}"));
     let mut name = named("");
     let mut number = 0u64;
     while std::fs::symlink_metadata(&name).is_ok() {

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use super::checkpoint::{DurabilityLevel, replace_atomically};
 pub use super::operations::DamagedFile;
 use super::operations::{Disk, OpenMode};
+use super::paths::with_suffix;
 
 const LINE_VERSION: &str = "1 ";
 const VERSION_KEY: &str = "format=";
@@ -170,12 +171,6 @@ pub(crate) fn keep_damaged(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Damage
         disk.report_damaged_file(&damaged);
     }
     damaged
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut path = path.as_os_str().to_owned();
-    path.push(suffix);
-    path.into()
 }
 
 #[cfg(test)]

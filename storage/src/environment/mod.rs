@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::fs::File;
 use std::io::Read as _;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -166,6 +166,12 @@ impl DirectoryEnvironment {
         result: std::io::Result<T>,
     ) -> Result<T, StorageError> {
         result.map_err(|error| self.health.classify_failure(operation, &error))
+    }
+
+    /// Makes the entries of a directory durable.
+    pub(crate) fn sync_directory(&self, path: &Path) -> Result<(), StorageError> {
+        let synced = self.disk.sync_directory(path);
+        synced.map_err(|error| self.health.classify_sync_failure("sync a directory", &error))
     }
 }
 

@@ -270,12 +270,7 @@ impl LogState {
                 self.sync_file(manifest::FILE_NAME).inspect_err(|_| self.mark_names_dirty())?;
             }
             for path in [&*self.directory, environment.root.as_path()] {
-                if let Err(error) = environment.disk.sync_directory(path) {
-                    self.mark_names_dirty();
-                    return Err(environment
-                        .health
-                        .classify_sync_failure("sync a directory", &error));
-                }
+                environment.sync_directory(path).inspect_err(|_| self.mark_names_dirty())?;
             }
         }
         Ok(())

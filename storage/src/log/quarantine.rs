@@ -113,8 +113,7 @@ impl LogState {
             let copied = copy(&*environment.disk, &source, position as u64..segment.size(), &path);
             environment.check_io("quarantine records", copied)?;
         }
-        let synced = environment.disk.sync_directory(&self.directory);
-        synced.map_err(|error| environment.health.classify_sync_failure("sync a directory", &error))
+        environment.sync_directory(&self.directory)
     }
 }
 

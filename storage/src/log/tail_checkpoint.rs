@@ -265,10 +265,7 @@ impl LogState {
     }
 
     fn remove_file(&self, kind: SegmentFileKind, offset: Offset) -> io::Result<()> {
-        match self.environment.disk.remove_file(&kind.path(&self.directory, offset)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        self.environment.disk.remove_if_present(&kind.path(&self.directory, offset))
     }
 
     /// Removes files that only an older tail mark needs. Call it once the newest mark is written.

@@ -21,6 +21,7 @@ use milena_protocol::record::batch::Batch;
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::map::SegmentMap;
+use crate::disk::paths::with_suffix;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::health;
@@ -34,7 +35,7 @@ use crate::log::evidence::ReachedOffset;
 use crate::log::intact_batches::scan_segment;
 use crate::log::producer_replay;
 use crate::log::state::{LogState, LogTail, SegmentList};
-use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
+use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
 /// Waiting for readers is worthwhile if it avoids copying at least this many bytes.
 const WORTH_WAITING_BYTES: usize = 1 << 20;
@@ -175,7 +176,7 @@ impl LogState {
             }
             if keep + 1 < segments.len() {
                 // A power cut must not bring them back behind the shortened segment.
-                self.retry_on_exhaustion(|| self.sync_directory())?;
+                self.retry_on_exhaustion(|| self.environment.sync_directory(&self.directory))?;
             }
             let mut kept: SegmentList = segments.iter().take(keep).cloned().collect();
             drop(segments);
@@ -497,14 +498,8 @@ impl LogState {
             let stays = map.as_ref().and_then(|map| map.bytes(0..short.limit(map)));
             let replaced = self.replace_file(short, stays.unwrap_or_default());
             environment.check_io("truncate a segment", replaced)?;
-            self.sync_directory()
+            self.environment.sync_directory(&self.directory)
         })
-    }
-
-    fn sync_directory(&self) -> Result<(), StorageError> {
-        let environment = &self.environment;
-        let synced = environment.disk.sync_directory(&self.directory);
-        synced.map_err(|error| environment.health.classify_sync_failure("sync a directory", &error))
     }
 
     fn cut_in_place(&self, file: &File, bytes: u64) -> io::Result<()> {

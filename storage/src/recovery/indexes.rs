@@ -93,10 +93,7 @@ fn rebuild(
     interval: usize,
 ) -> io::Result<()> {
     for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
-        match environment.disk.remove_file(&segment.path(kind)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            removed => removed?,
-        }
+        environment.disk.remove_if_present(&segment.path(kind))?;
     }
     let file = File::open(segment.path(SegmentFileKind::Log))?;
     let map = SegmentMap::read_only(&file, usize::try_from(segment.size()).unwrap_or(usize::MAX))?;

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 
+use crate::disk::paths::with_suffix;
 use crate::disk::{Disk, OpenMode};
 use crate::environment::health;
-use crate::segment::{Segment, SegmentFileKind, with_suffix};
+use crate::segment::{Segment, SegmentFileKind};
 
 /// The suffix of an incomplete file. Opening a log removes such files.
 const UNFINISHED_SUFFIX: &str = ".tmp";

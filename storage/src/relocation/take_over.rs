@@ -113,12 +113,7 @@ impl LogRelocation {
             if new.is_deleted() { Ok(()) } else { work() }
         };
         let environment = &new.environment;
-        unless_deleted(&|| {
-            let synced = environment.disk.sync_directory(&new.directory);
-            synced.map_err(|error| {
-                environment.health.classify_sync_failure("sync a directory", &error)
-            })
-        })?;
+        unless_deleted(&|| environment.sync_directory(&new.directory))?;
         self.source_directory.delete_moved_log(topic, partition)?;
         self.source_directory.sync_names()?;
         unless_deleted(&|| self.target.forget_move(topic, partition))

@@ -19,7 +19,7 @@ use milena_protocol::record::batch::Batch;
 use super::error::RepairError;
 use crate::disk::OpenMode;
 use crate::disk::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
-use crate::disk::paths::unused_name;
+use crate::disk::paths::{unused_name, with_suffix};
 use crate::error::StorageError;
 use crate::index::producers::{ProducerChange, ProducerStateManager};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
@@ -31,7 +31,7 @@ use crate::segment::file_scan::boundaries::Boundaries;
 use crate::segment::gap_witness::{GapWitness, GapWitnesses};
 use crate::segment::holes::{self, REPAIR_SUFFIX};
 use crate::segment::manifest::ManifestEntry;
-use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
+use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
 /// The files of a repaired segment, in the order in which they are swapped in.
 const KINDS: [SegmentFileKind; 4] = [

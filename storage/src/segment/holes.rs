@@ -12,9 +12,10 @@ use std::path::{Path, PathBuf};
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 
+use crate::disk::paths::with_suffix;
 use crate::disk::{DirectoryEntry, Disk, RealDisk};
 use crate::index::{OffsetIndex, TimeIndex};
-use crate::segment::{SegmentFileKind, with_suffix};
+use crate::segment::SegmentFileKind;
 
 /// An empty file with this suffix marks a damaged segment, so that a restart does not forget it.
 const MARKER_SUFFIX: &str = ".damaged";

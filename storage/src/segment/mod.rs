@@ -96,13 +96,6 @@ impl SegmentFileKind {
     }
 }
 
-/// Appends a suffix to a path's file name.
-pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    PathBuf::from(name)
-}
-
 /// The record with a segment's largest timestamp, as closely as the indexes know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimestampOffset {

@@ -26,8 +26,9 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::run::{Batches, Tail};
 
 use crate::disk::map::SegmentMap;
+use crate::disk::paths::with_suffix;
 use crate::disk::{DirectoryEntry, Disk};
-use crate::segment::{SegmentFileKind, with_suffix};
+use crate::segment::SegmentFileKind;
 
 /// The suffix of a new segment's files while they are written.
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";

@@ -19,10 +19,10 @@ use super::delivery::{Delivery, Entry, Trust, deliver};
 use crate::directory::names::parse_log_name;
 use crate::disk::Disk;
 use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
+use crate::disk::paths::with_suffix;
 use crate::environment::file_witness::update_guards;
 use crate::environment::health::as_data_loss;
 use crate::log::evidence::{INCOMPLETE, IncompleteLog, LOST_RECORDS};
-use crate::segment::with_suffix;
 
 const SUFFIX: &str = ".undelivered";
 const QUARANTINED_SUFFIX: &str = ".quarantined";

@@ -75,10 +75,8 @@ pub(crate) fn remove(
     environment: &DirectoryEnvironment,
     directory: &Path,
 ) -> Result<(), StorageError> {
-    match environment.disk.remove_file(&directory.join(FILE_NAME)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => environment.check_io("remove a log start offset", removed),
-    }
+    let removed = environment.disk.remove_if_present(&directory.join(FILE_NAME));
+    environment.check_io("remove a log start offset", removed)
 }
 
 /// Returns the start of both tiers, if its file is valid.
