@@ -7,6 +7,8 @@
 
 use milena_auth::properties::key_of_variable;
 
+use crate::system::sorting::sort_by;
+
 /// The variables for the cluster's id.
 const CLUSTER_ID: &[&str] = &["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
@@ -52,7 +54,7 @@ pub fn settings_of(variables: &[(String, String)]) -> Vec<(String, String, Strin
         })
         .collect();
     // The environment has no defined order.
-    found.sort_by(|a, b| (a.0, &a.3).cmp(&(b.0, &b.3)));
+    sort_by(&mut found, |a, b| (a.0, &a.3).cmp(&(b.0, &b.3)));
     found.into_iter().map(|(_, key, value, name)| (key, value, name)).collect()
 }
 

@@ -184,6 +184,6 @@ pub(super) fn weak_settings(settings: &ExplicitSettings) -> Vec<ConfigWarning> {
 }
 
 fn is_weak_token_key(key: &str) -> bool {
-    let alphabet: std::collections::BTreeSet<u8> = key.bytes().collect();
-    !key.is_empty() && (key.len() < MIN_TOKEN_KEY_BYTES || alphabet.len() < MIN_TOKEN_KEY_ALPHABET)
+    let alphabet = (0..=u8::MAX).filter(|byte| key.as_bytes().contains(byte)).count();
+    !key.is_empty() && (key.len() < MIN_TOKEN_KEY_BYTES || alphabet < MIN_TOKEN_KEY_ALPHABET)
 }

@@ -40,7 +40,7 @@ pub struct PartitionEventDigest {
 }
 
 impl PartitionEventDigest {
-    pub fn note(&self, event: PartitionEvent, partition: &impl fmt::Display) {
+    pub fn note(&self, event: PartitionEvent, partition: &dyn fmt::Display) {
         debug!(%partition, %event, "a partition has changed");
         self.events.lock().entry(event).or_default().insert(partition.to_string());
         self.noted.notify_one();

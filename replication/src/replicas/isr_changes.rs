@@ -17,6 +17,7 @@ use milena_protocol::ids::{BrokerEpoch, PartitionIndex, Uuid};
 
 use super::ReplicaManager;
 use super::context::{PartitionProposal, ReplicaContext};
+use crate::system::sorting::sort_by;
 
 /// The shortest time between two checks of the leaders' deadlines.
 const MIN_TICK: Duration = Duration::from_millis(50);
@@ -78,7 +79,7 @@ fn request(
     proposals: &[PartitionProposal],
 ) -> AlterPartitionRequest {
     let mut changes: Vec<IsrChange> = proposals.iter().map(change).collect();
-    changes.sort_by_key(|change| (change.topic_id, change.partition));
+    sort_by(&mut changes, |a, b| (a.topic_id, a.partition).cmp(&(b.topic_id, b.partition)));
     alter_partition_request(shared.node(), epoch, &changes)
 }
 

@@ -16,6 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use super::observations::Observed;
 use super::process;
 use super::topic_rates::TopicTotals;
+use crate::system::sorting::sort_by;
 use crate::system::striped::Striped;
 
 /// Topics with counters of their own.
@@ -396,7 +397,7 @@ impl NodeCounters {
             .map(|(name, topic)| (name.to_string(), TopicCounts::sum(&topic.counts.0)))
             .collect();
         drop(topics);
-        scraped.sort_by(|a, b| a.0.cmp(&b.0));
+        sort_by(&mut scraped, |a, b| a.0.cmp(&b.0));
         scraped
     }
 

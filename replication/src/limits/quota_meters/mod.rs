@@ -23,6 +23,7 @@ use parking_lot::RwLock;
 use super::address_quotas::{AddressQuotas, RejectedConnection};
 use crate::request::RequestContext;
 use crate::system::clock::SteadyClock;
+use crate::system::sorting::sort_by;
 use crate::telemetry::state::{ThrottleTotals, ThrottledClient};
 
 mod client_meter;
@@ -194,9 +195,9 @@ impl QuotaMeters {
             self.table.read().meters.values().filter_map(|meter| meter.throttled(now)).collect();
         let names = |it: &ThrottledClient| (it.kind, it.user.clone(), it.client_id.clone());
         // Long names are truncated, so different clients can have the same labels.
-        throttled.sort_by(|a, b| names(a).cmp(&names(b)).then(b.wait.cmp(&a.wait)));
+        sort_by(&mut throttled, |a, b| names(a).cmp(&names(b)).then(b.wait.cmp(&a.wait)));
         throttled.dedup_by_key(|client| names(client));
-        throttled.sort_by(|a, b| b.wait.cmp(&a.wait).then_with(|| names(a).cmp(&names(b))));
+        sort_by(&mut throttled, |a, b| b.wait.cmp(&a.wait).then_with(|| names(a).cmp(&names(b))));
         throttled.truncate(MAX_NAMED);
         throttled
     }

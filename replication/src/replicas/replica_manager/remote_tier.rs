@@ -93,7 +93,8 @@ impl ReplicaManager {
 
     fn reapply_role(&self, hosted: &Partition) {
         let mut unopened = self.unopened.lock();
-        let partitions = BTreeMap::from([(hosted.topic_id(), BTreeSet::from([hosted.index()]))]);
+        let mut partitions = BTreeMap::<_, BTreeSet<_>>::new();
+        partitions.entry(hosted.topic_id()).or_default().insert(hosted.index());
         self.apply_roles(&mut unopened, &self.image(), &partitions, usize::MAX, false);
         self.lanes.announce();
     }

@@ -22,6 +22,7 @@ use super::super::partition::{Partition, PartitionIdentity};
 use super::super::partition_throttle::ThrottledRoles;
 use super::ReplicaManager;
 use crate::system::blocking;
+use crate::system::sorting::sort_by;
 
 /// The number of threads that open logs in parallel.
 const OPENERS: usize = 2;
@@ -119,7 +120,7 @@ impl ReplicaManager {
             }
         }
         if to_open.len() > logs {
-            to_open.sort_by_key(|assignment| !assignment.topic.is_internal());
+            sort_by(&mut to_open, |a, b| b.topic.is_internal().cmp(&a.topic.is_internal()));
             let internal = to_open.partition_point(|assignment| assignment.topic.is_internal());
             let later = to_open.split_off(logs.max(internal));
             unopened.wait(later.iter().map(ReplicaAssignment::key));

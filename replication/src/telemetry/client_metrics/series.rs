@@ -11,6 +11,8 @@ use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::otlp::PointKind;
 
+use crate::system::sorting::sort_by;
+
 /// The prefix of Kafka's metric names.
 const KAFKA: &str = "org.apache.kafka.";
 /// The prefix of all series, which keeps them apart from the node's own metrics.
@@ -48,7 +50,7 @@ impl ClientSeries {
     /// Builds at most `limit` series from these clients' reports.
     pub(super) fn of(mut reports: Vec<Arc<ClientReport>>, limit: usize) -> Self {
         // The same clients are left out each time.
-        reports.sort_by(|one, other| one.identity.cmp(&other.identity));
+        sort_by(&mut reports, |one, other| one.identity.cmp(&other.identity));
         let mut all = Self::default();
         let (mut count, mut last_labels) = (0, BTreeMap::new());
         for report in &reports {

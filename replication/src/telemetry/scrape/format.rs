@@ -15,10 +15,9 @@ impl ExpositionFormat {
     /// The format that an `Accept` header prefers, chosen as by Prometheus' own libraries.
     /// [`ExpositionFormat::Text`] if the header names neither.
     pub fn accepted(header: &str) -> Self {
-        let mut wanted: Vec<(u16, Self)> = header.split(',').filter_map(read_range).collect();
-        // The sort is stable, so of equal weights the first counts.
-        wanted.sort_by_key(|(weight, _)| Reverse(*weight));
-        wanted.first().map_or(Self::Text, |(_, format)| *format)
+        let wanted = header.split(',').filter_map(read_range);
+        // Of equal weights, the first counts.
+        wanted.min_by_key(|(weight, _)| Reverse(*weight)).map_or(Self::Text, |(_, format)| format)
     }
 
     /// The media type of a page in this format.

@@ -19,6 +19,7 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::maintenance::context::MaintenanceContext;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
+use crate::system::sorting::sort_by;
 
 /// The debugging replica id, which may read any replica up to its log end offset.
 const DEBUGGING_REPLICA: NodeId = NodeId(-2);
@@ -216,7 +217,7 @@ impl<'a> RepairSources<'a> {
         };
         let others = partition.replicas.iter().filter(|id| **id != self.context.node_id);
         let mut others: Vec<NodeId> = others.copied().collect();
-        others.sort_by_key(|id| !partition.isr.contains(id));
+        sort_by(&mut others, |a, b| partition.isr.contains(b).cmp(&partition.isr.contains(a)));
         others
     }
 

@@ -107,7 +107,8 @@ impl OtlpSettings {
     /// The resource that describes this node, in OTLP's JSON form.
     pub fn resource(&self, cluster_id: &str, node_id: i32) -> Value {
         let node_id = node_id.to_string();
-        let mut attributes = BTreeMap::from([
+        let mut attributes = BTreeMap::new();
+        attributes.extend([
             ("service.name", "milena"),
             ("service.version", env!("CARGO_PKG_VERSION")),
             ("service.namespace", cluster_id),
