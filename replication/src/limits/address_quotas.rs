@@ -77,6 +77,7 @@ impl AddressMeters {
                 return Ok(());
             }
         }
+        assert!(self.used.len() <= MAX_ADDRESSES, "the addresses are unbounded");
         let used = self.used.entry(address).or_default();
         let after = used.charge(now, 1.0, rule);
         let wait = after.wait(now, rule);

@@ -67,6 +67,7 @@ impl ResponseBudget {
         state.next_id += 1;
         state.total_bytes += bytes;
         state.by_age.insert(id, (bytes, evicted.clone()));
+        assert!(state.total_bytes <= self.limit_bytes.max(bytes), "the budget is exceeded");
         HeldResponse { budget: self.clone(), id }
     }
 }

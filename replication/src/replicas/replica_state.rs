@@ -108,6 +108,7 @@ impl ReplicaState {
     /// Stops leading or following. Pending requests fail, because another leader may have different
     /// records at their offsets.
     pub(super) fn step_down(&mut self, role: ReplicaRole) {
+        assert!(!matches!(role, ReplicaRole::Leading(_)), "a leader would reject its own appends");
         self.role = role;
         self.acks.reject(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         self.transactions = TransactionGate::default();

@@ -118,6 +118,7 @@ impl DescriptorCache {
         for Shard(shard) in self.shards.iter() {
             ages.extend(shard.lock().iter().map(|(id, slot)| (slot.used_at, *id)));
         }
+        assert_eq!(ages.len(), *count, "the number of open files");
         ages.select_nth_unstable_by_key(excess - 1, |(used_at, id)| (*used_at, id.0));
         for (_, id) in ages.into_iter().take(excess) {
             let closed = self.shard(id).lock().remove(&id);

@@ -158,6 +158,17 @@ impl OffsetIndex {
         entry
     }
 
+    /// Checks the entries in memory against a segment of `segment_bytes`.
+    pub(crate) fn check_invariants(&self, segment_bytes: u64) {
+        let entries = (0..self.recent.len()).map(|it| OffsetEntry::from_bits(self.recent.at(it)));
+        let rises = |a: &OffsetEntry, b: &OffsetEntry| {
+            a.relative_offset < b.relative_offset && a.position < b.position
+        };
+        assert!(entries.clone().is_sorted_by(rises), "the offset index is out of order");
+        let last = entries.map(|entry| u64::from(entry.position)).next_back();
+        assert!(last.is_none_or(|it| it < segment_bytes), "an entry points past the segment");
+    }
+
     /// Drops the map of the file.
     pub(crate) fn unmap(&self) {
         self.map.store(None);
@@ -172,6 +183,7 @@ impl OffsetIndex {
     pub(crate) fn persist(&self, disk: &dyn Disk, file: &File) -> io::Result<()> {
         let from = self.persisted.load(Ordering::Relaxed);
         let to = self.recent.len();
+        assert!(from <= to, "more entries were written than added");
         if from == to {
             return Ok(());
         }

@@ -66,6 +66,14 @@ impl TimeIndex {
         }
     }
 
+    pub(crate) fn check_invariants(&self) {
+        let rises = |a: &TimeEntry, b: &TimeEntry| {
+            a.timestamp < b.timestamp && a.relative_offset < b.relative_offset
+        };
+        assert!(self.recent.is_sorted_by(rises), "the time index is out of order");
+        assert!(self.recent.last().is_none_or(|it| Some(*it) == self.last), "a stale last entry");
+    }
+
     /// Returns the unwritten entries and the entry number at which they belong.
     pub(crate) fn unwritten(&self) -> (usize, Vec<TimeEntry>) {
         (self.in_file, self.recent.clone())

@@ -78,6 +78,12 @@ impl TransactionIndex {
         self.entries.push(entry);
     }
 
+    pub(crate) fn check_invariants(&self) {
+        assert!(self.loaded.max(self.persisted) <= self.entries.len(), "entries were lost");
+        let is_ordered = |entry: &AbortedTransaction| entry.first_offset <= entry.last_offset;
+        assert!(self.entries.iter().all(is_ordered), "a transaction begins after its marker");
+    }
+
     pub(crate) fn is_dirty(&self) -> bool {
         self.persisted < self.entries.len()
     }

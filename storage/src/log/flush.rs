@@ -143,7 +143,6 @@ impl StagedEntry<'_> {
 
     /// Notes that the entry is durable.
     fn confirm(self) {
-        assert!(self.mark.position <= self.bytes.end, "a mark claims more than was journaled");
         self.log.raise_durable_mark(self.mark);
         self.log.raise_journaled_end(self.mark.end);
         if let Some((known, bytes)) = &mut *self.log.durable_bytes.lock()

@@ -1,11 +1,13 @@
 //! What holds of every open log between two calls of its writer.
 
+use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
+use crate::index::TransactionIndex;
 use crate::log::writer::Log;
 
 impl Log {
-    /// Checks that the log's offsets, segments, epochs and marks agree. Reads no file.
+    /// Checks that the log's offsets, segments, indexes, epochs, marks and producers agree. Reads no file.
     ///
     /// # Panics
     /// If they do not, which is a bug.
@@ -22,6 +24,27 @@ impl Log {
         assert!(active.base_offset <= end, "the active segment begins after {end}");
         let published = tail.writer.as_ref().map(|writer| writer.map().published() as u64);
         assert!(published.is_none_or(|bytes| bytes == active.size()), "the writer's position");
+        let sizes = segments.iter().map(|segment| segment.size());
+        assert_eq!(state.size_bytes(), sizes.sum::<u64>(), "the log's size");
+        let mut files = HashSet::new();
+        for segment in segments.iter() {
+            let base = segment.base_offset;
+            assert!(files.insert(segment.file_id), "segment {base} shares its file");
+            assert!(segment.log == state.number, "segment {base} is of another log");
+            assert_eq!(segment.directory, state.directory, "the directory of segment {base}");
+            assert!(!segment.is_replaced(), "segment {base} was replaced");
+            segment.offset_index.load().check_invariants(segment.size());
+            segment.time_index.lock().check_invariants();
+            segment.transactions.lock().iter().for_each(TransactionIndex::check_invariants);
+        }
+        if let Some(writer) = &tail.writer {
+            assert!(writer.map().published() <= writer.allocated(), "bytes without blocks");
+            assert!(writer.allocated() <= writer.capacity(), "blocks beyond the map");
+        }
+        if let Some((segment, bytes)) = &*state.durable_bytes.lock() {
+            let is_active = segment.file_id == active.file_id;
+            assert!(!is_active || *bytes <= active.size(), "unwritten bytes count as durable");
+        }
 
         let epochs = state.epochs.read();
         let entries = epochs.entries();
@@ -35,5 +58,8 @@ impl Log {
         assert!(durable_mark.is_none_or(|it| it.end <= mark.end), "{durable_mark:?} > {mark:?}");
         let open = tail.producers.first_open_offset();
         assert!(open.is_none_or(|open| open < end), "a transaction begins after {end}");
+        assert!(tail.snapshots.is_sorted_by_key(|(offset, _)| *offset), "snapshot order");
+        assert!(tail.snapshots.iter().all(|(offset, _)| *offset <= end), "a snapshot after {end}");
+        tail.producers.check_invariants();
     }
 }

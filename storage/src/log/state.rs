@@ -303,13 +303,13 @@ impl LogState {
     }
 
     pub(crate) fn raise_recovery_point(&self, offset: Offset) {
-        debug_assert!(offset <= self.log_end(), "records up to {offset} cannot be synced");
+        assert!(offset <= self.log_end(), "records up to {offset} cannot be synced");
         self.recovery_point.fetch_max(offset.0, Ordering::AcqRel);
     }
 
     /// Sets start and end after a truncation, which alone lowers them.
     pub(crate) fn reset_offsets(&self, start: Offset, end: Offset) {
-        debug_assert!(start <= end, "a log cannot start at {start} and end at {end}");
+        assert!(start <= end, "a log cannot start at {start} and end at {end}");
         self.truncation_count.fetch_add(1, Ordering::AcqRel);
         self.log_end.store(end.0, Ordering::Release);
         self.log_start.store(start.0, Ordering::Release);
@@ -364,7 +364,8 @@ impl LogState {
     }
 
     pub(crate) fn saved(&self, bytes: u64) {
-        self.unsaved_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        let unsaved = self.unsaved_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        assert!(bytes <= unsaved, "more bytes are saved than were appended");
     }
 
     /// Seconds of the environment's clock at the last append.
@@ -473,6 +474,7 @@ impl LogState {
 
     /// Makes an appended batch visible to readers, and schedules its sync and save.
     pub(crate) fn publish_append(&self, last_offset: Offset, bytes: u64) {
+        assert!(last_offset.0 + 1 >= self.log_end().0, "an append lowers the log end");
         self.log_end.store(last_offset.0 + 1, Ordering::Release);
         self.appended_at.store(self.environment.seconds(), Ordering::Relaxed);
         let unsaved = self.unsaved_bytes.fetch_add(bytes, Ordering::Relaxed);

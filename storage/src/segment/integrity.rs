@@ -106,5 +106,6 @@ impl VerifiedRanges {
             self.ranges.remove(0);
         }
         self.ranges.push((added, cursor));
+        assert!(self.ranges.len() <= VERIFIED_RANGES, "the verified ranges are unbounded");
     }
 }

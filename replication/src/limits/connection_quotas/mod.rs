@@ -281,6 +281,7 @@ impl ConnectionQuotaState {
             assert!(group.open > 0, "a connection that was not counted has closed");
             group.open -= 1;
             group.closing -= usize::from(was_notified);
+            assert!(group.closing <= group.open, "a closed connection is still closing");
         }
         if let Some(count) = self.by_address.get_mut(&address) {
             *count -= 1;

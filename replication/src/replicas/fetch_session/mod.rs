@@ -199,7 +199,9 @@ impl FetchSessionCache {
         usage.sessions += 1;
         usage.partitions += partitions;
         let cached = CachedFetchSession { session: Arc::clone(&session), partitions };
-        self.shard(id).lock().insert(id, cached);
+        let replaced = self.shard(id).lock().insert(id, cached);
+        assert!(replaced.is_none(), "two sessions have one id");
+        assert!(usage.sessions <= self.slots, "the cache has too many sessions");
         FetchContext::Full(session, requested.wanted)
     }
 
@@ -269,8 +271,13 @@ impl FetchSessionCache {
     fn remove(&self, usage: &mut CacheUsage, id: i32) {
         let removed = self.shard(id).lock().remove(&id);
         if let Some(entry) = removed {
+            assert!(
+                usage.sessions > 0 && usage.partitions >= entry.partitions,
+                "an uncounted session"
+            );
             usage.sessions -= 1;
             usage.partitions -= entry.partitions;
+            assert!(usage.sessions > 0 || usage.partitions == 0, "partitions without a session");
         }
     }
 

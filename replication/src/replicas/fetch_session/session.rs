@@ -234,7 +234,9 @@ impl FetchSession {
 
     fn add(&mut self, key: FetchPartitionKey, params: PartitionFetchParams) -> usize {
         let slot = self.free_slots.pop().unwrap_or(self.slots.len());
-        self.slot_of.insert(key.clone(), slot);
+        let known = self.slot_of.insert(key.clone(), slot);
+        assert!(known.is_none(), "a partition has two slots");
+        assert!(self.cached(slot).is_none(), "a free slot has a partition");
         self.next_turn += 1;
         let cached = Some(CachedPartition {
             wanted: WantedPartition { key, params, slot },
@@ -260,6 +262,7 @@ impl FetchSession {
             *cached = None;
             self.free_slots.push(slot);
         }
+        assert_eq!(self.slot_of.len() + self.free_slots.len(), self.slots.len(), "a slot is lost");
     }
 
     /// The number of partitions that the session holds memory for.
@@ -331,6 +334,7 @@ impl FetchSession {
         self.active.retain(|slot| active(slot).is_some());
         self.active.sort_unstable_by_key(|slot| active(slot).map(|cached| cached.turn));
         self.active.dedup();
+        assert!(self.active.len() <= self.slot_of.len(), "a partition would be read twice");
         self.active.iter().filter_map(active).map(|cached| cached.wanted.clone()).collect()
     }
 

@@ -234,7 +234,8 @@ impl LaneAssignments {
     fn take_out(&mut self, id: TopicIdPartition) {
         let Some(key) = self.of.remove(&id) else { return };
         if let Some(lane) = self.lanes.get(&key) {
-            lane.members.lock().remove(&id);
+            let removed = lane.members.lock().remove(&id);
+            assert!(removed.is_some(), "a partition is missing from its lane");
             lane.mark();
         }
     }

@@ -64,6 +64,7 @@ impl FetchPlan {
         stale.dedup();
         stale.retain(|index| self.plan_partition(lane, *index));
         self.stale = stale;
+        assert!(self.fetch_count <= self.partitions.len(), "a partition is counted twice");
         has_other_members
     }
 
@@ -72,7 +73,9 @@ impl FetchPlan {
         if known.eq(members.iter().map(Arc::as_ptr)) {
             return false;
         }
-        let indexes = members.iter().map(|partition| partition.key()).zip(0..).collect();
+        let indexes: HashMap<_, _> =
+            members.iter().map(|partition| partition.key()).zip(0..).collect();
+        assert_eq!(indexes.len(), members.len(), "a lane has a partition twice");
         let planned =
             |partition: Arc<Partition>| PlannedPartition { partition, next: None, sent: None };
         let partitions = members.into_iter().map(planned).collect();

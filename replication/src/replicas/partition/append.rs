@@ -147,6 +147,7 @@ impl Partition {
         let mut state = self.state.lock(Work::Append);
         let leader = state.leader()?;
         let leader_epoch = leader.leader_epoch();
+        assert!(self.leadership.is_own(), "the published leader is not the one that appends");
         if matches!(appender, Appender::Coordinator(known) if *known != leader_epoch) {
             // Another broker may have led and written in between.
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
@@ -179,10 +180,11 @@ impl Partition {
             must_flush,
             leading_since: self.leadership.own_since(),
         };
-        let has_moved = !appended.duplicate && !must_flush && {
-            let end = state.log.log_end_offset();
-            state.step(&self.context, LeaderInput::Appended(end))
-        };
+        let end = state.log.log_end_offset();
+        assert!(appended.duplicate || acknowledgement.end == end, "a batch is not the log's last");
+        let has_moved = !appended.duplicate
+            && !must_flush
+            && state.step(&self.context, LeaderInput::Appended(end));
         drop(state);
         if has_moved {
             PartitionWaiters::wake_all([&self.log_end_waiters, &self.progress]);

@@ -147,6 +147,7 @@ impl Partition {
     }
 
     fn set_leadership(&self, leadership: LeaderAndEpoch) {
+        assert!(leadership.epoch >= self.leader_epoch(), "the leader epoch falls");
         if self.leadership.set(self.context.node(), leadership) {
             self.context.leadership_changed();
         }

@@ -23,7 +23,8 @@ impl Residency {
     /// Notes that a slot is gone, and the end of its window if that bypassed the page cache.
     pub(super) fn detach(&self, uncached_end: Option<usize>) {
         self.uncached_end.fetch_max(uncached_end.unwrap_or(0), Release);
-        self.attached.fetch_sub(1, Release);
+        let attached = self.attached.fetch_sub(1, Release);
+        assert!(attached > 0, "a slot is detached twice");
     }
 
     /// The position from which the bytes are in memory, if any are in the write buffer.

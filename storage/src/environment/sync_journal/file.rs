@@ -152,12 +152,16 @@ impl JournalFile {
 
     /// Continues in the other half, which must not be needed.
     pub(super) fn begin_generation(&mut self) {
-        debug_assert!(!self.has_previous(), "the other half is still needed");
+        assert!(!self.has_previous(), "the other half is still needed");
         (self.generation, self.position) = (self.generation + 1, 0);
     }
 
     /// Records durably that only the current generation is needed. Blocks.
     pub(super) fn retire_previous(&mut self, disk: &dyn Disk) -> io::Result<()> {
+        assert!(
+            self.generation <= self.header.first_generation + 1,
+            "two generations share a half"
+        );
         let header = Header { first_generation: self.generation, ..self.header };
         let mut starts = [self.generation, self.generation + 1]
             .map(|generation| self.sectors.fingerprint(generation, header.start_of(generation)));
@@ -176,6 +180,8 @@ impl JournalFile {
 
     /// Appends a group that [fits](Self::fits), durably. Blocks.
     pub(super) fn append(&mut self, disk: &dyn Disk, entries: &[u8]) -> io::Result<()> {
+        assert!(self.fits(entries), "a group would overwrite the other generation");
+        assert!(self.position.is_multiple_of(BLOCK_BYTES as u64), "two groups share a block");
         let len = self.encode_group(entries);
         let (bytes, padded) = (self.group.len() as u64, self.group.split_at(GROUP_HEAD_BYTES).1);
         let [first, second] = [self.position, self.position + bytes].map(|position| {
@@ -209,6 +215,7 @@ impl JournalFile {
         group.extend_from_slice(entries);
         group.resize(group.len().next_multiple_of(SECTOR_BYTES), 0);
         group.extend_from_slice([FILLER; BLOCK_BYTES].split_at(bytes as usize - group.len()).0);
+        assert_eq!(group.len() as u64, bytes, "the next group would not follow this one");
         // A sector that the write does not change proves nothing. Backwards, because spoiling its
         // fingerprint changes an earlier sector.
         for (index, position) in later_sectors().rev() {

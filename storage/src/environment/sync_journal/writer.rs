@@ -82,6 +82,7 @@ impl OpenJournal {
     /// Begins a generation if the other half is free.
     fn advance(&mut self) {
         if !self.file.has_previous() && !self.current.is_empty() {
+            assert!(self.previous.is_empty(), "segments would be retired without a sync");
             self.file.begin_generation();
             self.previous = std::mem::take(&mut self.current);
         }
@@ -259,7 +260,8 @@ impl SyncJournal {
                 let progress = marks.slot(&*self.disk, progress::SLOT).ok().flatten();
                 let journal =
                     OpenJournal { file, progress, current, previous, is_out_of_space: false };
-                *self.journal.lock() = Some(journal);
+                let replaced = self.journal.lock().replace(journal);
+                assert!(replaced.is_none(), "a journal was created over another");
                 self.is_open.store(true, Ordering::SeqCst);
             }
             Err(error) => {
@@ -277,7 +279,9 @@ impl SyncJournal {
         }
         self.is_open.store(false, Ordering::SeqCst);
         self.retire_all()?;
-        *self.journal.lock() = None;
+        if let Some(OpenJournal { current, previous, .. }) = self.journal.lock().take() {
+            assert!(current.is_empty() && previous.is_empty(), "entries are removed unsynced");
+        }
         self.remove_file()
     }
 

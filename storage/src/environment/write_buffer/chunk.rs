@@ -139,6 +139,7 @@ impl Chunk {
     ) -> Result<(), StorageError> {
         // Read before the length, which is final only once the chunk is closed.
         let is_closed = self.status() == CLOSED;
+        assert!(output.written <= output.slot.bytes().len(), "more is written than appended");
         if output.written < output.slot.bytes().len() {
             let from = output.written - output.written % BLOCK_BYTES;
             output.written = self.write(&output.slot, from, &self.segment.direct, disk, health)?;

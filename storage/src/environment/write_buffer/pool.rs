@@ -225,10 +225,11 @@ impl WriteBuffer {
     fn release(&self, chunk: &Chunk) -> Result<(), StorageError> {
         let Some(slot) = chunk.release(&*self.disk, &self.health)? else { return Ok(()) };
         let mut pool = self.pool.lock();
+        let count = pool.chunks.len();
         pool.chunks.retain(|other| !std::ptr::eq(&**other, chunk));
-        if pool.files.is_some() {
-            pool.free.push(slot);
-        }
+        assert_eq!(pool.chunks.len() + 1, count, "a slot is released by a chunk of no pool");
+        assert!(pool.files.is_some(), "the files were removed under a chunk");
+        pool.free.push(slot);
         self.update_congestion(&pool);
         Ok(())
     }
@@ -329,6 +330,7 @@ impl WriteBuffer {
                 slots.reverse();
                 self.has_files.store(true, Ordering::Release);
                 let mut pool = self.pool.lock();
+                assert!(pool.files.is_none() && pool.capacity() == 0, "the files exist twice");
                 (pool.files, pool.unallocated) = (Some(Arc::new(files)), slots);
                 true
             }

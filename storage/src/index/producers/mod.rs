@@ -413,6 +413,14 @@ impl ProducerStateManager {
         })
     }
 
+    pub(crate) fn check_invariants(&self) {
+        let starts = self.by_id.iter().filter_map(|(id, it)| Some((it.transaction_start?, id)));
+        assert_eq!(starts.clone().count(), self.open.len(), "the number of open transactions");
+        for (start, id) in starts {
+            assert_eq!(self.open.get(&start), Some(id), "the transaction at {start}");
+        }
+    }
+
     pub(crate) fn forget_open_transactions(&mut self) {
         self.open.clear();
         self.by_id.values_mut().for_each(|producer| producer.transaction_start = None);
