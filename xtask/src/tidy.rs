@@ -18,6 +18,8 @@ const UNSAFE_FILES: [&str; 4] = [
     "storage/src/disk/map/lines.rs",
     "storage/src/disk/map/sigbus.rs",
 ];
+/// The calls that `milena_protocol::sort` replaces.
+const STABLE_SORTS: [&str; 3] = [".sort()", ".sort_by(", ".sort_by_key("];
 /// The directory of each crate, with those on which it may depend, besides their own dependencies.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
@@ -123,7 +125,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         || source.name.starts_with("testing/");
     let is_example = source.name.contains("/examples/");
     let folder = source.name.split('/').next().unwrap_or_default();
-    let has_collect_btree = may_depend(folder, "protocol");
+    let uses_protocol = may_depend(folder, "protocol");
     let mut tests = TestRegion::Outside;
     let mut is_clock_paused = false;
     for (at, line) in source.text.lines().enumerate() {
@@ -152,8 +154,11 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         if code.contains("#[test") || code.contains("#[tokio::test") {
             is_clock_paused = code.contains("start_paused = true");
         }
-        if !in_tests && has_collect_btree && collects_into_btree(code) {
+        if !in_tests && uses_protocol && collects_into_btree(code) {
             fault("`collect` into a B-tree compiles another sort: use `collect_btree`");
+        }
+        if !in_tests && uses_protocol && STABLE_SORTS.iter().any(|call| code.contains(call)) {
+            fault("the standard stable sort is compiled for each call: use `StableSort`");
         }
         let waits_by_the_clock = !is_clock_paused
             && ["sleep(", "sleep_until("].iter().any(|wait| is_called(code, wait))

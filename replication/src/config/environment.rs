@@ -6,8 +6,7 @@
 //! overrides `KAFKA_…`, which overrides those two.
 
 use milena_auth::properties::key_of_variable;
-
-use crate::system::sorting::sort_by;
+use milena_protocol::sort::StableSort;
 
 /// The variables for the cluster's id.
 const CLUSTER_ID: &[&str] = &["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
@@ -54,7 +53,7 @@ pub fn settings_of(variables: &[(String, String)]) -> Vec<(String, String, Strin
         })
         .collect();
     // The environment has no defined order.
-    sort_by(&mut found, |a, b| (a.0, &a.3).cmp(&(b.0, &b.3)));
+    found.stable_sort_by(|a, b| (a.0, &a.3).cmp(&(b.0, &b.3)));
     found.into_iter().map(|(_, key, value, name)| (key, value, name)).collect()
 }
 

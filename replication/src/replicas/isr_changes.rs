@@ -14,10 +14,10 @@ use milena_cluster::wire::{alter_partition_request, altered};
 use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, PartitionIndex, Uuid};
+use milena_protocol::sort::StableSort;
 
 use super::ReplicaManager;
 use super::context::{PartitionProposal, ReplicaContext};
-use crate::system::sorting::sort_by;
 
 /// The shortest time between two checks of the leaders' deadlines.
 const MIN_TICK: Duration = Duration::from_millis(50);
@@ -79,7 +79,7 @@ fn request(
     proposals: &[PartitionProposal],
 ) -> AlterPartitionRequest {
     let mut changes: Vec<IsrChange> = proposals.iter().map(change).collect();
-    sort_by(&mut changes, |a, b| (a.topic_id, a.partition).cmp(&(b.topic_id, b.partition)));
+    changes.stable_sort_by_key(|change| (change.topic_id, change.partition));
     alter_partition_request(shared.node(), epoch, &changes)
 }
 

@@ -14,7 +14,6 @@ pub mod memory;
 pub mod named_task;
 pub mod private_file;
 pub mod service_manager;
-pub mod sorting;
 pub mod stop_signal;
 pub mod striped;
 pub mod task_timer;

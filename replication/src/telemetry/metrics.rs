@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_protocol::api::ApiKey;
+use milena_protocol::sort::StableSort;
 use milena_storage::CompactionStats;
 use parking_lot::{Mutex, RwLock};
 
 use super::observations::Observed;
 use super::process;
 use super::topic_rates::TopicTotals;
-use crate::system::sorting::sort_by;
 use crate::system::striped::Striped;
 
 /// Topics with counters of their own.
@@ -397,7 +397,7 @@ impl NodeCounters {
             .map(|(name, topic)| (name.to_string(), TopicCounts::sum(&topic.counts.0)))
             .collect();
         drop(topics);
-        sort_by(&mut scraped, |a, b| a.0.cmp(&b.0));
+        scraped.stable_sort_by(|a, b| a.0.cmp(&b.0));
         scraped
     }
 

@@ -10,12 +10,12 @@ use milena_admin::history::{Metric, Samples};
 use milena_admin::status::{StatusKind, StatusQuery};
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
+use milena_protocol::sort::StableSort;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::history::{INTERVAL, SPAN};
-use crate::system::sorting::sort_by;
 
 /// The number of samples kept per topic.
 const SAMPLES: usize = (SPAN.as_secs() / INTERVAL.as_secs()) as usize;
@@ -235,7 +235,7 @@ impl TopicRates {
         let table = self.0.lock();
         let rates = table.topics.iter().map(|(topic, series)| (topic, series.latest.rate));
         let mut busy: Vec<_> = rates.filter(|(_, rate)| !rate.is_idle()).collect();
-        sort_by(&mut busy, |(_, a), (_, b)| b.bytes().total_cmp(&a.bytes()));
+        busy.stable_sort_by(|(_, a), (_, b)| b.bytes().total_cmp(&a.bytes()));
         busy.into_iter().take(MAX_LISTED).map(|(topic, rate)| (topic.clone(), rate)).collect_btree()
     }
 

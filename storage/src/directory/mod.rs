@@ -31,6 +31,7 @@ use std::time::{Duration, Instant};
 
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
+use milena_protocol::sort::StableSort;
 use parking_lot::Mutex;
 
 use crate::directory::identity::{MetaProperties, lock};
@@ -309,7 +310,7 @@ impl LogDirectory {
                 known.remove(&TopicPartition::new(topic, partition));
             }
         }
-        self.quarantined.sort();
+        self.quarantined.stable_sort();
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use std::ops::Range;
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::batch::{ATTRIBUTES_POSITION, Batch, CRC_POSITION};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_protocol::sort::StableSort;
 
 use super::fill::Markers;
 use super::outcomes::{OpenOutcome, find_outcomes, may_span_files};
@@ -82,7 +83,7 @@ pub(super) fn plan_skip(
     }
     plan.lacks_offsets = outcomes.iter().filter(|it| !it.joins_abort).count() > free.len();
     // A marker has to precede its producer's next transaction, which may begin in the range.
-    outcomes.sort_by_key(|it| (it.joins_abort, it.next_start));
+    outcomes.stable_sort_by_key(|it| (it.joins_abort, it.next_start));
     for (index, OpenOutcome { producer, is_committed, .. }) in outcomes.into_iter().enumerate() {
         let id = producer.producer_id;
         let kind = if is_committed { ControlType::Commit } else { ControlType::Abort };

@@ -3,6 +3,7 @@
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, Timestamp};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_protocol::sort::StableSort;
 
 use super::fill;
 use crate::error::AppendError;
@@ -47,7 +48,7 @@ impl Log {
         }
         let mut open = self.producers();
         open.retain(|producer| producer.transaction_start_offset.is_some());
-        open.sort_by_key(|producer| producer.transaction_start_offset);
+        open.stable_sort_by_key(|producer| producer.transaction_start_offset);
         for (producer, offset) in open.iter().zip(self.log_end_offset().0..) {
             let ActiveProducer { producer_id, producer_epoch, coordinator_epoch, .. } = *producer;
             let (kind, coordinator) = (ControlType::Abort, coordinator_epoch.max(0));

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
+use milena_protocol::sort::StableSort;
 
 use super::error::RepairError;
 use crate::disk::OpenMode;
@@ -203,7 +204,7 @@ impl SegmentRewrite {
         *segment.largest.lock() = Some(largest);
         // The sort is stable, so a known entry wins over a derived one.
         known.append(&mut derived);
-        known.sort_by_key(|transaction| transaction.last_offset);
+        known.stable_sort_by_key(|transaction| transaction.last_offset);
         known.dedup_by_key(|transaction| transaction.last_offset);
         self.write_indexes(&segment, known)?;
         self.write_witnesses(&witnesses)?;

@@ -20,6 +20,7 @@ use milena_protocol::record::batch::{
     ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION,
 };
 use milena_protocol::record::run::Batches;
+use milena_protocol::sort::StableSort;
 
 use super::error::RepairError;
 use super::fill::{self, HeaderEvidence};
@@ -475,7 +476,7 @@ impl<R: RepairRules> LogRepair<R> {
         }
         let is_last =
             |it: &SegmentRewrite| R::is_swapped_last(!it.source.integrity.damage.lock().is_empty());
-        self.segments.sort_by_key(is_last);
+        self.segments.stable_sort_by_key(is_last);
         let first_count = self.segments.partition_point(|it| !is_last(it));
         state.with_segments_locked(|| {
             state.ensure_available()?;

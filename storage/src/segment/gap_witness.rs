@@ -24,6 +24,7 @@ use std::path::Path;
 use bytes::Bytes;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, CRC_POSITION, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
+use milena_protocol::sort::StableSort;
 
 use crate::disk::map::SegmentMap;
 use crate::environment::health;
@@ -197,7 +198,7 @@ impl GapWitnesses {
     /// Adds witnesses. For the same batch the older one stays, because the batch may have moved.
     pub(crate) fn with(&self, added: &[GapWitness]) -> Self {
         let mut all: Vec<GapWitness> = self.iter().chain(added.iter().copied()).collect();
-        all.sort_by_key(|witness| witness.position);
+        all.stable_sort_by_key(|witness| witness.position);
         all.dedup_by(|newer, older| {
             let is_same_position = newer.position == older.position;
             if is_same_position && newer.crc != older.crc {

@@ -18,12 +18,12 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quota::{ClientQuotas, QuotaKind, QuotaRule, QuotaScope};
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_cluster::time::MonotonicTime;
+use milena_protocol::sort::StableSort;
 use parking_lot::RwLock;
 
 use super::address_quotas::{AddressQuotas, RejectedConnection};
 use crate::request::RequestContext;
 use crate::system::clock::SteadyClock;
-use crate::system::sorting::sort_by;
 use crate::telemetry::state::{ThrottleTotals, ThrottledClient};
 
 mod client_meter;
@@ -195,9 +195,9 @@ impl QuotaMeters {
             self.table.read().meters.values().filter_map(|meter| meter.throttled(now)).collect();
         let names = |it: &ThrottledClient| (it.kind, it.user.clone(), it.client_id.clone());
         // Long names are truncated, so different clients can have the same labels.
-        sort_by(&mut throttled, |a, b| names(a).cmp(&names(b)).then(b.wait.cmp(&a.wait)));
+        throttled.stable_sort_by(|a, b| names(a).cmp(&names(b)).then(b.wait.cmp(&a.wait)));
         throttled.dedup_by_key(|client| names(client));
-        sort_by(&mut throttled, |a, b| b.wait.cmp(&a.wait).then_with(|| names(a).cmp(&names(b))));
+        throttled.stable_sort_by(|a, b| b.wait.cmp(&a.wait).then_with(|| names(a).cmp(&names(b))));
         throttled.truncate(MAX_NAMED);
         throttled
     }

@@ -11,6 +11,7 @@ use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_cluster::replica::incomplete::IncompleteAction;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::sort::StableSort;
 use milena_storage::{OpenLogError, StorageError};
 
 use super::super::data_directories::OpenedLog;
@@ -22,7 +23,6 @@ use super::super::partition::{Partition, PartitionIdentity};
 use super::super::partition_throttle::ThrottledRoles;
 use super::ReplicaManager;
 use crate::system::blocking;
-use crate::system::sorting::sort_by;
 
 /// The number of threads that open logs in parallel.
 const OPENERS: usize = 2;
@@ -120,7 +120,7 @@ impl ReplicaManager {
             }
         }
         if to_open.len() > logs {
-            sort_by(&mut to_open, |a, b| b.topic.is_internal().cmp(&a.topic.is_internal()));
+            to_open.stable_sort_by_key(|assignment| !assignment.topic.is_internal());
             let internal = to_open.partition_point(|assignment| assignment.topic.is_internal());
             let later = to_open.split_off(logs.max(internal));
             unopened.wait(later.iter().map(ReplicaAssignment::key));

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_protocol::sort::StableSort;
+
 use super::summary::{ClientDetails, ClientSummary};
-use crate::system::sorting::sort_by;
 
 /// The maximum number of clients in a list.
 const MAX_LISTED: usize = 2_000;
@@ -39,7 +40,7 @@ pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec
     others.retain(|program, _| !programs.contains(program));
     let mut clients: Vec<ClientSummary> =
         measured.into_values().chain(others.into_values()).collect();
-    sort_by(&mut clients, |one, other| {
+    clients.stable_sort_by(|one, other| {
         let waits = other.figures.wait_ms().total_cmp(&one.figures.wait_ms());
         waits.then_with(|| program(one).cmp(&program(other)))
     });

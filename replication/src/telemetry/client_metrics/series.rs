@@ -10,8 +10,7 @@ use std::sync::Arc;
 use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::otlp::PointKind;
-
-use crate::system::sorting::sort_by;
+use milena_protocol::sort::StableSort;
 
 /// The prefix of Kafka's metric names.
 const KAFKA: &str = "org.apache.kafka.";
@@ -50,7 +49,7 @@ impl ClientSeries {
     /// Builds at most `limit` series from these clients' reports.
     pub(super) fn of(mut reports: Vec<Arc<ClientReport>>, limit: usize) -> Self {
         // The same clients are left out each time.
-        sort_by(&mut reports, |one, other| one.identity.cmp(&other.identity));
+        reports.stable_sort_by(|one, other| one.identity.cmp(&other.identity));
         let mut all = Self::default();
         let (mut count, mut last_labels) = (0, BTreeMap::new());
         for report in &reports {

@@ -11,6 +11,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use milena_protocol::ids::Uuid;
+use milena_protocol::sort::StableSort;
 
 use self::damaged_chunks::deliver_damaged;
 use self::delivery::{Entry, Trust, deliver, segment_offsets};
@@ -110,7 +111,7 @@ pub(super) fn replay(
         }
     }
     for ((name, topic_id), mut of_log) in logs {
-        of_log.entries.sort_by_key(|entry| (entry.base_offset, entry.position));
+        of_log.entries.stable_sort_by_key(|entry| (entry.base_offset, entry.position));
         let log = root.join(&name);
         // A log whose id is damaged may still be the right one: other content rejects the entries.
         let is_here = log.is_dir()
@@ -152,7 +153,7 @@ fn entries_of<'a>(logs: &'a mut EntriesByLog, address: &SegmentAddress<'_>) -> &
 /// Joins the entries that touch or overlap, because there may be a million small ones.
 fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
     let mut entries: Vec<_> = journal::decode_entries(&content.entries).collect();
-    entries.sort_by_key(|(address, _)| *address);
+    entries.stable_sort_by_key(|(address, _)| *address);
     let trust = if content.is_current { Trust::Current } else { Trust::MayBeStale };
     let start_of = |address| SegmentAddress { position: 0, ..address };
     for of_segment in entries.chunk_by(|a, b| start_of(a.0) == start_of(b.0)) {

@@ -8,6 +8,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use milena_protocol::sort::StableSort;
+
 /// The unit in which the kernel writes back, and marks as clean.
 const PAGE_BYTES: usize = 4096;
 /// The unit that a drive writes atomically.
@@ -145,7 +147,7 @@ impl Medium {
                 names.push(Name { name, number, is_directory: metadata.is_dir() });
             }
         }
-        names.sort_by(|one, other| one.name.cmp(&other.name));
+        names.stable_sort_by(|one, other| one.name.cmp(&other.name));
         Ok(names)
     }
 

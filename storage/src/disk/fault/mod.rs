@@ -25,6 +25,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_protocol::sort::StableSort;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
@@ -331,7 +332,7 @@ impl Disk for FaultDisk {
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
         let mut entries = self.list(path)?;
-        entries.sort_by(|one, other| one.name.cmp(&other.name));
+        entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
         for entry in entries {
             let child = path.join(&entry.name);
             if entry.is_directory {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_protocol::ids::{Offset, Uuid};
+use milena_protocol::sort::StableSort;
 
 use crate::disk::aligned::{BLOCK_BYTES, Block};
 use crate::disk::map::buffer::{self, ENTRY_BYTES, FREE_WORD, FreeSlot, WORD_BYTES};
@@ -121,7 +122,7 @@ pub(crate) fn read_damaged(root: &Path, chunk_bytes: usize) -> io::Result<Vec<Da
     let mut used: Vec<_> = used_entries(&entries)
         .filter_map(|(index, it)| Some((index, it, Entry::decode(it)?)))
         .collect();
-    used.sort_by_key(|(.., entry)| entry.address);
+    used.stable_sort_by_key(|(.., entry)| entry.address);
     let mut damaged = Vec::new();
     for (index, raw, entry) in used {
         let start = (index * chunk_bytes) as u64;

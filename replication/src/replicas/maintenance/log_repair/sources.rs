@@ -13,13 +13,13 @@ use milena_protocol::api::fetch::FetchReplicaState;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::sort::StableSort;
 use milena_storage::{DamagedRange, LogMerge, LogRepair, RepairError};
 
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::maintenance::context::MaintenanceContext;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
-use crate::system::sorting::sort_by;
 
 /// The debugging replica id, which may read any replica up to its log end offset.
 const DEBUGGING_REPLICA: NodeId = NodeId(-2);
@@ -217,7 +217,7 @@ impl<'a> RepairSources<'a> {
         };
         let others = partition.replicas.iter().filter(|id| **id != self.context.node_id);
         let mut others: Vec<NodeId> = others.copied().collect();
-        sort_by(&mut others, |a, b| partition.isr.contains(b).cmp(&partition.isr.contains(a)));
+        others.stable_sort_by_key(|id| !partition.isr.contains(id));
         others
     }
 
