@@ -20,6 +20,7 @@ use milena_replication::security::Principal;
 use milena_replication::security::sasl::SaslMechanism;
 
 use crate::broker::Broker;
+use crate::broker::forward::forward_to_controller;
 use crate::handlers::change_delegation_token;
 
 /// How often the removal of a token is attempted.
@@ -78,7 +79,8 @@ async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) {
             expiry_time_period_ms: -1,
         };
         let context = context_of_owner(owner.clone());
-        error = change_delegation_token::expire(broker.clone(), context, request).await.error_code;
+        let decide = change_delegation_token::expire;
+        error = forward_to_controller(broker.clone(), context, request, decide).await.error_code;
         match error {
             ErrorCode::NONE => {
                 info!(%owner, "expired a delegation token whose user's password was removed");
