@@ -41,6 +41,8 @@ struct AppliedThrottle {
     throttle: ReplicationThrottle,
     owner: HttpRequestContext,
     admin: Admin,
+    /// Whether it was extended since the last check, to moves that this node may not know yet.
+    is_extended: bool,
 }
 
 impl ConsoleThrottle {
@@ -58,7 +60,13 @@ impl ConsoleThrottle {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let mut applied = self.0.lock().await;
-            let Some(AppliedThrottle { throttle, owner, admin }) = &*applied else { return };
+            let Some(AppliedThrottle { throttle, owner, admin, is_extended }) = &mut *applied
+            else {
+                return;
+            };
+            if std::mem::take(is_extended) {
+                continue;
+            }
             if owner.broker.metadata.image().reassignments().next().is_some() {
                 continue;
             }
@@ -93,7 +101,8 @@ impl LockedThrottle<'_> {
             return Ok(());
         }
         let throttle = ReplicationThrottle::new(rate);
-        let mut new = AppliedThrottle { throttle, owner: caller.clone(), admin: admin.clone() };
+        let owner = caller.clone();
+        let mut new = AppliedThrottle { throttle, owner, admin: admin.clone(), is_extended: false };
         let cluster = ClusterSnapshot::of(&image);
         if let Err(failure) = new.extend(caller, &cluster.ongoing_moves(), &cluster).await {
             // What was set before the failure would stay.
@@ -152,6 +161,7 @@ impl AppliedThrottle {
                 Failure::forbidden(caller.visibility().redact(&denial.into_body().message))
             })?;
         }
+        self.is_extended = true;
         let applied = self.throttle.apply(&self.admin, moves, cluster).await;
         applied.map_err(|error| caller.redacted_failure(&error))
     }
