@@ -97,6 +97,8 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     until("the page says so", || {
         page(&cluster.nodes[0], "/console/nodes/3").contains("2 partitions reassigned")
     });
+    cluster.create("late", 1, 3, &[]);
+    assert!(page(cluster.node(1), "/console/nodes/3").contains("Node 3 has 1 replica."));
     let moves = page(cluster.node(1), "/console/moves");
     submit(cluster.node(1), "/console/migrations/undo", &format!("number={}", migration(&moves)));
     until("they are back", || replicas(&cluster) == [[2, 3]; 2]);

@@ -69,6 +69,8 @@ struct Submission {
     is_revert: bool,
     submitted_at: Instant,
     moves: Vec<PlannedMove>,
+    /// Why some of the moves may not have started. It is not redacted.
+    error: Option<String>,
 }
 
 impl Submissions {
@@ -106,14 +108,24 @@ impl Submissions {
         // Some moves may have started despite an error.
         let (number, submitted_at) =
             (self.next_number.fetch_add(1, Ordering::Relaxed), Instant::now());
-        let submission = Submission { number, title, drained, is_revert, submitted_at, moves };
-        let mut recent = self.recent.lock();
-        recent.insert(0, Arc::new(submission));
-        recent.truncate(MAX_KEPT);
+        let error = started.as_ref().err().map(ToString::to_string);
+        let submission =
+            Submission { number, title, drained, is_revert, submitted_at, moves, error };
+        self.remember(submission, &caller.broker.metadata.image_owned());
         started.map_err(|error| match error {
             MigrationError::Client(error) => caller.redacted_failure(&error),
             other => Failure::not_ready(other.to_string()),
         })
+    }
+
+    /// Forgets a submission that has ended rather than one that is still running.
+    fn remember(&self, submission: Submission, image: &MetadataImage) {
+        let mut recent = self.recent.lock();
+        if recent.len() == MAX_KEPT {
+            let ended = recent.iter().rposition(|it| it.in_progress(image).is_empty());
+            recent.remove(ended.unwrap_or(MAX_KEPT - 1));
+        }
+        recent.insert(0, Arc::new(submission));
     }
 
     /// Renders the status of all submissions, or of the drains of one node.
@@ -153,21 +165,54 @@ impl Submission {
         self.moves.iter().filter(is_moving).collect()
     }
 
+    /// Returns what the moves in progress are waiting for.
+    fn obstacles(&self, image: &MetadataImage) -> Vec<String> {
+        let (mut fenced, mut leaderless) = (BTreeSet::<NodeId>::new(), 0_usize);
+        for planned in self.in_progress(image) {
+            fenced.extend(planned.after.iter().copied().filter(|id| !image.is_live(*id)));
+            if on_course(image, planned).is_some_and(|it| it.leader == NodeId::NONE) {
+                leaderless += 1;
+            }
+        }
+        let waiting = |id: NodeId| format!("Waiting for broker {id}, which is fenced.");
+        let mut obstacles: Vec<String> = fenced.into_iter().map(waiting).collect();
+        if leaderless > 0 {
+            let partitions = count(leaderless, "partition");
+            obstacles.push(format!("{partitions} cannot be copied without a leader."));
+        }
+        obstacles
+    }
+
+    /// A drain is planned once, so it misses the replicas that are assigned to the node later.
+    fn remaining_replicas(&self, image: &MetadataImage) -> Option<String> {
+        let node = self.drained.filter(|_| !self.is_revert)?;
+        let partitions = image.topics().flat_map(|topic| topic.partitions());
+        let remaining = partitions.filter(|(_, it)| it.replicas.contains(&node)).count();
+        let replicas = count(remaining, "replica");
+        (remaining > 0).then(|| format!("Node {node} has {replicas}. Drain it again to empty it."))
+    }
+
     fn render(&self, context: &HttpRequestContext) -> Markup {
         let image = context.broker.metadata.image_owned();
         let (moving, all) = (self.in_progress(&image), count(self.moves.len(), "partition"));
         let moved = self.moves.iter().filter(|it| on_course(&image, it).is_some()).count();
+        let mut warnings = self.obstacles(&image);
+        if let Some(error) = self.error.as_ref().filter(|_| moved < self.moves.len()) {
+            let error = context.visibility().redact(error);
+            warnings.push(format!("Not all moves have started: {error}"));
+        }
         let (tone, status) = if !moving.is_empty() {
             let elapsed = format_duration(self.submitted_at.elapsed());
             (Tone::Info, format!("running for {elapsed}: {} of {all} to move", moving.len()))
         } else if moved == self.moves.len() {
+            warnings.extend(self.remaining_replicas(&image));
             (Tone::Neutral, format!("finished: {all} reassigned"))
+        } else if self.error.is_some() {
+            (Tone::Warning, format!("the new replicas are in place for {moved} of {all}"))
         } else {
             let why = "it was stopped, or they have changed since";
             (Tone::Neutral, format!("the new replicas are in place for {moved} of {all}: {why}"))
         };
-        let targets = moving.iter().flat_map(|planned| &planned.after);
-        let fenced: BTreeSet<&NodeId> = targets.filter(|id| !image.is_live(**id)).collect_btree();
         let (input, number) = (FormInput::default(), self.number.to_string());
         let form = |verb: &str, title: &str| {
             let path = format!("/console/migrations/{verb}");
@@ -177,9 +222,7 @@ impl Submission {
         };
         let body = html! {
             p { (sentence(&status)) }
-            @for id in fenced {
-                p.error.warning { "Waiting for broker " (id) ", which is fenced." }
-            }
+            @for warning in &warnings { p.error.warning { (warning) } }
             @if !moving.is_empty() {
                 @let form = form("stop", "Stop reassignment").done("Reassignment stopped.");
                 @let text = "Partitions that are still being copied keep their old replicas.";
@@ -205,9 +248,15 @@ pub async fn stop(
     let moving = submission.in_progress(&context.broker.metadata.image_owned());
     if !moving.is_empty() {
         let change = format!("reassignment stopped: {}", submission.title);
-        context.audit(RequestedApi::Http("/console/migrations/stop"), AclResource::Cluster, change);
-        let moving = moving.iter().map(|it| (it.id.topic.to_string(), it.id.partition));
-        context.cancel_reassignments(&Vec::from_iter(moving)).await?;
+        let partitions: Vec<_> =
+            moving.iter().map(|it| (it.id.topic.to_string(), it.id.partition)).collect();
+        run_to_completion(async move {
+            context.cancel_reassignments(&partitions).await?;
+            let api = RequestedApi::Http("/console/migrations/stop");
+            context.audit(api, AclResource::Cluster, change);
+            Ok::<(), Failure>(())
+        })
+        .await?;
     }
     Ok(redirect(REASSIGNMENTS))
 }
