@@ -25,6 +25,10 @@ pub async fn list(admin: &Admin) -> Result<Vec<(String, Vec<UserCredential>)>, C
     Ok(users.filter_map(|(user, found)| Some((user, found.ok()?))).collect())
 }
 
+/// Returns the credentials of a user; empty if the user does not exist.
+///
+/// # Errors
+/// As [`list`].
 pub async fn credentials(admin: &Admin, user: &str) -> Result<Vec<UserCredential>, ClientError> {
     let found = admin.users(&[user]).await?.into_iter().next();
     match found.map(|(_, credentials)| credentials) {

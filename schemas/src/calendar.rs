@@ -2,6 +2,7 @@
 
 pub const SECONDS_A_DAY: i64 = 86_400;
 
+/// Formats a date given as days since 1970.
 pub fn date(days: i64) -> String {
     // Start years in March, so that the leap day is the last day of the year.
     let days = days + 719_468;

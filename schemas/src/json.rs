@@ -21,6 +21,7 @@ pub struct JsonWriter {
 }
 
 impl JsonWriter {
+    /// Creates an empty document of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self { text: Vec::new(), limit, depth: 0, work: 0 }
     }

@@ -98,6 +98,7 @@ pub(crate) fn user_of(digest_id: &str) -> &str {
 pub(crate) struct StoredAcl(Option<Arc<[u8]>>);
 
 impl StoredAcl {
+    /// Stores entries as they are.
     pub fn new(entries: &[Acl<'_>]) -> Self {
         if entries == [Acl::OPEN] {
             return Self(None);
@@ -145,6 +146,7 @@ impl StoredAcl {
         stored.chain(self.0.is_none().then_some(Acl::OPEN))
     }
 
+    /// Returns whether the caller has at least one of these permissions.
     pub fn permits(&self, caller: &Identities, permissions: i32) -> bool {
         let grants =
             |entry: Acl<'_>| entry.permissions & permissions != 0 && caller.matches(&entry);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::wire::PASSWORD_BYTES;
 
+/// The durable part of a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SessionTerms {
     pub timeout_ms: i32,

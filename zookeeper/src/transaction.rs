@@ -18,6 +18,7 @@ use crate::wire::{ANY_VERSION, Acl, Create, CreateMode, ErrorCode, EventType, Op
 /// The limit on a session's ephemeral nodes, each of which counts its path and 32 bytes. It keeps
 /// the record that ends the session small enough to replicate.
 pub const MAX_EPHEMERAL_BYTES: usize = 2 << 20;
+/// The limit on the log entries of one multi.
 const MAX_ENTRY_BYTES: usize = 6 << 20;
 const MAX_TTL_MS: i64 = (1 << 40) - 1;
 

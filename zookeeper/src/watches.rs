@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::path::{self, MAX_PATH_BYTES};
 use crate::wire::{ErrorCode, EventType, WatchKind};
 
+/// A set of watch kinds, as bits.
 pub(crate) type WatchSet = u8;
 pub(crate) const DATA: WatchSet = 1;
 pub(crate) const CHILDREN: WatchSet = 2;

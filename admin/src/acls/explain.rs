@@ -51,6 +51,9 @@ pub enum Reason {
 
 impl AccessRules {
     /// Requests the ACLs that apply to a resource. `authorizer` has the brokers' settings.
+    ///
+    /// # Errors
+    /// When the caller may not describe ACLs, or the cluster has no authorizer.
     pub async fn load(
         admin: &Admin,
         authorizer: StandardAuthorizer,

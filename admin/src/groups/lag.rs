@@ -74,6 +74,7 @@ impl PartitionLag {
         self.age.is_none() && self.offsets().is_some_and(|lag| lag <= MAX_MARKER_LAG)
     }
 
+    /// Returns the age of the oldest unread record in seconds.
     pub fn seconds(&self) -> Option<f64> {
         self.age.map(|age| age.as_secs_f64())
     }
@@ -106,6 +107,7 @@ pub fn total(lags: &[PartitionLag]) -> Option<i64> {
     lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
+/// Returns the highest known age.
 pub fn oldest(lags: &[PartitionLag]) -> Option<Duration> {
     lags.iter().filter_map(|lag| lag.age).max()
 }

@@ -53,6 +53,7 @@ impl Deref for Broker {
 
 /// The subsystems of a broker. A feature adds one field.
 pub struct Subsystems {
+    /// The configuration at startup.
     pub config: Config,
     pub node_id: NodeId,
     pub cluster_id: Text,

@@ -39,6 +39,7 @@ impl CaStatus {
         }
     }
 
+    /// Whether this node may have the key of a CA that is trusted.
     pub fn may_have_ca_key(&self, node: i32) -> bool {
         let Some(ca) = &self.ca else { return true };
         self.nodes.get(&node).is_some_and(|it| it.granted_generation >= ca.oldest().generation)

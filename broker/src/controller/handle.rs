@@ -78,6 +78,7 @@ pub(super) enum ControllerEvent {
     BrokerUnresponsive(NodeId),
     /// A voter was found at these endpoints.
     Located(ReplicaKey, Vec<QuorumEndpoint>),
+    /// A task requests the committed metadata.
     ReadCommitted(oneshot::Sender<Arc<MetadataImage>>),
     /// The metadata log or a snapshot is damaged on the disk.
     ReplaceDamagedMetadata,

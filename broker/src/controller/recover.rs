@@ -79,6 +79,7 @@ impl OfflineMetadata {
         &self.image
     }
 
+    /// The end of the readable log.
     pub fn end_offset(&self) -> Offset {
         let readable =
             self.damage.as_ref().map(|(it, snapshot_end)| it.offsets.start.max(*snapshot_end));

@@ -41,6 +41,7 @@ pub(super) struct NodeResources {
     pub(super) directories: Vec<Arc<LogDirectory>>,
     /// The directories of `log.dirs` that could not be opened. The node runs without them.
     pub(super) unusable_directories: Vec<StorageFailure>,
+    /// The directory of the metadata log, which need not be one of `directories`.
     pub(super) metadata_directory: Arc<LogDirectory>,
 }
 

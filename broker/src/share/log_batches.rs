@@ -20,6 +20,9 @@ pub(super) struct LogBatches {
 
 impl LogBatches {
     /// Parses the batches of a view that start before `upper`, ignoring a partial batch at the end.
+    ///
+    /// # Errors
+    /// When the aborted transactions among them cannot be determined.
     pub(super) async fn new(
         TieredSlice { slice, aborted }: TieredSlice,
         partition: &Partition,

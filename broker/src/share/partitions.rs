@@ -38,6 +38,7 @@ struct ShareTable {
 }
 
 enum ShareEntry {
+    /// Its state is being read.
     Loading,
     /// Its state could not be read; it may be tried again from then on.
     Failed(ErrorCode, Instant),

@@ -40,6 +40,9 @@ fn servers(connect: &Connect) -> Result<String, String> {
 }
 
 /// Connects like a client, with the credentials configured for clients.
+///
+/// # Errors
+/// If the broker does not respond within `limit`. The message gives the reason.
 pub async fn check_responds(connect: &Connect, limit: Duration) -> Result<(), String> {
     let settings = connect.settings().map_err(|error| error.to_string())?;
     let security = settings.security().map_err(|error| error.to_string())?;

@@ -28,6 +28,7 @@ fn idempotent_sequences_are_kept() {
     assert_eq!(broker.list("t", -1).offset, Offset(9));
 }
 
+/// After a broker kill, a retry is not stored twice and a gap is not mistaken for a retry.
 #[test]
 fn a_retry_across_a_kill_is_recognised_before_its_sequence_is_judged() {
     let mut broker = Broker::with_topic(&[]);

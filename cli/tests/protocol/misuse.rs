@@ -12,6 +12,8 @@ use milena_protocol::ids::NodeId;
 /// The longest string in Kafka's protocol.
 const LONGEST_NAME: usize = 32_767;
 
+/// Other producers get their acknowledgement even if the client that triggered the sync
+/// disconnects.
 #[test]
 fn a_disconnect_during_a_sync_does_not_block_other_clients() {
     let mut broker = Broker::start(&[]);

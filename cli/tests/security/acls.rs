@@ -60,6 +60,7 @@ fn check_says_who_may_do_what_and_why() {
     assert!(all.contains("every other user"), "{all}");
 }
 
+/// A forwarded request must not run with the permissions of the forwarding broker.
 #[test]
 fn forwarded_changes_are_decided_for_their_client() {
     let quorum = free_ports(1)[0];

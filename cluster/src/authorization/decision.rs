@@ -45,6 +45,7 @@ pub enum AuthorizationReason<'a> {
     DefaultAllow,
 }
 
+/// An element of `super.users` that is not a valid principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} in super.users is not a principal; use User:name, separated by semicolons")]
 pub struct InvalidSuperUser(pub String);
@@ -92,6 +93,7 @@ impl StandardAuthorizer {
         (permitted & supported_operations(resource_type)).cast_signed()
     }
 
+    /// Returns the bitmask of all operations that a resource type supports.
     pub const fn all_operations(resource_type: AclResourceType) -> i32 {
         supported_operations(resource_type).cast_signed()
     }
@@ -155,6 +157,7 @@ impl StandardAuthorizer {
         }
     }
 
+    /// Returns the bitmask of the subject's authorized operations on a resource.
     fn permitted(
         &self,
         acls: &AclIndex,

@@ -85,6 +85,7 @@ fn canonical(address: IpAddr) -> IpAddr {
     }
 }
 
+/// Masks an address to its first `bits` bits.
 fn cut(address: IpAddr, bits: u8) -> IpAddr {
     match address {
         IpAddr::V4(address) => {

@@ -166,6 +166,7 @@ impl Node {
         self.children.get(self.first_bytes.rank(first)?).map(|child| &**child)
     }
 
+    /// Returns the node for a name, creating it if necessary.
     fn make(&mut self, name: &[u8]) -> &mut Self {
         let (mut node, mut rest) = (self, name);
         while let Some(first) = rest.first() {

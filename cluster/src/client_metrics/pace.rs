@@ -17,6 +17,7 @@ pub struct AnnouncedPush {
     pub subscription_id: i32,
     /// Whether the client is terminating.
     pub is_last: bool,
+    /// The compression codec id.
     pub compression: i8,
     /// The compressed size.
     pub size_bytes: usize,

@@ -107,6 +107,7 @@ impl ClientTable {
         self.clients.values().filter(|client| !client.is_over(now)).count()
     }
 
+    /// Marks the client as just seen and returns its entry.
     fn seen(
         &mut self,
         now: MonotonicTime,

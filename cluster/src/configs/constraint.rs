@@ -11,6 +11,7 @@ pub enum ValueConstraint {
     Between {
         least: i64,
         most: i64,
+        /// Whether −1 is also valid.
         or_minus_one: bool,
     },
     /// Real numbers in a range, both ends included.

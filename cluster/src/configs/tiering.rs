@@ -176,6 +176,9 @@ impl TopicTiering {
     }
 
     /// Checks a change of a topic's overrides.
+    ///
+    /// # Errors
+    /// The message for the client.
     pub fn check(
         resolver: &ConfigResolver<'_>,
         before: &ConfigOverrides,

@@ -19,6 +19,7 @@ use crate::trust::TrustRegistry;
 /// The most entries that one decision removes from the ledger.
 const MAX_PRUNED: usize = 5000;
 
+/// An operator's command to the balancer. Every command is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "snake_case")]
 pub enum BalanceCommand {

@@ -22,6 +22,7 @@ const STOPS: i8 = 1;
 pub struct BrokerHeartbeat {
     pub id: NodeId,
     pub epoch: BrokerEpoch,
+    /// The offset of the last metadata record that the broker has read.
     pub metadata_offset: Offset,
     pub wants_fence: bool,
     pub wants_shut_down: bool,
@@ -50,6 +51,7 @@ impl BrokerHeartbeat {
 pub struct HeartbeatAnswer {
     pub is_caught_up: bool,
     pub is_fenced: bool,
+    /// Whether the broker may stop now.
     pub should_shut_down: bool,
 }
 

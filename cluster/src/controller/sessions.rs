@@ -38,6 +38,7 @@ struct BrokerSession {
     metadata_offset: Offset,
     /// The offset that all other brokers must have read before this one may stop.
     stops_after: Option<Offset>,
+    /// Whether the broker registered with an earlier controller.
     is_inherited: bool,
 }
 
@@ -142,6 +143,7 @@ impl BrokerSessions {
             .is_some_and(|known| !known.is_inherited || known.metadata_offset != Offset::NONE)
     }
 
+    /// Returns whether the process of an unfenced broker has exited.
     pub fn has_ended(&self, id: NodeId) -> bool {
         self.brokers
             .get(&id)

@@ -6,6 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use milena_protocol::codec::EncodeError;
 use milena_protocol::message::Message;
 
+/// The version in which all keys are encoded.
 const KEY_VERSION: i16 = 0;
 
 /// Encodes a key.

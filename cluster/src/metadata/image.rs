@@ -161,6 +161,7 @@ impl MetadataImage {
         self.brokers.get(&id).map(|broker| &**broker)
     }
 
+    /// Returns whether a broker is registered and not fenced.
     pub fn is_live(&self, id: NodeId) -> bool {
         self.broker(id).is_some_and(|broker| !broker.fenced)
     }
@@ -217,6 +218,7 @@ impl MetadataImage {
         self.feature(MILENA_VERSION)
     }
 
+    /// The first producer id that has not been allocated.
     pub fn next_producer_id(&self) -> ProducerId {
         self.next_producer_id
     }

@@ -10,6 +10,7 @@ use super::snapshot::PartitionPlacement;
 
 #[derive(Clone, Debug)]
 pub enum PlacementGoal {
+    /// The broker has no replicas.
     DrainBroker(NodeId),
     /// Each partition of the topic has this many replicas.
     ReplicationFactor(String, usize),

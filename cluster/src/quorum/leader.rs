@@ -22,6 +22,7 @@ const MAX_OBSERVERS: usize = 10_000;
 pub struct QuorumLeader {
     me: ReplicaKey,
     pub epoch_start_offset: Offset,
+    /// The time from which the silence of voters is measured.
     listening_since: MonotonicTime,
     voters: BTreeMap<NodeId, ReplicaProgress>,
     observers: BTreeMap<ReplicaKey, ReplicaProgress>,
@@ -30,6 +31,7 @@ pub struct QuorumLeader {
     pub pending_epoch_notices: BTreeMap<NodeId, CorrelationId>,
     /// When BeginQuorumEpoch is sent again to voters that do not fetch.
     pub next_epoch_notice_at: MonotonicTime,
+    /// The change of voters that is not committed yet.
     pub change: Option<PendingVoterChange>,
 }
 
@@ -45,6 +47,7 @@ struct ReplicaProgress {
     high_watermark: Option<Offset>,
 }
 
+/// A fetch that waits for new records or a new high watermark.
 #[derive(Clone, Debug)]
 pub struct DelayedFetch {
     /// The response, complete except for the batches.
@@ -255,6 +258,7 @@ impl QuorumLeader {
         self.waiting.insert(key, waiting)
     }
 
+    /// Removes and returns the delayed fetches that have new data or have timed out.
     pub fn take_ready_fetches(
         &mut self,
         log_end: Offset,

@@ -102,6 +102,7 @@ impl LogOutline {
         self.flushed
     }
 
+    /// The number of truncations so far.
     pub fn generation(&self) -> LogGeneration {
         self.generation
     }

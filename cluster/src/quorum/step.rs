@@ -122,6 +122,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
+    /// Handles a response, ignoring it if it matches no request in flight.
     fn handle_response(
         &mut self,
         now: ClockReading,

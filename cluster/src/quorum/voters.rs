@@ -36,6 +36,7 @@ pub struct QuorumEndpoint {
 pub struct Voter {
     pub key: ReplicaKey,
     pub endpoints: Vec<QuorumEndpoint>,
+    /// The lowest and highest supported level of `kraft.version`.
     pub kraft_versions: (i16, i16),
 }
 
@@ -172,6 +173,7 @@ impl VoterHistory {
         self.sets.insert(offset, voters);
     }
 
+    /// Reverts changes at or above this end offset.
     pub fn truncate(&mut self, end_offset: Offset) {
         self.versions.split_off(&end_offset);
         self.sets.split_off(&end_offset);

@@ -51,6 +51,7 @@ pub struct OwnLog {
     pub summary: LogSummary,
     /// Whether it has reached the high watermark of the leader that it follows.
     pub has_caught_up: bool,
+    /// Whether records are missing before its end.
     pub has_gap: bool,
     pub former_end: FormerEnd,
 }

@@ -25,6 +25,7 @@ pub struct FollowerFetch {
     pub leader_end_offset: Offset,
 }
 
+/// The error that rejects a fetch, which is then not counted.
 pub type FetchRejection = ErrorCode;
 
 /// A follower's progress in one leader epoch and one broker epoch.
@@ -38,6 +39,7 @@ pub struct FollowerProgress {
     pub fetched_at: Option<MonotonicTime>,
     /// When it last had all records that its leader had at that time.
     pub caught_up_at: Option<MonotonicTime>,
+    /// Whether it has fetched since it last left the ISR.
     pub has_fetched_since: bool,
     /// The leader's log end offset at its last fetch.
     leader_end_offset: Offset,

@@ -53,6 +53,7 @@ pub(super) struct ProposalTracker {
     status: ProposalStatus,
     /// Replicas that any of the proposals would add.
     joining: BTreeSet<NodeId>,
+    /// The ISR of the last proposal.
     last: Option<Vec<NodeId>>,
     no_joins_before: Option<MonotonicTime>,
 }

@@ -117,6 +117,7 @@ impl Manifest {
         &self.objects[self.objects.partition_point(|object| object.end_offset <= offset)..]
     }
 
+    /// The objects whose entries are in no page.
     pub fn unpaged_objects(&self) -> &[TierObject] {
         self.pages.last().map_or(&self.objects, |page| self.objects_from(page.end_offset))
     }
@@ -151,6 +152,9 @@ impl Manifest {
     }
 
     /// Checks the invariants.
+    ///
+    /// # Errors
+    /// The first one that does not hold.
     pub fn check_invariants(&self) -> Result<(), &'static str> {
         let require = |holds: bool, otherwise| if holds { Ok(()) } else { Err(otherwise) };
         require(Offset::ZERO <= self.log_start, "the log start is negative")?;

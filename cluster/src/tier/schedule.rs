@@ -28,6 +28,7 @@ pub struct UploadPolicy {
     pub interval: Duration,
     /// `remote.log.manager.task.interval.ms`: the wait of records that local retention is due for.
     pub task_interval: Duration,
+    /// The size of a full object.
     pub object_bytes: u64,
     /// Whether `max.compaction.lag.ms` requires records to reach the bucket within `interval`.
     pub has_compaction_deadline: bool,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::registry::{JoinTokenEntry, NodeEntry, NodeReport, RotationStage, TrustRegistry};
 
+/// The most join tokens that have not expired.
 pub const MAX_JOIN_TOKENS: usize = 1000;
 
 /// What the registry says about a certificate of the cluster's CA.
@@ -77,6 +78,7 @@ impl NodeEntry {
         self.key.iter().chain(&self.previous_key)
     }
 
+    /// Whether the node has reported that it uses its registered key.
     pub(super) fn has_confirmed_key(&self) -> bool {
         self.key.as_ref() == Some(&self.report.key)
     }

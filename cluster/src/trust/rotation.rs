@@ -116,6 +116,7 @@ impl TrustRegistry {
         }
     }
 
+    /// Lets a rotation that waits for clients continue.
     pub fn confirm_clients(&mut self) {
         if let Some(ca) = &mut self.ca {
             ca.waits_for_clients = false;
@@ -179,6 +180,7 @@ impl TrustRegistry {
         self.nodes.iter().filter(|(_, entry)| !is_done(entry)).map(|(id, _)| *id).collect_btree()
     }
 
+    /// The nodes that have not confirmed a key of their own.
     pub fn nodes_with_shared_identity(&self) -> Vec<i32> {
         let shared = self.nodes.iter().filter(|(_, entry)| entry.report.key.is_empty());
         shared.map(|(id, _)| *id).collect()

@@ -20,6 +20,7 @@ pub struct StoredOffset {
 #[derive(Clone, Debug, Default)]
 pub struct GroupOffsets {
     groups: BTreeMap<Text, BTreeMap<TopicPartition, StoredOffset>>,
+    /// The offsets that are committed in each producer's open transaction.
     pending_transactional_offsets:
         BTreeMap<ProducerIdentity, BTreeMap<(Text, TopicPartition), StoredOffset>>,
 }
@@ -75,6 +76,7 @@ impl GroupOffsets {
             .flat_map(move |offsets| offsets.range::<TopicPartition, _>((behind, Bound::Unbounded)))
     }
 
+    /// Whether a group has any offsets, including those in open transactions.
     pub fn has_any(&self, group: &str) -> bool {
         let is_of_group = |(owner, _): &(Text, TopicPartition)| *owner == *group;
         self.groups.contains_key(group)

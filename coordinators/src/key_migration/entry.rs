@@ -9,6 +9,7 @@ pub enum LogEntry<'a> {
         record: ReplayedRecord<'a>,
         /// The base offset of its batch, which compaction preserves.
         batch_offset: Offset,
+        /// When it was first written.
         timestamp: Timestamp,
     },
     Marker {

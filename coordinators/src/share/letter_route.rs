@@ -62,6 +62,10 @@ pub fn dead_letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<T
     named.filter(|name| !name.is_empty()).map(Into::into)
 }
 
+/// Resolves the destination of a group's dead letters, or `None` if they are disabled.
+///
+/// # Errors
+/// If the topic cannot be used for dead letters.
 pub fn letter_route(
     resolver: &ConfigResolver<'_>,
     group: &str,

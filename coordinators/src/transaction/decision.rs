@@ -20,6 +20,7 @@ pub(super) struct TransactionContext<'a> {
 
 pub(super) enum TransactionDecision {
     Reply(TransactionResponse),
+    /// The new state of the transaction, and the response.
     Become(TransactionMetadata, TransactionResponse),
     /// The state of the aborted transaction. The request is decided again after the abort.
     AbortAndWait(TransactionMetadata),

@@ -53,6 +53,7 @@ pub type TransactionCoordinator = TransactionMachine<KafkaTransactionRules>;
 #[derive(Debug)]
 pub struct TransactionMachine<R> {
     settings: TransactionSettings,
+    /// The coordinator epoch, which is the leader epoch of the partition.
     coordinator_epoch: LeaderEpoch,
     entries: BTreeMap<Text, TransactionEntry>,
     /// The next deadline of each entry.

@@ -20,6 +20,7 @@ use super::rules::TransactionRules;
 pub(super) const MARKER_REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before the first failed marker is written again; it doubles each time.
 const FIRST_RETRY: Duration = Duration::from_millis(20);
+/// Upper bound on that delay.
 const LAST_RETRY: Duration = Duration::from_secs(1);
 const RETRIES_UNTIL_LAST: u32 = 6;
 
@@ -32,6 +33,7 @@ pub(super) const FIRST_ATTEMPT: u32 = 1;
 pub(super) struct PendingMarkers {
     decision: Offset,
     attempts: u32,
+    /// Partitions that are not known to have the marker.
     pub(super) remaining: BTreeSet<TopicPartition>,
     /// The partitions of [`Self::remaining`] with an attempt in flight, and its number.
     on_the_way: BTreeMap<TopicPartition, u32>,
@@ -82,6 +84,7 @@ impl PendingMarkers {
         FIRST_RETRY.saturating_mul(1 << doublings).min(LAST_RETRY)
     }
 
+    /// Starts another attempt for the partitions where the last one failed.
     pub(super) fn retry_failed(
         &mut self,
         coordinator_epoch: LeaderEpoch,

@@ -157,6 +157,7 @@ impl TransactionMetadata {
     }
 }
 
+/// Whether an epoch is the last that a client may have, or a later one.
 pub(super) fn is_exhausted(epoch: ProducerEpoch) -> bool {
     epoch.0 >= LAST_EPOCH.0 - 1
 }

@@ -55,10 +55,12 @@ impl TransactionState {
         Ok(state)
     }
 
+    /// The state while the markers of a decision are written.
     pub fn prepare(is_commit: bool) -> Self {
         if is_commit { Self::PrepareCommit } else { Self::PrepareAbort }
     }
 
+    /// The state after the markers of a decision are written.
     pub fn complete(is_commit: bool) -> Self {
         if is_commit { Self::CompleteCommit } else { Self::CompleteAbort }
     }

@@ -75,6 +75,10 @@ pub async fn collect(
     }
 }
 
+/// Reserves more of the memory budget.
+///
+/// # Errors
+/// 503 if the budget is exhausted.
 pub async fn reserve_budget(
     share: &mut MemoryReservation<'_>,
     bytes: usize,

@@ -63,10 +63,12 @@ impl Failure {
         Self::new(status, u32::from(status.as_u16()), message)
     }
 
+    /// 400: an invalid body or parameter.
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self::plain(StatusCode::BAD_REQUEST, message)
     }
 
+    /// 400: invalid query parameters.
     pub fn bad_query(rejection: QueryRejection) -> Self {
         let text = rejection.body_text();
         let reason = text.strip_prefix("Failed to deserialize query string: ");
@@ -78,10 +80,12 @@ impl Failure {
         Self::plain(StatusCode::UNPROCESSABLE_ENTITY, message)
     }
 
+    /// 403: the user lacks a permission.
     pub fn forbidden(message: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, code::NOT_AUTHORIZED, message)
     }
 
+    /// 429: the caller has to slow down.
     pub fn throttled(message: impl Into<String>) -> Self {
         Self::new(StatusCode::TOO_MANY_REQUESTS, code::THROTTLED, message)
     }
@@ -92,20 +96,24 @@ impl Failure {
         Self::plain(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
+    /// 404: there is no such resource.
     pub fn not_found(message: impl Into<String>) -> Self {
         Self::plain(StatusCode::NOT_FOUND, message)
     }
 
+    /// 404: the topic has no such partition.
     pub fn no_partition(topic: &str, index: i32) -> Self {
         let message = format!("there is no partition {index} of topic {topic}");
         Self::new(StatusCode::NOT_FOUND, code::NO_PARTITION, message)
     }
 
+    /// 421: the `Host` header does not name this node.
     pub fn foreign_host(name: &str) -> Self {
         let message = format!("this node does not accept the host name {name}; use its address");
         Self::new(StatusCode::MISDIRECTED_REQUEST, code::FOREIGN_HOST, message)
     }
 
+    /// 503: the node is not serving clients at the moment.
     pub fn not_ready(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code::NOT_READY, message)
     }

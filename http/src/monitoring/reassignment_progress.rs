@@ -31,6 +31,7 @@ pub struct MovingPartition {
 pub struct CopiedBytes {
     /// The bytes copied so far.
     pub done: i64,
+    /// The total bytes to copy.
     pub all: i64,
     /// Bytes per second; `None` before the second sample.
     pub speed: Option<f64>,

@@ -18,6 +18,7 @@ use crate::context::response_cache::{CachedResponse, ResponseCache, TIMEOUT};
 pub struct ClusterRates {
     /// The sum over all nodes that respond. Topics without traffic are omitted.
     topics: BTreeMap<String, TopicRate>,
+    /// The nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
 

@@ -266,6 +266,7 @@ impl TopicProducer {
         }
     }
 
+    /// Returns the bytes of a record, and the sizes of its key and its value.
     fn decode(&self, record: &NewRecord) -> Result<(RecordContent, [Option<Size>; 2]), Failure> {
         if record.offset.is_some() && record.topic_name.is_none() {
             return Err(Failure::bad_request(

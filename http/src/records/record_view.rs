@@ -79,6 +79,7 @@ impl ShownRecord {
         }
     }
 
+    /// Returns the timestamp, or [`Timestamp::NONE`] if there is none.
     pub fn time(&self) -> Timestamp {
         self.timestamp.as_deref().and_then(timestamp::read).unwrap_or(Timestamp::NONE)
     }

@@ -52,6 +52,7 @@ pub enum Direction {
 /// The matches of a search, and where it stopped.
 #[derive(Debug, Default)]
 pub struct SearchResult {
+    /// The matches, in the direction of the search.
     pub records: Vec<RecordPreview>,
     pub read: usize,
     /// What is left of each range, in the order of the ranges.

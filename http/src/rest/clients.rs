@@ -24,6 +24,7 @@ use crate::context::response_cache::TIMEOUT;
 pub struct ClusterClients {
     /// The clients, those with the longest waits first.
     pub clients: Vec<ClientSummary>,
+    /// The nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
 

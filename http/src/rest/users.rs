@@ -91,6 +91,10 @@ impl HttpRequestContext {
         self.set_password(&user_name, &mechanisms, NewPassword { password, iterations }).await
     }
 
+    /// Changes a user's password for all its mechanisms.
+    ///
+    /// # Errors
+    /// If the user does not exist, a field is invalid, or the caller is not authorized.
     pub async fn change_password(&self, user: &str, new: NewPassword) -> Result<(), Failure> {
         self.check(ApiKey::AlterUserScramCredentials, ALTER_CLUSTER)?;
         let mechanisms = users::existing_mechanisms(&self.admin(), user, None).await;

@@ -15,6 +15,7 @@ pub struct Claim {
 }
 
 impl Claim {
+    /// Reads the claim without verifying it.
     pub fn of(headers: &HeaderMap) -> Self {
         let header = headers.get(AUTHORIZATION).and_then(|header| header.to_str().ok());
         let (scheme, credentials) =

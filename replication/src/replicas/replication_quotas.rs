@@ -58,6 +58,7 @@ pub struct ThrottleRates {
     pub leader: i64,
     /// The rate for this broker's fetches from leaders.
     pub follower: i64,
+    /// The rate for the balancer's copies.
     pub balancer: i64,
 }
 

@@ -17,6 +17,7 @@ pub enum Token<'a> {
 pub struct Tokens<'a>(pub &'a str);
 
 impl<'a> Tokens<'a> {
+    /// Returns the next token; `None` at the end.
     pub fn next(&mut self) -> Result<Option<Token<'a>>, DecodeFailure> {
         self.skip_blanks()?;
         let Some(first) = self.0.chars().next() else { return Ok(None) };

@@ -16,6 +16,7 @@ use crate::workload::foreign::ProducerCommand;
 
 /// The produce rate, in records per second.
 const RATE: u64 = 20_000;
+/// The record size in bytes.
 const SIZE: usize = 100;
 /// The number of partitions.
 const PARTITIONS: u32 = 4;

@@ -100,6 +100,7 @@ pub struct RunPlan {
     /// The total produce rate, in records per second.
     pub rate: u64,
     pub partitions: u32,
+    /// The record size in bytes.
     pub size: usize,
     pub counts: ClientCounts,
     /// Whether topics are created and deleted continuously.

@@ -23,6 +23,7 @@ pub(crate) fn allocated_bytes(length: u64) -> u64 {
 pub(super) struct BufferPool(Mutex<Weak<FreeList>>);
 
 impl BufferPool {
+    /// Returns a buffer of `length` bytes with arbitrary content.
     pub(super) fn take(&self, length: usize) -> Buffer {
         if allocated_bytes(length as u64) != BLOCK_BYTES {
             return Buffer { memory: vec![0; length], length, free: None };

@@ -105,6 +105,7 @@ impl Journal {
         self.lease_until_ms.saturating_sub(now_ms)
     }
 
+    /// Closes the open round and returns its records.
     pub fn take_round(&mut self, zxid: i64, now_ms: u64) -> Vec<Bytes> {
         assert!(self.in_flight.is_none(), "the previous round is not committed");
         self.begin_operation(zxid);

@@ -9,6 +9,7 @@ use crate::wire::{
     Acl, ErrorCode, EventType, MultiResult, Request, Response, SetWatches, WatchEvent, WatchKind,
 };
 
+/// The limit on the names and data in one response.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 /// A connection yields after a request that has visited this many nodes.
 const COSTLY_NODES: usize = 1000;

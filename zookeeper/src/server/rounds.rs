@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::state::{Now, Server, SnapshotProgress, is_planted};
 use crate::log::{Entry, LEASE_MS};
 
+/// How often a driver calls [`Server::tick`].
 pub const TICK_MS: u64 = 100;
 /// The least that a round adds to a snapshot.
 const SNAPSHOT_STEP_BYTES: usize = 256 << 10;
@@ -26,6 +27,7 @@ pub struct Round {
 }
 
 impl Round {
+    /// An upper bound on the size of a record.
     pub const MAX_RECORD_BYTES: usize = 16 << 20;
 }
 

@@ -79,6 +79,7 @@ impl Node {
             }
     }
 
+    /// Returns the size of its data and ACL.
     pub fn payload_bytes(&self) -> usize {
         self.data.as_deref().map_or(0, <[u8]>::len) + self.acl.as_bytes().map_or(0, <[u8]>::len)
     }

@@ -77,10 +77,12 @@ impl<'a> Reader<'a> {
         Ok(self.array()? != [0])
     }
 
+    /// Reads four bytes.
     pub fn int(&mut self) -> Result<i32, DecodeError> {
         self.array().map(i32::from_be_bytes)
     }
 
+    /// Reads eight bytes.
     pub fn long(&mut self) -> Result<i64, DecodeError> {
         self.array().map(i64::from_be_bytes)
     }
@@ -143,14 +145,17 @@ impl<'a> Writer<'a> {
         self
     }
 
+    /// Writes one byte.
     pub fn bool(&mut self, value: bool) -> &mut Self {
         self.raw(&[u8::from(value)])
     }
 
+    /// Writes four bytes.
     pub fn int(&mut self, value: i32) -> &mut Self {
         self.raw(&value.to_be_bytes())
     }
 
+    /// Writes eight bytes.
     pub fn long(&mut self, value: i64) -> &mut Self {
         self.raw(&value.to_be_bytes())
     }

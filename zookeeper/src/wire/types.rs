@@ -129,6 +129,7 @@ impl CreateMode {
         })
     }
 
+    /// Returns whether the server appends a counter to the name.
     pub fn is_sequential(self) -> bool {
         matches!(self, Self::PersistentSequential | Self::EphemeralSequential | Self::TtlSequential)
     }

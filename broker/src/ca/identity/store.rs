@@ -112,6 +112,9 @@ impl NewAdministrator {
     }
 
     /// Records that the administrator has been added to the metadata.
+    ///
+    /// # Errors
+    /// When the password file cannot be removed.
     pub fn is_added(files: &SecureFiles) -> Result<(), AuthorityFileError> {
         let path = Self::place(files);
         private_file::remove(&path).map_err(AuthorityFileError::at(&path))

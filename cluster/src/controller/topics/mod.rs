@@ -22,6 +22,7 @@ pub use crate::metadata::topic_names::{check_name, is_valid_name};
 use crate::request_limits::MAX_CHANGES;
 use crate::tier::DeletedTopic;
 
+/// Upper bound on the partitions that one request creates.
 const MAX_PARTITIONS_PER_REQUEST: usize = MAX_CHANGES;
 const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 /// The leader has recovered, or needed no recovery.
@@ -57,6 +58,7 @@ pub enum TopicRef {
 #[derive(Clone, Debug)]
 pub struct MorePartitions {
     pub name: Text,
+    /// The new total number of partitions.
     pub count: i32,
     /// The replicas of the new partitions; none to place them automatically.
     pub assignments: Option<Vec<Vec<NodeId>>>,

@@ -45,6 +45,7 @@ pub enum QuotaAllowance {
     Unlimited,
     /// This many bytes, or one batch that is larger.
     Bytes(u64),
+    /// Nothing before this instant.
     NothingUntil(MonotonicTime),
 }
 

@@ -76,6 +76,7 @@ pub struct ClassicGroup {
     pub(super) instances: BTreeMap<Text, Text>,
     /// Member ids that were assigned but have not joined yet, with their expiry.
     pub(super) pending: BTreeMap<Text, MonotonicTime>,
+    /// When the join phase ends.
     pub(super) join_ends_at: Option<MonotonicTime>,
     pub(super) initial: Option<InitialRebalance>,
     /// The deadline after which members that have not sent SyncGroup are removed.
@@ -83,6 +84,7 @@ pub struct ClassicGroup {
     /// The topics that its members subscribe to; none if the coordinator cannot parse the
     /// subscriptions.
     pub(super) subscribed: Option<BTreeSet<Text>>,
+    /// Whether the log has a record of the group.
     pub(super) is_recorded: bool,
     pub(super) next_due_at: Option<MonotonicTime>,
 }
@@ -302,6 +304,7 @@ impl ClassicGroup {
         self.protocol_support.supporters(protocol) == self.members.len()
     }
 
+    /// Whether the group's record would fit with assignments of this size.
     pub(super) fn fits(&self, assigned_bytes: usize, settings: &GroupSettings) -> bool {
         self.protocol_support.bytes() + assigned_bytes <= settings.max_group_bytes
     }

@@ -227,6 +227,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         ErrorCode::REBALANCE_IN_PROGRESS
     }
 
+    /// Whether all partitions that the member waits for are free.
     fn is_everything_released_for(&self, member: &ConsumerGroupMember) -> bool {
         let target = self.targets.get(&member.id).into_iter().flatten();
         let mut partitions =

@@ -279,6 +279,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 
+    /// Checks that the group has this member, or capacity for it.
     pub(super) fn check_capacity(
         &self,
         id: &Text,
@@ -346,6 +347,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         records.list
     }
 
+    /// The member with this id and, if there is one, this instance id.
     pub(super) fn known_member(
         &self,
         id: &Text,

@@ -38,6 +38,7 @@ use crate::group::membership::{MemberState, MetadataHash, to_millis};
 /// A group in the form that both protocols share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NeutralGroup {
+    /// The generation or group epoch.
     pub generation: i32,
     /// The classic protocol in use, which is the name of the assignor.
     pub protocol: Option<Text>,

@@ -24,6 +24,7 @@ impl OffsetCommitter<'_> {
         (self.epoch < 0 && is_group_empty) || (self.in_transaction && is_anonymous)
     }
 
+    /// Whether its request is of a version that cannot carry a member epoch.
     pub(crate) fn predates_member_epochs(&self) -> bool {
         self.version < KNOWS_MEMBER_EPOCHS && !self.in_transaction
     }

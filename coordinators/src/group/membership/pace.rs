@@ -41,6 +41,7 @@ pub struct AssignmentPacer {
     next_at: MonotonicTime,
     /// When the assignments so far would have been made at one per interval.
     credit_at: MonotonicTime,
+    /// When the group epoch last increased.
     changed_at: Option<MonotonicTime>,
 }
 
@@ -52,6 +53,7 @@ impl AssignmentPacer {
         if assignment_epoch == 0 { MonotonicTime(0) } else { self.next_at }
     }
 
+    /// Allows the next assignment at once.
     pub fn hurry(&mut self) {
         self.next_at = MonotonicTime(0);
     }

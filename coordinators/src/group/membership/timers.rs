@@ -63,6 +63,7 @@ impl MemberTimers {
         self.members.retain(|id, _| is_member(id));
     }
 
+    /// Restores the timers that were removed since `before`.
     pub fn restore_removed(&mut self, before: Self) {
         for (id, deadlines) in before.members {
             self.members.entry(id).or_insert(deadlines);

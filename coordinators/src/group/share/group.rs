@@ -35,6 +35,7 @@ pub(super) struct VolatileShareState {
     pub compared_with: Option<Offset>,
     pub hashed: Option<MetadataHash>,
     pub pending: Option<PendingStates>,
+    /// The members that are waiting for their partitions to be initialized.
     pub waiting: Vec<WaitingMember>,
     pub pause: Option<RetryPause>,
     /// The metadata offset at which all subscribed partitions had a state.

@@ -23,6 +23,7 @@ use crate::group::membership::{
 };
 use crate::group::request::GroupRequestContext;
 
+/// The longest member id: a UUID with hyphens.
 const MAX_MEMBER_ID: usize = 36;
 
 pub fn is_member_id(id: &str) -> bool {

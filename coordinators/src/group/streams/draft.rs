@@ -58,6 +58,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         GroupDraft { group, records: record_builder(&self.id) }
     }
 
+    /// Keeps the draft's volatile state and returns its records.
     pub(super) fn conclude(&mut self, draft: GroupDraft<R>) -> Vec<CoordinatorRecord> {
         let before = std::mem::replace(&mut self.volatile_state, draft.group.volatile_state);
         if !draft.records.list.is_empty() {
@@ -105,6 +106,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
 }
 
 impl<R: StreamsGroupRules> GroupDraft<R> {
+    /// Adds records and applies them to the copy.
     pub(super) fn write(&mut self, build: impl FnOnce(&mut RecordBuilder)) {
         let start = self.records.list.len();
         build(&mut self.records);

@@ -47,6 +47,7 @@ pub(super) enum DescribedTopology {
     Unknown,
     /// It was requested from a member, and is not requested from another until this time.
     Requested(MonotonicTime),
+    /// It is too large.
     Refused,
     Known(Arc<StreamsGroupDescribeTopologyDescription>),
 }

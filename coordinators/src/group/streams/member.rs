@@ -64,6 +64,7 @@ impl StreamsGroupMember {
         Duration::from_millis(u64::try_from(self.rebalance_timeout_ms).unwrap_or(0))
     }
 
+    /// Whether it has reached an assignment epoch and has all its tasks there.
     pub fn is_reconciled_to(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }

@@ -41,6 +41,7 @@ pub struct ShareCoordinatorSettings {
 /// An action for the driver other than an append or a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareCoordinatorEffect {
+    /// Delete the records of the partition before this offset.
     DeleteRecordsBefore(Offset),
 }
 
@@ -228,6 +229,7 @@ fn read(key: &SharePartitionKey, stored: &StoredState, leader_epoch: LeaderEpoch
     Ok((fence, ShareState { leader_epoch, ..state.clone() }))
 }
 
+/// Returns the placeholder for a share partition without a state.
 fn absent() -> ShareState {
     ShareState {
         state_epoch: 0,

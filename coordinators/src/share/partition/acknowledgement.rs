@@ -7,8 +7,10 @@ use milena_protocol::ids::Offset;
 
 use super::ranges::count;
 
+/// The type of an acknowledgement, numbered as on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcknowledgeType {
+    /// There is no record at this offset.
     Gap = 0,
     Accept = 1,
     /// It should be delivered again.

@@ -99,6 +99,7 @@ impl<R: ShareRules> SharePartition<R> {
         start..end.min(upper)
     }
 
+    /// Whether new records may be delivered.
     pub(super) fn has_room(&self) -> bool {
         let (totals, limit) = (self.ranges.totals(), self.settings.max_record_locks);
         // Records that await their dead letter must not accumulate without bound.

@@ -95,6 +95,7 @@ pub struct Acquisition {
 pub enum AcquireMode {
     /// Whole batches, so the last one may exceed the limit.
     BatchOptimized,
+    /// Never more than the limit.
     RecordLimit,
 }
 

@@ -18,6 +18,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeadLetterQueue {
     due: OffsetSpans,
+    /// The dead letters that are being written.
     begun: Option<OffsetSpans>,
     /// No write starts before this time.
     retry_at: Option<MonotonicTime>,

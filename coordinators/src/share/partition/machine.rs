@@ -137,6 +137,7 @@ impl<R: ShareRules> SharePartition<R> {
         self.ranges.totals().archiving
     }
 
+    /// Returns whether all changes are stored.
     pub fn is_stored(&self) -> bool {
         self.stored.is_complete()
     }

@@ -257,6 +257,7 @@ impl DeliveryRanges {
         self.pass_finished();
     }
 
+    /// Advances the start past finished records.
     fn pass_finished(&mut self) {
         while let Some((first, (end, delivery))) = self.ranges.first_key_value()
             && matches!(delivery.phase, DeliveryPhase::Finished(_))

@@ -243,6 +243,7 @@ fn is_final(code: ErrorCode) -> bool {
     )
 }
 
+/// The error that a client gets for an error of the share coordinator.
 fn response_code_for(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS

@@ -35,6 +35,7 @@ pub struct TransactionFixture {
     pub machine: TransactionCoordinator,
     pub log: Vec<CoordinatorRecord>,
     pub settings: TransactionSettings,
+    /// Milliseconds since the start of the test.
     pub now: u64,
     pub epoch: i32,
     pub is_read_only: bool,

@@ -46,6 +46,7 @@ pub fn millis(millis: f64) -> String {
     format!("{} {unit}", decimal(value))
 }
 
+/// Formats a fraction between 0 and 1 as a percentage.
 pub fn percent(fraction: f64) -> String {
     format!("{:.0}%", fraction * 100.0)
 }

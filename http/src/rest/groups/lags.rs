@@ -153,6 +153,9 @@ impl ConsumerLag {
 impl HttpRequestContext {
     /// Returns a group's lag in each partition that has an offset and still exists, or `only` in
     /// one. The largest lag comes first.
+    ///
+    /// # Errors
+    /// If the coordinator does not respond, or a leader that a consumer group's lag depends on.
     pub async fn lags(
         &self,
         group: &DescribedGroup,

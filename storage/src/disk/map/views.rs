@@ -51,6 +51,9 @@ pub fn is_intact(bytes: &[u8]) -> bool {
 }
 
 /// [`is_intact`] for several slices.
+///
+/// # Errors
+/// If one of them is not intact.
 #[inline]
 pub fn ensure_intact(slices: &[IoSlice<'_>]) -> io::Result<()> {
     fence(Acquire);
@@ -62,6 +65,9 @@ pub fn ensure_intact(slices: &[IoSlice<'_>]) -> io::Result<()> {
 
 /// Runs a non-blocking system call that sends `slices`, unless one of them is not intact. No page
 /// is replaced by zeros during the call: the kernel sends the file's content or fails.
+///
+/// # Errors
+/// If a slice is not intact, or the error of `send`.
 #[inline]
 pub fn send_views(
     slices: &[IoSlice<'_>],

@@ -98,6 +98,7 @@ fn random_messages(sent: MessageTally, awaited: u8, dice: &mut Rng) -> MessageTa
     received
 }
 
+/// Selects the `awaited` messages that are least decisive.
 fn least_decisive_messages(sent: MessageTally, awaited: u8) -> MessageTally {
     let nothing = sent.nothing.min(awaited);
     let rest = awaited - nothing;

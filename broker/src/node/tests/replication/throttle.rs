@@ -121,6 +121,7 @@ async fn a_follower_takes_so_much_a_second() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
+/// A throttle must not delay acknowledgements or push replicas out of sync.
 #[tokio::test(start_paused = true)]
 async fn who_is_in_sync_is_never_held_back() {
     let cluster = ReplicationCluster::new(&OF_ALL);

@@ -34,6 +34,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         Ok(())
     }
 
+    /// Runs for this many milliseconds.
     pub fn wait(&mut self, millis: u64) -> Result<(), Violation> {
         let end = self.now + millis;
         self.until(|world| world.now >= end)
