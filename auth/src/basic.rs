@@ -162,9 +162,8 @@ mod tests {
         assert!(BasicLogin::read("alice:x").is_err());
     }
 
-    /// A changed password stops working immediately, and the cache is bounded.
     #[test]
-    fn passwords_are_remembered_for_their_credential() {
+    fn the_cache_is_bounded_and_forgets_a_changed_password() {
         let mechanism = ScramMechanism::Sha256;
         let (old, new) = (credential(mechanism, "old"), credential(mechanism, "new"));
         let mut remembered = RememberedPasswords::default();

@@ -79,7 +79,6 @@ impl fmt::Display for ClientProperties {
     }
 }
 
-/// The certificates of a truststore in PEM.
 pub fn truststore_pem(truststore: &CertificateStore) -> String {
     let certificates = truststore.0.iter().filter_map(|der| X509::from_der(der).ok());
     certificates.filter_map(|certificate| to_pem(&certificate)).collect()

@@ -89,7 +89,6 @@ impl HttpsUrl {
     }
 }
 
-/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpResponse {
     /// The status, such as 200.
@@ -213,9 +212,8 @@ mod tests {
         }
     }
 
-    /// A response is accepted once it is complete, and not before.
     #[test]
-    fn responses_are_read_as_servers_send_them() {
+    fn a_response_is_accepted_once_it_is_complete() {
         let responses = [
             "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello",
             "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello",

@@ -239,7 +239,6 @@ fn is_of_word(sign: char) -> bool {
 mod tests {
     use super::*;
 
-    /// A JAAS configuration that works with Kafka works here too.
     #[test]
     fn texts_are_read_as_kafka_reads_them() {
         let text = "org.apache.kafka.common.security.plain.PlainLoginModule REQUIRED // admin\n \

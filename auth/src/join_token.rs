@@ -47,9 +47,6 @@ pub const SECRET_BYTES: usize = 32;
 impl JoinSecret {
     /// Creates a secret that is valid for a limited time at one node, identified by its directory
     /// id.
-    ///
-    /// # Errors
-    /// When the system's random number generator fails.
     pub fn new(
         authority: &Authority,
         node: &str,
@@ -63,9 +60,6 @@ impl JoinSecret {
     }
 
     /// A random secret, which is valid once the cluster has stored its [hash](Self::hash).
-    ///
-    /// # Errors
-    /// When the system provides no random bytes.
     pub fn random(now: SystemTime, lifetime: Duration) -> Result<Self, SaslError> {
         let (mut id, mut code) = ([0; 8], [0; 16]);
         let random = SystemRandom::new();
@@ -120,7 +114,6 @@ impl JoinSecret {
 pub enum InvalidSecret {
     /// It is of another node or CA, or was changed.
     Unknown,
-    /// It has expired.
     Expired,
 }
 
@@ -203,9 +196,8 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    /// A copied token is accepted, and a truncated one is reported as such.
     #[test]
-    fn tokens_survive_copying_and_cuts_are_found() {
+    fn a_copied_token_is_accepted_and_a_truncated_one_is_reported() {
         let now = SystemTime::now();
         let authority = Authority::create(now).unwrap();
         let secret = JoinSecret::new(&authority, "node", now, HOUR).unwrap();
@@ -221,9 +213,8 @@ mod tests {
         assert!(!format!("{token:?}").contains("code"));
     }
 
-    /// A secret is not valid for another cluster or node, and it expires.
     #[test]
-    fn secrets_are_for_one_node_and_end() {
+    fn a_secret_expires_and_is_valid_for_one_node_only() {
         let now = SystemTime::now();
         let (ours, foreign) = (Authority::create(now).unwrap(), Authority::create(now).unwrap());
         let secret = JoinSecret::new(&ours, "node", now, HOUR).unwrap();

@@ -44,7 +44,6 @@ impl NodeKey {
         KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256).ok().map(Self)
     }
 
-    /// The key in PEM.
     pub fn to_pem(&self) -> String {
         pem("PRIVATE KEY", self.0.serialized_der())
     }

@@ -100,9 +100,6 @@ fn property(text: &str, line: usize) -> Option<PropertyEntry> {
 
 /// Writes an entry that [`parse`] reads back as this key and value. A multi-line value keeps its
 /// line breaks, so that a certificate stays readable and comparable.
-///
-/// # Errors
-/// When writing to `out` fails.
 pub fn write_entry(out: &mut impl fmt::Write, key: &str, value: &str) -> fmt::Result {
     for next in key.chars() {
         match next {
@@ -203,7 +200,6 @@ mod tests {
         all.remove(0)
     }
 
-    /// A file must mean the same as it does in Kafka.
     #[test]
     fn separators_are_those_of_java() {
         for text in ["a.b=1", "a.b = 1", "a.b:1", "a.b : 1", "  a.b 1", "a.b\t1", "a.b \t= 1"] {
@@ -238,7 +234,6 @@ mod tests {
         assert_eq!(pairs("\\\n\n# t\na=1\n\\"), [("a".into(), "1".into())]);
     }
 
-    /// Passwords may contain escaped characters.
     #[test]
     fn escapes_are_those_of_java() {
         assert_eq!(one(r"a=\t\n\r\f\\\q\=").1, "\t\n\r\u{c}\\q=");
@@ -249,9 +244,8 @@ mod tests {
         assert_eq!(parse(b"a=\\u12"), Err(PropertyError::Escape { line: 1 }));
     }
 
-    /// Rewriting a file must not change a password.
     #[test]
-    fn what_is_written_is_read_again() {
+    fn rewriting_a_file_changes_no_value() {
         for (key, value) in [
             ("a.b", "plain = text: #1 "),
             ("a b=c:d", r#"x required password="a\\\"b";"#),
@@ -289,7 +283,6 @@ mod tests {
         assert_eq!(read(b"\xff\xfe", cut), Err(PropertyError::Encoding { line: 3 }));
     }
 
-    /// Errors must name the right line.
     #[test]
     fn lines_are_counted_as_in_an_editor() {
         let read = parse(b"\r\n# one\r\na=1,\\\r\n2\r\nb=3\rc=4").unwrap();
@@ -297,7 +290,6 @@ mod tests {
         assert_eq!(lines, [3, 5, 6]);
     }
 
-    /// Arbitrary input never causes a panic.
     #[test]
     fn any_bytes_are_read_or_rejected() {
         let mut state = 7u32;

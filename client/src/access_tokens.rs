@@ -193,9 +193,8 @@ mod tests {
         AccessTokens::from_properties(&pairs.collect(), &jaas)
     }
 
-    /// Existing Kafka client properties work, and errors reveal no secrets.
     #[test]
-    fn properties_are_kafkas() {
+    fn kafkas_properties_take_effect_and_errors_reveal_no_secret() {
         let url = (ENDPOINT, "https://id.example/token");
         for (properties, options) in [
             (
@@ -225,9 +224,8 @@ mod tests {
         }
     }
 
-    /// The client picks up a token that another process has renewed.
     #[tokio::test]
-    async fn files_are_read_again() {
+    async fn a_token_file_that_was_renewed_is_read_again() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let tokens = read(&[(ENDPOINT, &format!("file://{}", file.path().display()))], "").unwrap();
         for token in ["first", "second"] {

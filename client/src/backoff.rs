@@ -64,7 +64,6 @@ impl Backoff {
 mod tests {
     use super::*;
 
-    /// A broker that is down is retried neither in a tight loop nor only after minutes.
     #[test]
     fn waits_double_up_to_their_bound() {
         let mut backoff = Backoff::default();

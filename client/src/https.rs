@@ -173,9 +173,8 @@ mod tests {
         response
     }
 
-    /// Key sets and tokens are fetched from trusted servers only.
     #[tokio::test]
-    async fn trusted_servers_are_queried() {
+    async fn only_trusted_servers_are_queried() {
         let hello = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello".to_vec();
         let response = response_of(hello.clone(), "localhost", true).await.unwrap();
         assert_eq!(response.successful().unwrap(), b"hello");

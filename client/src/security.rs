@@ -292,9 +292,8 @@ mod tests {
     const JAAS: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required \
                         username=\"alice\" password=\"hidden\";";
 
-    /// The configured security is never silently dropped, and errors do not reveal the password.
     #[test]
-    fn properties_are_kafkas() {
+    fn kafkas_properties_take_effect_and_errors_reveal_no_secret() {
         let scram = [
             ("security.protocol", "sasl_plaintext"),
             ("sasl.mechanism", "SCRAM-SHA-512"),

@@ -49,9 +49,8 @@ mod tests {
         let _ = timeout(time, pending::<()>()).await;
     }
 
-    /// A client does not time out while it is throttled, but still does afterwards.
     #[tokio::test(start_paused = true)]
-    async fn the_time_limit_begins_when_the_broker_reads_again() {
+    async fn the_timeout_does_not_run_while_the_client_is_throttled() {
         let throttle = Throttle::default();
         let (limit, second) = (Duration::from_secs(2), Duration::from_secs(1));
         assert_eq!(throttle.within(limit, pass(3 * second)).await, None);

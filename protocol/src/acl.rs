@@ -148,7 +148,6 @@ codes! {
 mod tests {
     use super::*;
 
-    /// Commands must accept the same names as `kafka-acls`.
     #[test]
     fn names_are_understood_as_kafka_writes_them() {
         for name in ["DESCRIBE_CONFIGS", "DescribeConfigs", "describe-configs"] {

@@ -33,7 +33,6 @@ fn unhex(hex: &str) -> Bytes {
     digits.map(byte).collect()
 }
 
-/// Checks compatibility with Kafka's clients and logs.
 #[test]
 fn what_kafka_wrote_is_read_and_written_the_same() {
     let shapes = shapes();

@@ -87,7 +87,6 @@ impl RequestedKey {
         (is_p256 && is_canonical && request.verify(&key).ok()?).then_some(requested)
     }
 
-    /// The key's fingerprint.
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.subject_public_key_info())
     }
@@ -105,9 +104,6 @@ impl PublicKeyData for RequestedKey {
 
 impl Authority {
     /// Creates a CA.
-    ///
-    /// # Errors
-    /// When the system provides no random bytes.
     pub fn create(now: SystemTime) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut parameters = ca_parameters(&key);
@@ -153,9 +149,6 @@ impl Authority {
 
     /// Generates a key and a certificate with the identity that all nodes share below level 2 of
     /// `milena.version`. Returns a keystore in PEM: the key, its certificate, and the CA's.
-    ///
-    /// # Errors
-    /// When the system provides no random bytes.
     pub fn certify_node(
         &self,
         hosts: &[String],
@@ -168,9 +161,6 @@ impl Authority {
     }
 
     /// Issues the certificate of one node, in PEM, for these host names and addresses.
-    ///
-    /// # Errors
-    /// When the system provides no random bytes.
     pub fn certify_key(
         &self,
         (node_id, key): (i32, &RequestedKey),
@@ -183,9 +173,6 @@ impl Authority {
 
     /// Issues a certificate for the CA that replaces this one, in PEM. With it in the chain,
     /// clients that trust only this CA accept what the successor signs.
-    ///
-    /// # Errors
-    /// When the system provides no random bytes.
     pub fn cross_sign(&self, successor: &Self, now: SystemTime) -> Result<String, AuthorityError> {
         let key = successor.issuer.key();
         self.sign(key, ca_parameters(key), now, CA_VALIDITY)

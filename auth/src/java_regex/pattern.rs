@@ -27,7 +27,6 @@ pub struct JavaPattern {
 pub struct Undecided;
 
 impl JavaPattern {
-    /// Compiles an expression.
     pub fn compile(expression: &str) -> Result<Self, SyntaxError> {
         let translation = translate(expression)?;
         let build = |expression: &str| {

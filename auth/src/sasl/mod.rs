@@ -15,9 +15,6 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 /// Generates a random nonce without commas, for one exchange.
-///
-/// # Errors
-/// When the system's random number generator fails.
 pub fn nonce() -> Result<String, SaslError> {
     let mut bytes = [0u8; 24];
     SystemRandom::new().fill(&mut bytes).map_err(|_| SaslError::NoEntropy)?;

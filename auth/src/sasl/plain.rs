@@ -69,7 +69,6 @@ pub fn login(user: &str, password: &str) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// A client can neither use a wrong password nor act as another user.
     #[test]
     fn only_the_correct_password_authenticates() {
         let message = login("alice", "pencil");
@@ -88,7 +87,6 @@ mod tests {
         }
     }
 
-    /// Logging the message must not reveal the password.
     #[test]
     fn the_password_is_not_displayed() {
         let message = login("alice", "pencil");

@@ -23,7 +23,6 @@ const MAX_CLIENT_ITERATIONS: u32 = 1_000_000;
 /// The number of random bytes from which a salt is derived.
 const SALT_SOURCE_BYTES: usize = 17;
 
-/// A SCRAM mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ScramMechanism {
     Sha256,
@@ -132,9 +131,6 @@ impl ScramCredential {
 }
 
 /// A random salt for a new credential, in the format of Kafka's tools.
-///
-/// # Errors
-/// When the system's random number generator fails.
 pub fn salt() -> Result<Vec<u8>, SaslError> {
     let mut random = [0u8; SALT_SOURCE_BYTES];
     SystemRandom::new().fill(&mut random).map_err(|_| SaslError::NoEntropy)?;

@@ -71,9 +71,8 @@ mod tests {
         assert!(!TokenKey::new("other").is_secret_of(&secret, ID));
     }
 
-    /// A valid token authenticates, and a wrong one does not.
     #[test]
-    fn a_token_logs_in() {
+    fn only_a_valid_token_authenticates() {
         let key = TokenKey::new("secret");
         for mechanism in ScramMechanism::ALL {
             let login = |password: &str| {

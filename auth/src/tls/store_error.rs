@@ -13,10 +13,8 @@ pub enum StoreError {
          -importkeystore -srckeystore store.jks -destkeystore store.p12 -deststoretype PKCS12"
     )]
     Jks,
-    /// The store needs a password.
     #[error("this PKCS12 store needs its password")]
     PasswordNeeded,
-    /// The store's password is wrong.
     #[error("the password of the store is wrong, or the store is damaged")]
     WrongPassword,
     /// A password was given for a PEM store, which has none.

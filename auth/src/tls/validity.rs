@@ -93,9 +93,8 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
-    /// A node warns about certificates that are expiring, and only about those.
     #[test]
-    fn certificates_that_end_are_known() {
+    fn only_expiring_certificates_are_reported() {
         let now = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let authority = Authority::create(now).unwrap();
         let validity = |days: u32| {

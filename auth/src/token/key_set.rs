@@ -50,9 +50,6 @@ pub(super) enum SignatureError {
 impl KeySet {
     /// Reads `{"keys":[…]}`. Keys that cannot verify signatures are ignored, so the set may be
     /// empty.
-    ///
-    /// # Errors
-    /// When the document is not a key set.
     pub fn read(json: &[u8]) -> Result<Self, KeySetError> {
         let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
         let document: Map<String, Value> = serde_json::from_slice(json)
@@ -73,7 +70,6 @@ impl KeySet {
         self.keys.is_empty()
     }
 
-    /// Whether the set has this key.
     pub fn contains(&self, id: &SigningKeyId) -> bool {
         self.keys.iter().any(|key| key.id == *id)
     }

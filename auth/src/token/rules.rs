@@ -78,9 +78,6 @@ impl TokenRules {
 
     /// Validates a token. `exp`, `iat` and the user name are required, as are the issuer and
     /// audience unless the rules omit them. `nbf` is respected.
-    ///
-    /// # Errors
-    /// When the token is not accepted.
     pub fn check(&self, token: &str, keys: &KeySet, now_ms: i64) -> Result<TokenOwner, TokenError> {
         let parts = TokenParts::read(token)?;
         let TokenHeader { alg, kid, .. } = &parts.header;
@@ -116,7 +113,6 @@ impl TokenRules {
 pub struct UnsafeUnsignedTokens {
     /// The claim that names the user.
     pub subject_claim: String,
-    /// The claim with the scopes.
     pub scope_claim: String,
     /// The scopes that a token must have.
     pub required_scopes: Vec<String>,

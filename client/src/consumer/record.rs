@@ -320,14 +320,12 @@ mod tests {
         assert_eq!(values(&response, Isolation::ReadUncommitted, 0), all);
     }
 
-    /// A position in the middle of a batch must not return records twice.
     #[test]
     fn records_before_the_position_are_left_out() {
         let response = respond(&[batch(0, -1, false, &["a", "b", "c"])], &[]);
         assert_eq!(values(&response, Isolation::ReadUncommitted, 2), ["c"]);
     }
 
-    /// Corrupt records must not be returned as if they were intact.
     #[test]
     fn a_wrong_checksum_is_an_error() {
         let mut bytes = batch(1, -1, false, &["a"]).to_vec();
@@ -364,9 +362,8 @@ mod tests {
         }
     }
 
-    /// Records before a corrupt batch remain readable.
     #[test]
-    fn what_stands_before_damage_is_handed_out() {
+    fn records_before_a_corrupt_batch_are_returned() {
         let mut damaged = batch(2, -1, false, &["b"]).to_vec();
         let last = damaged.len() - 3;
         damaged[last] ^= 1;

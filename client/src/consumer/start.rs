@@ -124,9 +124,8 @@ mod tests {
 
     use super::*;
 
-    /// All partitions share one request, and each gets its own result.
     #[test]
-    fn one_request_covers_all() {
+    fn partitions_share_one_request_and_get_their_own_results() {
         let sought = |topic: &str, partition, start| StartLookup {
             key: (Arc::from(topic), PartitionIndex(partition)),
             start,

@@ -79,9 +79,8 @@ mod tests {
     use super::*;
     use crate::consumer::TimestampKind;
 
-    /// Dead letters from each supported framework can be sent back.
     #[test]
-    fn every_programs_headers_are_read() {
+    fn the_headers_of_every_supported_framework_are_read() {
         let origin = |headers: &[(&str, &[u8])]| {
             let own = |(name, value): &(&str, &[u8])| {
                 ((*name).to_owned(), Some(Bytes::copy_from_slice(value)))

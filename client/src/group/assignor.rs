@@ -223,9 +223,8 @@ mod tests {
         assert_eq!(current(&members, &counts(&[("a", 1)])).into_values().next().unwrap(), "b");
     }
 
-    /// Every topic is assigned, and only to members that subscribe to it.
     #[test]
-    fn shares_are_even_among_subscribers() {
+    fn every_topic_is_spread_evenly_over_its_subscribers() {
         let members = members(&[
             ("1", member(&["a"], &[])),
             ("2", member(&["a", "b"], &[])),

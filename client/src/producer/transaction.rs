@@ -264,9 +264,8 @@ mod tests {
         );
     }
 
-    /// A transaction with a missing record must not be committed.
     #[test]
-    fn a_transaction_that_lost_something_can_only_be_aborted() {
+    fn a_transaction_with_a_missing_record_can_only_be_aborted() {
         let mut transaction = ready();
         transaction.begin().unwrap();
         transaction.take().unwrap();
@@ -290,9 +289,8 @@ mod tests {
         assert!(transaction.end(TransactionResult::Commit).unwrap());
     }
 
-    /// A fenced producer must not keep writing alongside its successor.
     #[test]
-    fn a_fenced_producer_is_over() {
+    fn a_fenced_producer_cannot_write_again() {
         let mut transaction = ready();
         transaction.begin().unwrap();
         transaction.mark_failed(&error(ErrorCode::INVALID_PRODUCER_EPOCH));

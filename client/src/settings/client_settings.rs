@@ -279,9 +279,8 @@ mod tests {
         assert!(home.try_find(&[], &[]).unwrap().is_empty());
     }
 
-    /// A mistake produces an error instead of falling back to the local broker.
     #[test]
-    fn what_is_missing_or_ambiguous_is_rejected() {
+    fn mistaken_settings_do_not_fall_back_to_the_local_broker() {
         let home = Home::new();
         fs::write(home.path("half.properties"), "security.protocol=SSL").unwrap();
         let rejected = |options: &[_], variables: &[_]| {
@@ -312,7 +311,6 @@ mod tests {
         }
     }
 
-    /// An application that prints its settings must not log a password.
     #[test]
     fn settings_are_printed_without_values() {
         let variables = [("MILENA_CLIENT_SSL_KEY_PASSWORD", "hidden")];

@@ -188,9 +188,8 @@ mod tests {
         TopicIdPartition::new(Uuid::from_u128(topic), PartitionIndex(index))
     }
 
-    /// Requests must be valid for the leader's session and carry all new acknowledgements.
     #[test]
-    fn requests_say_what_is_new() {
+    fn requests_are_valid_for_the_session_and_carry_new_acknowledgements() {
         let who = ShareMemberId { group: "g".into(), member: "m".into() };
         let options = ShareOptions::new("g");
         let mut session = LeaderSession::new();

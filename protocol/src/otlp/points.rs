@@ -224,7 +224,6 @@ mod tests {
         assert_eq!(with_attributes(&many, &own, 20_000), Err(OtlpError::TooLarge));
     }
 
-    /// Malicious input must neither crash the node nor be accepted as metrics.
     #[test]
     fn damaged_messages_are_rejected() {
         let sample = sample();

@@ -236,7 +236,6 @@ mod tests {
             .collect()
     }
 
-    /// Splitting an oversized batch must not lose or change records.
     #[test]
     fn halves_have_the_same_records() {
         let whole = |sizes: &[usize]| {

@@ -446,9 +446,8 @@ mod tests {
         }
     }
 
-    /// `compression.lz4.level` must take effect, and the output must be readable.
     #[test]
-    fn lz4_has_levels() {
+    fn lz4_levels_take_effect_and_the_output_is_readable() {
         let words = ["order", "customer", "shipped", "paid", "returned", "amount"];
         let text: String = (0..20_000usize).map(|n| words[n * n % 31 % words.len()]).collect();
         let size = |level| {

@@ -298,9 +298,8 @@ mod tests {
         }
     }
 
-    /// Corrupt frames must be rejected.
     #[test]
-    fn checksums_and_sizes_are_believed() {
+    fn frames_with_wrong_checksums_or_sizes_are_rejected() {
         let info = || FrameInfo::new().content_checksum(true).block_checksums(true);
         let good = compressed(info().content_size(Some(11)), b"hello hello");
         for position in 0..good.len() {
@@ -310,9 +309,8 @@ mod tests {
         }
     }
 
-    /// A small frame that declares large blocks must not allocate megabytes.
     #[test]
-    fn memory_is_for_what_comes_out() {
+    fn a_declared_block_size_allocates_nothing() {
         let info = FrameInfo::new().block_size(BlockSize::Max4MB);
         let bytes = compressed(info, b"small");
         let mut frame = Frame::open(&bytes).unwrap();

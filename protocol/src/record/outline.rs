@@ -365,9 +365,8 @@ mod tests {
         }
     }
 
-    /// A batch with a huge decompressed size must not be read to its end.
     #[test]
-    fn the_limit_ends_the_walk() {
+    fn decompression_stops_at_the_limit() {
         for id in 1..5 {
             let codec = Compression::from_id(id).unwrap();
             let too_large = CompressionError::TooLarge { limit_bytes: 300_000 };
@@ -376,9 +375,8 @@ mod tests {
         }
     }
 
-    /// Corrupt and truncated large records must fail in the same way as small ones.
     #[test]
-    fn large_records_are_judged_as_small_ones() {
+    fn corrupt_large_records_fail_like_small_ones() {
         for value_bytes in [10, 2 * WINDOW_BYTES] {
             let value = vec![b'v'; value_bytes];
             let good = |header: &str| {

@@ -383,9 +383,8 @@ mod tests {
         assert!(check(&batch(Compression::None, &[1, 2]), &rules).is_ok());
     }
 
-    /// A header that does not match its records would break consumers.
     #[test]
-    fn headers_that_lie_are_rejected() {
+    fn a_header_that_does_not_match_its_records_is_rejected() {
         let good = batch(Compression::None, &[1, 2]);
         let change = |position: usize, value: &[u8]| {
             let mut bytes = good.clone();
@@ -413,9 +412,8 @@ mod tests {
         assert_eq!(check(&bytes, &rules()).unwrap_err().code, record);
     }
 
-    /// Untrusted bytes must never crash the broker.
     #[test]
-    fn any_byte_may_be_wrong() {
+    fn no_corrupt_byte_causes_a_panic() {
         for id in 0..5 {
             let good = batch(Compression::from_id(id).unwrap(), &[1, 2, 3]);
             for position in 0..good.len() {

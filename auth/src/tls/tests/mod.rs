@@ -35,9 +35,8 @@ fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> Result<Optio
     Ok(certificate.and_then(|certificate| subject(certificate)))
 }
 
-/// Exactly the enabled versions can be negotiated.
 #[test]
-fn versions_are_those_that_are_named() {
+fn exactly_the_enabled_versions_are_negotiated() {
     let both = TlsVersions::default();
     for (names, expected) in [
         ("TLSv1.2,TLSv1.3", Some(both)),
@@ -50,9 +49,8 @@ fn versions_are_those_that_are_named() {
     }
 }
 
-/// Clients reject untrusted servers, and servers reject untrusted clients.
 #[test]
-fn both_ends_check_each_other() {
+fn clients_and_servers_reject_untrusted_peers() {
     let (ours, foreign) = (Authority::new(), Authority::new());
     let mut server = ServerTls {
         identity: identity(&ours, "/CN=broker", "DNS:kafka.example"),
@@ -83,7 +81,6 @@ fn both_ends_check_each_other() {
     assert!(matches!(server_config(&server), Err(TlsError::NoAuthorities)));
 }
 
-/// Users can keep the stores that they use with Kafka.
 #[test]
 fn stores_of_keytool_and_openssl_are_read() {
     let authority = Authority::new();
@@ -155,7 +152,6 @@ fn truststores_of_keytool_and_openssl_are_read() {
     assert_eq!(CertificateStore::open(damaged, None), Err(StoreError::MalformedPkcs12));
 }
 
-/// Users would not learn what is wrong with a keystore.
 #[test]
 fn problems_of_keystores_are_named() {
     let authority = Authority::new();

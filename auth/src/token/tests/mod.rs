@@ -168,9 +168,8 @@ fn logins_end_with_the_token_and_never_at_once() {
     assert_eq!(end(2_030_000), None);
 }
 
-/// The issuer check and the audience check can each be disabled without affecting the other.
 #[test]
-fn issuer_and_audience_can_be_left_out() {
+fn issuer_and_audience_checks_are_disabled_separately() {
     let provider = Provider::new();
     let token = provider.token(HEADER, &CLAIMS.replace("kafka", "web").replace("id.", "login."));
     let owner = |rules: TokenRules| rules.check(&token, &provider.keys(), NOW_MS);

@@ -60,7 +60,6 @@ fn offsets(consumer: &Consumer) -> Vec<i64> {
     consumer.ready.iter().map(|record| record.offset.0).collect()
 }
 
-/// A partition that is reassigned at another offset must not return records from the old position.
 #[test]
 fn a_response_for_an_earlier_assignment_is_ignored() {
     let mut consumer = consumer();
@@ -120,7 +119,6 @@ fn assigned(consumer: &Consumer, partition: i32) -> &AssignedPartition {
     &consumer.partitions[&(Arc::from("t"), PartitionIndex(partition))]
 }
 
-/// The other partitions are read while one has no leader.
 #[tokio::test]
 async fn a_partition_without_leader_holds_up_no_other() {
     let mut consumer = with_leaders(&[1, -1, 2]);
@@ -147,9 +145,8 @@ async fn a_partition_without_leader_holds_up_no_other() {
     );
 }
 
-/// Starting offsets take one request per leader, not one per partition.
 #[tokio::test]
-async fn starts_are_looked_for_together() {
+async fn start_offsets_take_one_request_per_leader() {
     let mut consumer = with_leaders(&[1, 1, 2, -1]);
     for partition in 0..4 {
         consumer.assign("t", PartitionIndex(partition), Start::End);
@@ -175,9 +172,8 @@ async fn starts_are_looked_for_together() {
     assert_eq!(consumer.leaders_in_flight, BTreeSet::from([NodeId(1)]));
 }
 
-/// A consumer of a leaderless partition gets an error instead of waiting forever.
 #[tokio::test(start_paused = true)]
-async fn a_start_that_is_not_found_is_reported() {
+async fn a_start_offset_without_a_leader_is_an_error() {
     let mut consumer = with_leaders(&[-1]);
     consumer.assign("t", P0, Start::Beginning);
     consumer.send_requests();

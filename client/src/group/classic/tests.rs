@@ -129,9 +129,8 @@ impl ClassicMemberHarness {
 const EAGER: &[ClassicAssignor] = &[ClassicAssignor::Range, ClassicAssignor::CooperativeSticky];
 const COOPERATIVE: &[ClassicAssignor] = &[ClassicAssignor::CooperativeSticky];
 
-/// The leader computes the group's assignments and receives its own.
 #[test]
-fn a_leader_counts_and_assigns() {
+fn the_leader_computes_all_assignments_and_receives_its_own() {
     let mut play = ClassicMemberHarness::new(EAGER);
     play.step(MemberInput::Tick);
     assert_eq!(play.said(), ["join as \"\""]);
@@ -186,9 +185,8 @@ fn a_cooperative_member_reads_on() {
     assert_eq!(play.said(), ["sync 0"]);
 }
 
-/// A removed member stops consuming its former partitions and rejoins.
 #[test]
-fn a_removed_member_rejoins() {
+fn a_removed_member_gives_up_its_partitions_and_rejoins() {
     for (code, id) in [(ErrorCode::UNKNOWN_MEMBER_ID, ""), (ErrorCode::ILLEGAL_GENERATION, "me")] {
         let mut play = ClassicMemberHarness::reading(EAGER, &[0]);
         play.wait();
@@ -220,9 +218,8 @@ fn an_assignment_that_was_not_received_is_requested_again() {
     assert_eq!(play.said(), ["seek", "join as \"me\""]);
 }
 
-/// A subscription that changes during a rebalance is not lost.
 #[test]
-fn a_new_subscription_joins_again() {
+fn a_subscription_that_changes_during_a_rebalance_is_not_lost() {
     let mut play = ClassicMemberHarness::new(EAGER);
     play.step(MemberInput::Tick);
     play.step(MemberInput::Subscribed(Subscription::topics(["t", "u"])));
@@ -245,7 +242,6 @@ fn a_leaving_member_sends_leave_group_unless_it_is_static() {
     assert_eq!(play.said(), ["end"]);
 }
 
-/// A join may never complete, so leaving must not depend on it.
 #[test]
 fn a_leaving_member_does_not_wait_for_a_join() {
     let mut play = ClassicMemberHarness::reading(EAGER, &[0]);

@@ -112,9 +112,8 @@ fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Vec<i32>> {
     Some(topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| one.0)).collect())
 }
 
-/// The coordinator needs every field to accept a new member, and only the changed ones afterwards.
 #[test]
-fn the_first_report_says_all_and_the_next_one_what_is_new() {
+fn the_first_heartbeat_has_all_fields_and_later_ones_the_changed() {
     let mut play = ConsumerMemberHarness::new(GroupOptions::new("g"));
     let first = play.report(MemberInput::Tick);
     assert_eq!((first.member_epoch, &*first.member_id), (0, "me"));
@@ -168,9 +167,8 @@ fn what_is_revoked_is_reported_when_it_is_given_up() {
     assert_eq!(play.reported(), ["assigned 2"]);
 }
 
-/// A fenced member stops consuming its former partitions and rejoins.
 #[test]
-fn a_fenced_member_starts_over() {
+fn a_fenced_member_gives_up_its_partitions_and_rejoins() {
     for code in [ErrorCode::FENCED_MEMBER_EPOCH, ErrorCode::UNKNOWN_MEMBER_ID] {
         let mut play = ConsumerMemberHarness::owning(&[0, 1]);
         play.wait();
@@ -191,7 +189,6 @@ fn a_fenced_member_starts_over() {
     }
 }
 
-/// The fields of a lost heartbeat are sent again.
 #[test]
 fn after_a_request_without_a_response_everything_is_resent() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
@@ -207,9 +204,8 @@ fn after_a_request_without_a_response_everything_is_resent() {
     assert_eq!(play.reported(), ["seek"], "and nothing is lost");
 }
 
-/// A new subscription is sent without waiting for the next heartbeat, and replaces an old pattern.
 #[test]
-fn a_new_subscription_is_said_at_once() {
+fn a_new_subscription_is_sent_at_once_and_replaces_a_pattern() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
     let report = play.report(MemberInput::Subscribed(Subscription::pattern("t.*")));
     assert_eq!(report.subscribed_topic_regex.as_deref(), Some("t.*"));
@@ -255,9 +251,8 @@ fn a_leaving_member_reports_it() {
     assert_eq!(play.reported(), ["end"], "it never joined");
 }
 
-/// A non-retriable error is reported instead of being retried forever.
 #[test]
-fn a_persistent_rejection_is_reported() {
+fn a_non_retriable_error_is_reported() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
     play.wait();
     play.requested().unwrap();

@@ -70,9 +70,8 @@ fn the_first_batch_of_an_identity_goes_alone() {
     assert_eq!((sequence(&second), sequence(&third)), (1, 2));
 }
 
-/// Retries preserve the order of batches.
 #[test]
-fn what_comes_back_leaves_again_in_order() {
+fn retries_preserve_the_order_of_batches() {
     let mut lane = lane(4);
     let first = next(&mut lane).unwrap();
     lane.acknowledged(first, delivered());
@@ -158,9 +157,8 @@ fn a_possibly_written_batch_keeps_its_sequence_until_the_broker_responds() {
     assert_eq!(fifth.sequenced, Some((NEXT, Sequence(0))));
 }
 
-/// Batches that follow one that never arrived are eventually accepted, in order.
 #[test]
-fn what_the_broker_proves_missing_goes_on_under_a_new_identity() {
+fn batches_after_a_missing_one_are_resent_in_order_under_a_new_identity() {
     let mut lane = on_no_response(4);
     expire_front(&mut lane);
     let (third, fourth) = (next(&mut lane).unwrap(), next(&mut lane).unwrap());
@@ -207,9 +205,8 @@ fn an_uncertain_batch_that_expires_holds_nothing_up() {
     assert!(lane.unsettled.is_empty() && !lane.has_more());
 }
 
-/// The loss of one batch does not hold back another that was never sent.
 #[test]
-fn what_was_never_sent_needs_no_resolving() {
+fn a_lost_batch_does_not_delay_one_that_was_never_sent() {
     let mut lane = lane(2);
     expire_front(&mut lane);
     let second = next(&mut lane).unwrap();
@@ -233,9 +230,8 @@ fn wide_lane(records: usize) -> (PartitionQueue, Vec<Delivery>) {
     (lane, deliveries)
 }
 
-/// Records that fit are not rejected with their batch, and keep their order, sequences and offsets.
 #[tokio::test]
-async fn a_batch_that_is_too_large_goes_on_in_halves() {
+async fn an_oversized_batch_is_split_and_keeps_its_order_and_sequences() {
     let (mut lane, deliveries) = wide_lane(4);
     lane.is_known = true;
     lane.identity = Some(IDENTITY);
@@ -262,9 +258,8 @@ async fn a_batch_that_is_too_large_goes_on_in_halves() {
     assert_eq!(offsets, [100, 101, 200, 201, 300]);
 }
 
-/// An oversized record is not split forever and does not fail other records.
 #[tokio::test]
-async fn one_record_that_is_too_large_is_given_up_alone() {
+async fn an_oversized_record_fails_alone() {
     let (mut lane, deliveries) = wide_lane(2);
     let large = lane.take(Some(IDENTITY)).unwrap();
     let now = Instant::now();
@@ -284,9 +279,8 @@ async fn one_record_that_is_too_large_is_given_up_alone() {
     assert_eq!(worked, [false, true, true]);
 }
 
-/// A timeout error says that the broker is unreachable.
 #[test]
-fn what_is_given_up_says_what_stood_in_the_way() {
+fn a_timeout_error_says_that_the_broker_is_unreachable() {
     let mut lane = lane(1);
     let outcome = Delivery { outcome: Arc::clone(&lane.queue[0].outcome), index: 0 };
     let why = ("10.0.0.1:9092".to_owned(), "connection refused".to_owned());

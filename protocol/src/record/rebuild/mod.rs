@@ -218,9 +218,8 @@ mod tests {
         found
     }
 
-    /// Retained records keep their offsets, and the batch keeps its producer's sequence.
     #[test]
-    fn kept_records_stay_what_they_were() {
+    fn retained_records_keep_their_offsets_and_sequences() {
         for id in 0..5 {
             let codec = Compression::from_id(id).unwrap();
             let original = batch(codec, TimestampType::CreateTime);
