@@ -7,7 +7,6 @@ use milena_protocol::ids::{Offset, Timestamp};
 use crate::index::producers::{ActiveProducer, ProducerStateManager};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 
-/// An entry of an offset index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetIndexEntry {
     /// The offset relative to the segment's base offset.
@@ -16,7 +15,6 @@ pub struct OffsetIndexEntry {
     pub position: u32,
 }
 
-/// An entry of a time index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeIndexEntry {
     /// The largest timestamp up to that offset.

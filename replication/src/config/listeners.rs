@@ -159,7 +159,6 @@ impl fmt::Display for ListenerConfig {
     }
 }
 
-/// A listener for HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpListener {
     pub endpoint: HostPort,

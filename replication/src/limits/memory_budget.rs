@@ -20,7 +20,6 @@ pub struct MemoryBudget {
 }
 
 impl MemoryBudget {
-    /// Creates a budget of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Self {
         Self { limit_bytes, held_bytes: AtomicUsize::new(0), freed: Notify::new() }
     }

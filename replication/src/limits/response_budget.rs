@@ -44,7 +44,6 @@ pub struct HeldResponse {
 }
 
 impl ResponseBudget {
-    /// Creates a budget of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Self {
         Self { limit_bytes, state: Mutex::default() }
     }

@@ -6,7 +6,6 @@ use milena_protocol::api::Request;
 
 /// A kind of request that carries several items at once.
 pub trait BatchedRequest: Send + Sync + 'static {
-    /// One item of the request.
     type Item: Send + 'static;
     /// Identifies an item within a request, where each key occurs once.
     type Key: Ord + Send + 'static;

@@ -199,7 +199,6 @@ impl ReplicaContext {
         self.retry.notified().await;
     }
 
-    /// The leaders that are unreachable.
     pub fn absent(&self) -> &UnreachableLeaders {
         &self.absent
     }

@@ -21,7 +21,6 @@ pub(super) enum ReplicaRole {
     Retired,
 }
 
-/// The state of a leader.
 #[derive(Debug)]
 pub(super) struct LeaderState {
     pub(super) machine: PartitionLeader,
@@ -34,7 +33,6 @@ pub(super) struct LeaderState {
     pub(super) idle_until: MonotonicTime,
 }
 
-/// The state of a follower.
 #[derive(Debug, Default)]
 pub(super) struct FollowerState {
     /// None while there is no leader.

@@ -261,7 +261,6 @@ macro_rules! with_api_rows {
 }
 pub use with_api_rows;
 
-/// An API that is served.
 #[derive(Debug)]
 pub struct ServedApi {
     /// The name of its request type.
@@ -275,7 +274,6 @@ pub struct ServedApi {
     pub advertised: Versions,
     /// Whether ApiVersions and the manual list it.
     is_listed: bool,
-    /// The node that responds.
     pub handled_by: RespondingNode,
     /// The permissions that the API requires, as in Apache Kafka; which of them apply depends on
     /// the request. The handler checks them, because it knows the resource names and how to report

@@ -42,7 +42,6 @@ pub struct ServedMechanism {
     pub max_session: Option<Duration>,
 }
 
-/// A SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SaslMechanism {
     Plain,
@@ -70,7 +69,6 @@ impl SaslMechanism {
     }
 }
 
-/// An authenticated user.
 #[derive(Clone, Debug)]
 pub struct AuthenticatedUser {
     pub principal: Principal,

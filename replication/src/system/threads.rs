@@ -5,7 +5,6 @@ use std::fs;
 /// The state of a thread that waits for a disk or another device, and cannot be interrupted.
 pub const UNINTERRUPTIBLE: char = 'D';
 
-/// The state of a thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ThreadState {
     pub id: u32,

@@ -27,7 +27,6 @@ const GENERATIONS: usize = 5;
 /// This many rebalances in two minutes leave a group hardly any time to consume.
 const MANY_REBALANCES: i32 = 6;
 
-/// One sample of a group.
 #[derive(Clone, Debug)]
 pub struct GroupSample {
     pub generation: i32,

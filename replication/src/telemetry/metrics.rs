@@ -183,7 +183,6 @@ pub struct SecurityCounts {
     pub audit_events_suppressed: MonotonicCounter,
 }
 
-/// The counters of a node.
 #[derive(Debug)]
 pub struct NodeCounters {
     /// By API key.
@@ -379,7 +378,6 @@ impl NodeCounters {
         self.connections_displaced.now()
     }
 
-    /// The counters of one API.
     pub fn api(&self, key: ApiKey) -> Option<ApiCounts> {
         self.apis.get(key.number() as usize).map(ApiCounts::sum)
     }

@@ -240,7 +240,6 @@ pub struct GroupsState {
     pub ages_left_out: usize,
 }
 
-/// One group.
 #[derive(Clone, Debug, Default)]
 pub struct GroupState {
     pub group: String,

@@ -30,7 +30,6 @@ impl ExpiryBounds {
         Self { tombstones: replicated_end.min(first_dirty), markers: replicated_end, retained: 0 }
     }
 
-    /// Keeps all tombstones from an offset on.
     pub(super) fn keep_tombstones_from(&mut self, offset: Offset) {
         self.tombstones = self.tombstones.min(offset);
     }

@@ -100,7 +100,6 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Removes a future log.
     pub fn remove_future_log(
         &self,
         topic: &str,

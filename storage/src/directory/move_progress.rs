@@ -31,7 +31,6 @@ pub enum MoveMark {
     SuccessorOf(Uuid),
 }
 
-/// The progress of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CopyMark {
     /// The directory that has the log.

@@ -23,7 +23,6 @@ use crate::disk::{Disk, OpenMode};
 /// The kind of failure that a replaced file must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DurabilityLevel {
-    /// A crash of the process.
     ProcessCrash,
     /// A power loss or crash of the machine.
     PowerLoss,

@@ -51,7 +51,6 @@ pub(crate) struct KernelIdentity {
     pub(crate) mount: u64,
 }
 
-/// One of the checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CheckpointFile {
     RecoveryPoint,
@@ -299,7 +298,6 @@ impl CheckpointStore {
         written
     }
 
-    /// Writes one of the files.
     pub(crate) fn write_file(
         &self,
         disk: &dyn Disk,

@@ -263,7 +263,6 @@ impl MaintenanceQueue {
         }
     }
 
-    /// Schedules a log to be synced by `due_at`.
     pub(crate) fn schedule_sync(&self, log: LogNumber, due_at: Instant) {
         let mut syncs = self.syncs.lock();
         let known = syncs.due_at.entry(log).or_insert(due_at);

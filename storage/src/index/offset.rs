@@ -25,7 +25,6 @@ use crate::disk::{Disk, OpenMode};
 
 const ENTRY_BYTES: usize = 8;
 
-/// One entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetEntry {
     /// The batch's last offset minus the segment's base offset.

@@ -17,7 +17,6 @@ use crate::disk::Disk;
 
 const ENTRY_BYTES: usize = 12;
 
-/// One entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
     /// The largest timestamp up to here.

@@ -186,7 +186,6 @@ pub(crate) struct RecoveryEvidence {
 }
 
 impl RecoveryEvidence {
-    /// Notes an entry of the log's directory.
     pub(crate) fn note_entry(&mut self, entry: &DirectoryEntry) {
         self.is_linked |= entry.is_link;
         match entry.name.as_str() {

@@ -8,7 +8,6 @@ use crate::directory::LogDirectory;
 use crate::directory::move_progress::MoveMark;
 use crate::error::StorageError;
 
-/// The location of a log.
 #[derive(Clone, Debug)]
 pub struct LogLocation {
     pub directory: Arc<LogDirectory>,

@@ -25,7 +25,6 @@ use crate::segment::gap_witness::GapWitness;
 pub(super) const MARKER_BYTES: usize = 78;
 /// The positions of a batch's first and largest timestamp, which are equal in a marker.
 const TIMESTAMP_POSITIONS: [usize; 2] = [27, 35];
-/// The position of the coordinator epoch in a marker.
 const COORDINATOR_EPOCH_POSITION: usize = 73;
 
 /// What giving up a range means for the transactions that are open before it.

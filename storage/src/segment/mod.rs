@@ -164,7 +164,6 @@ pub(crate) struct Segment {
     has_partial_batch: AtomicBool,
 }
 
-/// The position of a batch in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchPosition {
     pub(crate) position: usize,

@@ -60,7 +60,6 @@ pub struct ProcessStatus {
     directory: Weak<LogDirectory>,
 }
 
-/// Returns the host name of a node.
 pub fn name(node: usize) -> String {
     format!("broker-{}", node + 1)
 }

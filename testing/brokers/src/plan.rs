@@ -104,7 +104,6 @@ pub fn has_services(seed: u64) -> bool {
     matches!(seed % 7, 1 | 3)
 }
 
-/// Returns the fault schedule of a seed.
 pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
     let mut planner = FaultPlanner {
         rng: Rng::new(seed),

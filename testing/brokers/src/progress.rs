@@ -13,7 +13,6 @@ use crate::plan::NODES;
 /// The pause between two checks.
 pub(crate) const REST: Duration = Duration::from_millis(200);
 
-/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RunPhase {
     /// The topic does not exist yet.

@@ -57,7 +57,6 @@ struct IdleConnection {
     closer: Arc<CloseSignal>,
 }
 
-/// The limits on connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
     /// The limit across all listeners.

@@ -11,7 +11,6 @@ use tokio::sync::Notify;
 
 use super::super::partition::Partition;
 
-/// The progress of a move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MoveProgress {
     pub copied_bytes: u64,

@@ -24,7 +24,6 @@ pub trait LeaderConnector: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Self::Channel, LeaderUnreachable>> + Send;
 }
 
-/// A channel to one leader.
 pub trait LeaderChannel: Send + Sync + 'static {
     /// Sends a fetch. If the future is dropped before it completes, the channel must be dropped
     /// too.

@@ -2,7 +2,6 @@
 
 use serde_json::{Value, json};
 
-/// A string attribute.
 pub fn attribute(key: &str, value: &str) -> Value {
     json!({ "key": key, "value": { "stringValue": value } })
 }

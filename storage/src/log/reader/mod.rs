@@ -44,7 +44,6 @@ pub struct LogOffsets {
     pub flushed_offset: Offset,
 }
 
-/// The limits of a read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadLimit {
     /// No batch that starts at or after this offset is returned: the high watermark, the last

@@ -55,7 +55,6 @@ pub struct NodeLogs {
     pub copies_start: BTreeMap<PartitionNumber, i64>,
 }
 
-/// An error from reading a log.
 type LogReadError = Box<dyn std::error::Error>;
 
 /// Reads the logs of the client topics from a stopped node.
