@@ -7,8 +7,9 @@ use std::sync::LazyLock;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{IntoResponse, Response};
 
-use super::fields::PathName;
 use crate::context::error::Failure;
+use crate::context::handler::{Argument, ArgumentError, IncomingRequest};
+use crate::context::path::path_parameter;
 
 /// The files by name. A page loads those that are not in a list below with `Page::asset`.
 const FILES: &[(&str, &str)] = &[
@@ -38,9 +39,17 @@ pub fn url(name: &str) -> String {
     format!("/console/assets/{name}?{:x}", *VERSION)
 }
 
-pub async fn serve(name: PathName) -> Result<Response, Failure> {
-    let found = FILES.iter().find(|(known, _)| known == &*name);
-    let missing = || Failure::not_found(format!("the console has no file {}", *name));
+pub struct FileName(String);
+
+impl Argument for FileName {
+    fn take(request: &mut IncomingRequest) -> Result<Self, ArgumentError> {
+        Ok(Self(path_parameter(request, "name")?))
+    }
+}
+
+pub async fn serve(FileName(name): FileName) -> Result<Response, Failure> {
+    let found = FILES.iter().find(|(known, _)| *known == name);
+    let missing = || Failure::not_found(format!("the console has no file {name}"));
     let (_, content) = found.ok_or_else(missing)?;
     let media_type = match name.rsplit('.').next() {
         Some("css") => "text/css; charset=utf-8",

@@ -7,7 +7,7 @@ use crate::index::TransactionIndex;
 use crate::log::writer::Log;
 
 impl Log {
-    /// Checks that the log's offsets, segments, indexes, epochs, marks and producers agree. Reads no file.
+    /// Checks that the offsets, segments, indexes, epochs, marks and producers in memory agree.
     ///
     /// # Panics
     /// If they do not, which is a bug.
