@@ -12,6 +12,8 @@ const MARKS: [(&[u8], Encoding); 3] = [
     (b"\xff\xfe", Encoding::Utf16(u16::from_le_bytes)),
     (b"\xfe\xff", Encoding::Utf16(u16::from_be_bytes)),
 ];
+/// The first of these begins like a mark of UTF-16.
+const UTF32_MARKS: [&[u8]; 2] = [b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
 
 #[derive(Clone, Copy)]
 enum Encoding {
@@ -43,11 +45,16 @@ impl<R: Read> TextInput<R> {
     /// Waits only for the rest of a mark, so that a short line on a terminal is not delayed.
     fn detect_encoding(&mut self) -> io::Result<Encoding> {
         let mut start = Vec::new();
-        while MARKS.iter().any(|(mark, _)| mark.len() > start.len() && mark.starts_with(&start)) {
+        let marks = || MARKS.iter().map(|(mark, _)| *mark).chain(UTF32_MARKS);
+        while marks().any(|mark| mark.len() > start.len() && mark.starts_with(&start)) {
             if !read_available(&mut self.input, &mut start)? {
                 self.is_empty = start.is_empty();
                 break;
             }
+        }
+        if UTF32_MARKS.iter().any(|mark| start.starts_with(mark)) {
+            let message = "the input is UTF-32; save it as UTF-8, or store it with --input raw";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         let (mark_bytes, encoding) = match MARKS.iter().find(|(mark, _)| start.starts_with(mark)) {
             Some((mark, encoding)) => (mark.len(), *encoding),
@@ -195,9 +202,10 @@ mod tests {
     }
 
     #[test]
-    fn invalid_utf16_is_an_error() {
+    fn invalid_utf16_and_utf32_are_errors() {
         let inputs: [&[u8]; 3] = [b"\xff\xfea", b"\xff\xfe\x00\xd8", b"\xff\xfe\x00\xdca\x00"];
-        for bytes in inputs {
+        let utf32: [&[u8]; 2] = [b"\xff\xfe\0\0a\0\0\0", b"\0\0\xfe\xff\0\0\0a"];
+        for bytes in inputs.into_iter().chain(utf32) {
             assert_eq!(read_split(bytes, 0).unwrap_err().kind(), io::ErrorKind::InvalidData);
         }
     }
