@@ -71,6 +71,7 @@ pub struct ClientFigures {
 /// A client's request latency for one broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BrokerLatency {
+    /// The broker's id.
     pub broker_id: i32,
     /// The mean request latency, in milliseconds.
     pub latency_ms: f64,
@@ -91,9 +92,11 @@ pub struct ClientDetails {
 /// One metric value reported by a client.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReportedValue {
+    /// The metric's name.
     pub name: String,
     /// The attributes (labels) of the value.
     pub attributes: BTreeMap<String, String>,
+    /// The reported value.
     pub value: f64,
     /// Whether the value is a cumulative sum, counted from the client's first report to this node.
     pub is_total: bool,
