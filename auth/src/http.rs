@@ -47,9 +47,6 @@ impl std::error::Error for HttpError {}
 
 impl HttpsUrl {
     /// Parses a URL.
-    ///
-    /// # Errors
-    /// [`HttpError::Url`].
     pub fn read(url: &str) -> Result<Self, HttpError> {
         let rest = url.trim().strip_prefix("https://").ok_or(HttpError::Url)?;
         let end = rest.find(['/', '?']).unwrap_or(rest.len());
@@ -125,9 +122,6 @@ impl HttpResponse {
     }
 
     /// Returns the body of a successful response.
-    ///
-    /// # Errors
-    /// [`HttpError::Status`].
     pub fn successful(self) -> Result<Vec<u8>, HttpError> {
         if self.status == 200 { Ok(self.body) } else { Err(HttpError::Status(self.status)) }
     }

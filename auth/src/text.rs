@@ -36,9 +36,6 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
 }
 
 /// Reads an open file or a pipe to its end, and decodes it.
-///
-/// # Errors
-/// As [`read`].
 pub fn read_from(input: impl Read) -> io::Result<String> {
     Ok(decode(&read_bounded(input)?)?)
 }

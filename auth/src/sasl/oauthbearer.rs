@@ -68,9 +68,6 @@ impl<'a> OAuthBearerLogin<'a> {
     }
 
     /// Checks that the authorization id, if there is one, is the token's user.
-    ///
-    /// # Errors
-    /// [`SaslError::OtherIdentity`].
     pub fn check(&self, user: &str) -> Result<(), SaslError> {
         match &self.identity {
             Some(identity) if identity != user => Err(SaslError::OtherIdentity),

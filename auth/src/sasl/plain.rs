@@ -46,9 +46,6 @@ impl<'a> PlainLogin<'a> {
 
     /// Compares the password with that of the user, which is `None` if the user does not exist.
     /// Both cases take the same time.
-    ///
-    /// # Errors
-    /// [`SaslError::InvalidCredentials`].
     pub fn check(&self, password: Option<&str>) -> Result<(), SaslError> {
         // Digests have equal lengths, so the time does not depend on the lengths of the passwords.
         let digest = |text: &str| ring::digest::digest(&ring::digest::SHA256, text.as_bytes());

@@ -356,9 +356,6 @@ impl ScramClient {
     }
 
     /// Checks the server's proof that it knows the password too.
-    ///
-    /// # Errors
-    /// [`SaslError::ServerNotProven`].
     pub fn finish(self, message: &[u8]) -> Result<(), SaslError> {
         let signature = message.strip_prefix(b"v=").and_then(|text| BASE64.decode(text).ok());
         let signature = signature.unwrap_or_default();

@@ -64,9 +64,6 @@ impl CurrentIdentity {
 
 impl LiveIdentity {
     /// Starts with this key and certificate. `file` is the keystore from which they come.
-    ///
-    /// # Errors
-    /// When they do not match.
     pub fn new(identity: Identity, file: Option<KeyStoreFile>) -> Result<Arc<Self>, TlsError> {
         Self::with_truststore(identity, file, None)
     }

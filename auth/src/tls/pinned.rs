@@ -36,9 +36,6 @@ pub enum PinnedCa {
 
 /// The configuration of a client that trusts this CA, whichever host the server's certificate
 /// names.
-///
-/// # Errors
-/// When `identity` cannot be used.
 pub fn pinned_client_config(
     ca: PinnedCa,
     identity: Option<Identity>,

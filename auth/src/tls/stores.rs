@@ -49,9 +49,6 @@ impl fmt::Debug for StorePasswords<'_> {
 
 impl Identity {
     /// Reads a key and its certificates, which need no password.
-    ///
-    /// # Errors
-    /// As [`Identity::open`].
     pub fn read(key: &[u8], chain: &[u8]) -> Result<Self, StoreError> {
         Self::open(key, chain, StorePasswords::default())
     }
@@ -83,9 +80,6 @@ impl Identity {
 
 impl CertificateStore {
     /// Reads a truststore that needs no password.
-    ///
-    /// # Errors
-    /// As [`CertificateStore::open`].
     pub fn read(bytes: &[u8]) -> Result<Self, StoreError> {
         Self::open(bytes, None)
     }

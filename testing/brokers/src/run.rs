@@ -37,9 +37,6 @@ pub struct SimulationOutcome {
 }
 
 /// Runs the simulation for a seed, with the nodes' files in an empty directory.
-///
-/// # Errors
-/// Fails if the host machine is out of space.
 pub fn simulate(
     seed: u64,
     bug: Option<PlantedBug>,

@@ -81,9 +81,6 @@ pub fn simulate(
 
 /// Runs each seed in a new process of this binary, and prints the violations and a summary, in the
 /// form that `cargo xtask sim` reads. Returns whether there was no violation.
-///
-/// # Errors
-/// If a process cannot be started.
 pub fn run_range(seeds: Range<u64>, bug: Option<BucketBug>) -> io::Result<bool> {
     let (mut steps, mut millis, mut violations) = (0, 0, 0);
     for seed in seeds.clone() {

@@ -58,9 +58,6 @@ pub struct NodeLogs {
 type LogReadError = Box<dyn std::error::Error>;
 
 /// Reads the logs of the client topics from a stopped node.
-///
-/// # Errors
-/// Fails if a log cannot be read.
 pub fn logs(root: &Path, node: usize, disk: &FaultDisk) -> Result<NodeLogs, LogReadError> {
     let id = NodeId(i32::try_from(node)? + 1);
     let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(id) };

@@ -68,9 +68,6 @@ enum Outcome {
 }
 
 /// Runs the selected cases in an empty directory, and prints those that fail.
-///
-/// # Errors
-/// Fails if the host machine is out of space.
 pub fn run(selection: &Selection, directory: &Path) -> io::Result<Tally> {
     let mut tally = Tally::default();
     for scenario in Scenario::all().filter(|scenario| selection.matches(&scenario.to_string())) {
