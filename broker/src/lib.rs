@@ -133,7 +133,7 @@ pub mod tools {
 /// Operating system services: clocks, random ids, threads, files and signals.
 pub mod os {
     pub use milena_replication::system::clock::WallClock;
-    pub use milena_replication::system::entropy::new_uuid;
+    pub use milena_replication::system::entropy::{new_uuid, random_u64};
     pub use milena_replication::system::log_suppressor::LogSuppressor;
     pub use milena_replication::system::stop_signal::stop_signal;
     pub use milena_replication::system::threads::{ThreadState, UNINTERRUPTIBLE, threads_of};

@@ -100,18 +100,29 @@ impl LockedThrottle<'_> {
             }
             return Ok(());
         }
-        let throttle = ReplicationThrottle::new(rate);
-        let owner = caller.clone();
-        let mut new = AppliedThrottle { throttle, owner, admin: admin.clone(), is_extended: false };
-        let cluster = ClusterSnapshot::of(&image);
-        if let Err(failure) = new.extend(caller, &cluster.ongoing_moves(), &cluster).await {
+        let (mut throttle, cluster) = (ReplicationThrottle::new(rate), ClusterSnapshot::of(&image));
+        let moves = cluster.ongoing_moves();
+        check_permissions(caller, &moves)?;
+        if let Err(error) = throttle.apply(admin, &moves, &cluster).await {
             // What was set before the failure would stay.
-            let _ = new.throttle.restore(admin).await;
-            return Err(failure);
+            let _ = throttle.restore(admin).await;
+            return Err(failure(error));
         }
-        *self.applied = Some(new);
+        let (owner, admin) = (caller.clone(), admin.clone());
+        *self.applied = Some(AppliedThrottle { throttle, owner, admin, is_extended: true });
         let shared = ConsoleThrottle(OwnedMutexGuard::mutex(&self.applied).clone());
         tasks::spawn(shared.remove_when_idle());
+        Ok(())
+    }
+
+    /// Checks that the throttle, if there is one, can be extended to these moves. The caller takes
+    /// it over from an owner who lacks the permissions.
+    pub fn authorize(&mut self, moves: &[PlannedMove]) -> Result<(), Failure> {
+        let Some(AppliedThrottle { owner, admin, .. }) = &mut *self.applied else { return Ok(()) };
+        if !throttled_resources(moves).all(|it| owner.may(AclOperation::AlterConfigs, it)) {
+            check_permissions(self.caller, moves)?;
+            (*owner, *admin) = (self.caller.clone(), self.admin.clone());
+        }
         Ok(())
     }
 
@@ -121,8 +132,11 @@ impl LockedThrottle<'_> {
         moves: &[PlannedMove],
         cluster: &ClusterSnapshot,
     ) -> Result<(), Failure> {
+        self.authorize(moves)?;
         let Some(applied) = &mut *self.applied else { return Ok(()) };
-        applied.extend(self.caller, moves, cluster).await
+        applied.is_extended = true;
+        let outcome = applied.throttle.apply(&applied.admin, moves, cluster).await;
+        outcome.map_err(|error| self.caller.redacted_failure(&error))
     }
 
     pub async fn remove(&mut self) -> Result<(), Failure> {
@@ -147,24 +161,19 @@ impl LockedThrottle<'_> {
     }
 }
 
-impl AppliedThrottle {
-    async fn extend(
-        &mut self,
-        caller: &HttpRequestContext,
-        moves: &[PlannedMove],
-        cluster: &ClusterSnapshot,
-    ) -> Result<(), Failure> {
-        // A throttle that has recorded a denied topic could never be removed from it.
-        for planned in moves {
-            let permission = (AclOperation::AlterConfigs, AclResource::Topic(&planned.id.topic));
-            self.owner.check(ApiKey::IncrementalAlterConfigs, permission).map_err(|denial| {
-                Failure::forbidden(caller.visibility().redact(&denial.into_body().message))
-            })?;
-        }
-        self.is_extended = true;
-        let applied = self.throttle.apply(&self.admin, moves, cluster).await;
-        applied.map_err(|error| caller.redacted_failure(&error))
+/// A throttle that has recorded a denied topic could never be removed from it.
+fn check_permissions(caller: &HttpRequestContext, moves: &[PlannedMove]) -> Result<(), Failure> {
+    for resource in throttled_resources(moves) {
+        let permission = (AclOperation::AlterConfigs, resource);
+        caller.check(ApiKey::IncrementalAlterConfigs, permission).map_err(|denial| {
+            Failure::forbidden(caller.visibility().redact(&denial.into_body().message))
+        })?;
     }
+    Ok(())
+}
+
+fn throttled_resources(moves: &[PlannedMove]) -> impl Iterator<Item = AclResource<'_>> {
+    moves.iter().map(|it| AclResource::Topic(&it.id.topic)).chain([AclResource::Cluster])
 }
 
 /// Returns each broker's throttle in bytes per second: the lower of its send and receive rates.

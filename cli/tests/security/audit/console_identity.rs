@@ -112,6 +112,14 @@ fn a_reassignment_and_its_throttle_run_as_the_caller() {
     node.allow("bob", "DESCRIBE", "CLUSTER", "kafka-cluster");
     let page = node.call("bob", "GET", "/console/moves", "").body;
     assert!(page.contains("Reassign (hidden 1) to") && !page.contains("orders"), "{page}");
+    // As from a page that is older than the node's process.
+    assert_eq!(node.call("alice", "POST", "/console/migrations/stop", "number=0").status, 404);
+
+    let throttle = || node.call("alice", "POST", "/console/moves/limit", "rate=1000000").status;
+    until("alice's throttle", || throttle() == 303);
+    let back = format!("topic=orders&partition=&nodes={from}&rate=");
+    let taken_over = node.call(ADMIN, "POST", "/console/moves", &back);
+    assert_eq!(taken_over.status, 303, "{}", taken_over.body);
 }
 
 #[test]

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use maud::{Markup, html};
@@ -15,6 +14,7 @@ use milena_admin::reassignment::{
     ClusterSnapshot, MigrationError, PlacementGoal, PlannedMove, ReplicaMigration, start_moves,
 };
 use milena_broker::access::{AclResource, RequestedApi};
+use milena_broker::os::random_u64;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::collect::CollectBTree;
@@ -43,7 +43,6 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Submissions {
     /// Newest first.
     recent: Mutex<Vec<Arc<Submission>>>,
-    next_number: AtomicU64,
     pub throttle: ConsoleThrottle,
 }
 
@@ -62,7 +61,7 @@ pub struct NewSubmission {
 }
 
 struct Submission {
-    /// Identifies it in forms.
+    /// Identifies it in forms. It is random, because a page can outlive this process.
     number: u64,
     title: String,
     drained: Option<NodeId>,
@@ -95,6 +94,7 @@ impl Submissions {
         let mut throttle = self.throttle.lock(caller).await?;
         let cluster = ClusterSnapshot::of(&caller.broker.metadata.image_owned());
         let moves = plan_moves(caller, &migration, &cluster)?;
+        throttle.authorize(&moves)?;
         if let Some(rate) = rate {
             throttle.set_rate(rate).await?;
         }
@@ -106,8 +106,7 @@ impl Submissions {
             let _ = timeout(METADATA_TIMEOUT, caller.broker.metadata.until(is_known)).await;
         }
         // Some moves may have started despite an error.
-        let (number, submitted_at) =
-            (self.next_number.fetch_add(1, Ordering::Relaxed), Instant::now());
+        let (number, submitted_at) = (random_u64(), Instant::now());
         let error = started.as_ref().err().map(ToString::to_string);
         let submission =
             Submission { number, title, drained, is_revert, submitted_at, moves, error };
@@ -244,7 +243,8 @@ pub async fn stop(
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
-    let Some(submission) = submissions.find(&input) else { return Ok(redirect(REASSIGNMENTS)) };
+    let unknown = "this node does not know the reassignment; cancel its partitions, or all";
+    let submission = submissions.find(&input).ok_or_else(|| Failure::not_found(unknown))?;
     let moving = submission.in_progress(&context.broker.metadata.image_owned());
     if !moving.is_empty() {
         let change = format!("reassignment stopped: {}", submission.title);
