@@ -79,6 +79,7 @@ fn class_path(place: &TestEnvironment) -> TaskResult<String> {
     packages::install_if_changed(place, &directory, &wanted, || {
         packages::copy_jars(&pom, &directory)?;
         ExternalProgram::new("javac", LIMIT)
+            .args(["-encoding", "UTF-8"])
             .args(["-Xlint:all,-classfile", "-Werror", "-cp", &class_path, "-d"])
             .args([&directory, &stand_in])
             .run_for_stdout()

@@ -130,6 +130,7 @@ pub fn java_classes(place: &TestEnvironment, folder: &str) -> TaskResult<String>
     let texts = texts.collect::<TaskResult<Vec<_>>>()?;
     install_if_changed(place, &classes, &texts.concat(), || {
         ExternalProgram::new("javac", LIMIT)
+            .args(["-encoding", "UTF-8"])
             .args(["-Xlint:all,-classfile", "-Werror", "-cp", &jars, "-d"])
             .arg(&classes)
             .args(&sources)

@@ -57,6 +57,7 @@ pub fn build(
             let jars = class_path()?;
             tool::run(
                 Command::new("javac")
+                    .args(["-encoding", "UTF-8"])
                     .args(["-Xlint:all,-classfile", "-Werror", "-cp", &jars, "-d"])
                     .arg(&classes)
                     .arg(Path::new(SOURCES).join("java/Producing.java")),
