@@ -34,6 +34,7 @@ mod group_commit;
 mod index;
 pub mod inspect;
 mod log;
+mod mirrored;
 mod recovery;
 mod relocation;
 mod repair;

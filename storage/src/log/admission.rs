@@ -85,6 +85,13 @@ impl AdmittedBatch<'_> {
     pub fn only_at(self, offset: Offset) -> Self {
         Self { expected_offset: Some(offset), ..self }
     }
+
+    /// Admits it only as the retry of a stored batch; any other is rejected with `code`.
+    #[must_use]
+    pub fn only_as_retry(self, code: ErrorCode) -> Self {
+        let invalid = Invalid { code, message: String::new(), record_errors: Vec::new() };
+        Self { rejection: Some(Box::new(invalid)), ..self }
+    }
 }
 
 impl From<Invalid> for AppendError {

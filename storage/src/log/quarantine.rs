@@ -54,8 +54,18 @@ impl Log {
         offset: Offset,
         now: Timestamp,
     ) -> Result<Option<QuarantinedRecords>, StorageError> {
+        self.quarantine(offset, self.high_watermark(), now)
+    }
+
+    /// As [`Self::quarantine_from`], with the records below `committed_end` taken as committed.
+    pub(crate) fn quarantine(
+        &mut self,
+        offset: Offset,
+        committed_end: Offset,
+        now: Timestamp,
+    ) -> Result<Option<QuarantinedRecords>, StorageError> {
         let (from, end) = (offset.max(self.local_start_offset()), self.log_end_offset());
-        let is_committed = from < self.high_watermark();
+        let is_committed = from < committed_end;
         let is_kept = self.quarantined_from.is_some_and(|kept| kept <= from);
         if from >= end || is_kept || !(is_committed || from < self.recovered_end) {
             return Ok(None);

@@ -52,6 +52,14 @@ pub struct AppendInfo {
     pub duplicate: bool,
 }
 
+/// Who has assigned the offsets of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PlacedBy {
+    Replica,
+    /// Another cluster. Its checksum has been verified, and it must not use the reserved space.
+    Source,
+}
+
 /// The writer of one log.
 #[derive(Debug)]
 pub struct Log {
@@ -320,6 +328,15 @@ impl Log {
         records: &[u8],
         now: Timestamp,
     ) -> Result<Offset, AppendError> {
+        self.append_placed(records, now, PlacedBy::Replica)
+    }
+
+    pub(crate) fn append_placed(
+        &mut self,
+        records: &[u8],
+        now: Timestamp,
+        placed_by: PlacedBy,
+    ) -> Result<Offset, AppendError> {
         let state = &*self.state;
         state.ensure_available()?;
         let mut tail = state.tail.lock();
@@ -337,9 +354,9 @@ impl Log {
             if batch.leader_epoch() < latest {
                 return Err(AppendError::StaleLeaderEpoch { latest, found: batch.leader_epoch() });
             }
-            batch
-                .verify_crc()
-                .map_err(|error| AppendError::Corrupt { reason: error.to_string() })?;
+            if placed_by == PlacedBy::Replica {
+                batch.verify_crc()?;
+            }
             let incoming = IncomingBatch {
                 head: batch.bytes(),
                 body: &[],
@@ -348,7 +365,7 @@ impl Log {
                 record_count: batch.record_count(),
                 max_timestamp: batch.max_timestamp(),
                 leader_epoch: batch.leader_epoch(),
-                is_internal: true,
+                is_internal: placed_by == PlacedBy::Replica,
             };
             state.append(&mut tail, incoming, now)?;
             let change = admission::producer_change(&batch, batch.base_offset());

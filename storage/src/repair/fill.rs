@@ -102,7 +102,8 @@ pub(super) fn is_placeholder(batch: &Batch<'_>) -> bool {
         && batch.producer_id().0 < 0
 }
 
-fn empty_batch(last_offset_delta: i32) -> Option<Vec<u8>> {
+/// A batch without records that covers `last_offset_delta` + 1 offsets.
+pub(crate) fn empty_batch(last_offset_delta: i32) -> Option<Vec<u8>> {
     let mut batch = BatchBuilder::new(BatchOptions::default()).build().ok()?.to_vec();
     let field = batch.get_mut(LAST_OFFSET_DELTA_POSITION..LAST_OFFSET_DELTA_POSITION + 4)?;
     field.copy_from_slice(&last_offset_delta.to_be_bytes());

@@ -17,7 +17,7 @@
 //! | `session` | which batches of another replica are accepted |
 
 mod error;
-mod fill;
+pub(crate) mod fill;
 mod gaps;
 mod indexed_offsets;
 mod lost_markers;
