@@ -26,6 +26,7 @@ pub mod formation;
 pub mod liveness;
 pub mod machine;
 pub mod metadata;
+pub mod mirror;
 pub mod pattern;
 pub mod placement;
 pub mod quorum;

@@ -19,6 +19,7 @@ pub mod isr;
 pub mod ledger;
 mod machine;
 mod maintenance;
+pub mod mirror;
 mod mutation_quota;
 mod placement;
 mod proposal;

@@ -26,6 +26,9 @@ pub const OWN_FORMATS_LEVEL: i16 = 3;
 /// The level of `milena.version` from which the snapshot of a share partition may span several
 /// records. Earlier releases take its first part for the whole state.
 pub const SNAPSHOT_PARTS_LEVEL: i16 = 4;
+/// The level of `milena.version` from which a topic may be a mirror. Earlier releases would accept
+/// writes to it.
+pub const MIRROR_LEVEL: i16 = 4;
 /// The highest level of `milena.version` that this release supports.
 pub const NEWEST_LEVEL: i16 = SNAPSHOT_PARTS_LEVEL;
 

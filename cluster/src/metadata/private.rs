@@ -14,6 +14,8 @@ use super::image::{ConfigOverrides, ConfigResource, MetadataImage};
 
 /// The balancer's orders; see `balance::ledger`. Each topic has another resource of this type.
 pub const BALANCER: PrivateResource<'_> = PrivateResource { kind: 101, name: "cluster" };
+/// The state of mirroring; see `mirror::ledger`, which has further resources of this type.
+pub const MIRROR: PrivateResource<'_> = PrivateResource { kind: 102, name: "cluster" };
 /// The cluster's bucket; see `tier::registry`.
 pub const BUCKET: PrivateResource<'_> = PrivateResource { kind: 120, name: "" };
 /// The CA, the nodes' keys and the join tokens; see `trust::registry`.
@@ -30,7 +32,7 @@ pub struct PrivateResource<'a> {
 
 impl PrivateResource<'_> {
     /// Another resource of the same type.
-    pub fn sibling(self, name: &str) -> PrivateResource<'_> {
+    pub const fn sibling(self, name: &str) -> PrivateResource<'_> {
         PrivateResource { kind: self.kind, name }
     }
 
@@ -91,8 +93,13 @@ mod tests {
 
     #[test]
     fn records_name_the_released_resources() {
-        let all =
-            [(BALANCER, 101, "cluster"), (BUCKET, 120, ""), (TRUST, 127, ""), (SCRAM, 4, "-1")];
+        let all = [
+            (BALANCER, 101, "cluster"),
+            (MIRROR, 102, "cluster"),
+            (BUCKET, 120, ""),
+            (TRUST, 127, ""),
+            (SCRAM, 4, "-1"),
+        ];
         for (resource, resource_type, name) in all {
             let (resource_name, value) = (name.into(), Some("true".into()));
             let expected = ConfigRecord { resource_type, resource_name, name: "k".into(), value };

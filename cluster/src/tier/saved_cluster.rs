@@ -11,17 +11,18 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use super::registry::{self, BucketOwner};
 use super::saved_topic::SavedTopic;
 use crate::configs::{self, ConfigResolver, broker_keys};
-use crate::metadata::image::{ConfigResource, ZOOKEEPER_TOPIC};
+use crate::metadata::image::{ConfigResource, MIRROR_LEVEL, OWN_FORMATS_LEVEL, ZOOKEEPER_TOPIC};
 use crate::metadata::private::BUCKET;
 use crate::metadata::snapshot::image_records;
+use crate::mirror::ledger;
 
 /// The metadata from which a cluster can be restored.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SavedMetadata {
     /// All but the internal ones.
     pub topics: Vec<SavedTopic>,
-    /// ACLs, users, quotas, the settings of groups and of the cluster, deleted topics, and the next
-    /// producer id.
+    /// ACLs, users, quotas, the settings of groups and of the cluster, deleted topics, links, and
+    /// the next producer id.
     pub records: Vec<MetadataRecord>,
     /// The names of the settings that are left out because they are secret or belong to one broker.
     pub omitted_settings: Vec<Text>,
@@ -76,6 +77,12 @@ impl SavedMetadata {
         saved
     }
 
+    /// The level of `milena.version` that a restored cluster needs.
+    pub fn required_level(&self) -> i16 {
+        let is_mirroring = |record: &MetadataRecord| matches!(record, MetadataRecord::Config(it) if ledger::owns(it));
+        if self.records.iter().any(is_mirroring) { MIRROR_LEVEL } else { OWN_FORMATS_LEVEL }
+    }
+
     /// The ids of the deleted topics whose objects may still exist.
     pub fn deleted_topic_ids(&self) -> impl Iterator<Item = Uuid> {
         self.records.iter().filter_map(|record| match record {
@@ -89,6 +96,7 @@ impl SavedMetadata {
     fn add_setting(&mut self, config: ConfigRecord) {
         let is_saved = match config.resource_type {
             ConfigResource::GROUP | ConfigResource::CLIENT_METRICS => true,
+            _ if ledger::owns(&config) => return self.records.push(ledger::paused(config).into()),
             _ if BUCKET.owns(&config) => config.name.starts_with(registry::DELETED),
             // A negative id holds entries that a new cluster creates for itself.
             ConfigResource::BROKER if !config.resource_name.starts_with('-') => {

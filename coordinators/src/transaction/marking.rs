@@ -128,6 +128,8 @@ fn is_final(outcome: MarkerOutcome) -> bool {
         MarkerOutcome::Written | MarkerOutcome::Gone => true,
         // The partition knows a later epoch of the producer. No attempt could succeed, and no
         // transaction is left that this marker would end.
-        MarkerOutcome::Failed(code) => code == ErrorCode::INVALID_PRODUCER_EPOCH,
+        MarkerOutcome::Failed(ErrorCode::INVALID_PRODUCER_EPOCH) => true,
+        // The partition has become a mirror, which takes its markers from its source.
+        MarkerOutcome::Failed(code) => code == ErrorCode::POLICY_VIOLATION,
     }
 }

@@ -6,6 +6,7 @@ mod connections;
 mod groups;
 mod logs;
 mod metrics;
+mod mirror;
 mod node;
 mod quorum;
 mod remote;
@@ -23,6 +24,7 @@ pub use connections::*;
 pub use groups::*;
 pub use logs::*;
 pub use metrics::*;
+pub use mirror::*;
 pub use node::*;
 pub use quorum::*;
 pub use remote::*;
@@ -44,6 +46,7 @@ pub(super) const ALL: &[&[&ConfigDeclaration]] = &[
     GROUPS_KEYS,
     LOGS_KEYS,
     METRICS_KEYS,
+    MIRROR_KEYS,
     NODE_KEYS,
     QUORUM_KEYS,
     REMOTE_KEYS,

@@ -19,6 +19,7 @@ use crate::configs::{ConfigDescription, TopicTiering, broker_keys, describe_topi
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
+use crate::mirror::ledger::TopicLinkage;
 use crate::request_limits::MAX_CHANGES;
 use crate::tier::DeletedTopic;
 
@@ -255,6 +256,7 @@ impl Controller {
                 if counts.get(wanted.name.as_str()).is_some_and(|count| *count > 1) {
                     return Err(named_twice());
                 }
+                self.check_not_mirror(&wanted.name)?;
                 let added = self.grow(wanted)?;
                 if !validate_only {
                     quota.spend(added.len())?;
@@ -265,6 +267,13 @@ impl Controller {
             .collect();
         let records = if validate_only { Vec::new() } else { records };
         ControllerDecision { records, response }
+    }
+
+    /// A mirror has the partitions of its source.
+    fn check_not_mirror(&self, name: &str) -> Result<(), ControllerError> {
+        let linkage = self.image.topic(name).and_then(|it| TopicLinkage::of(&self.image, it.id()));
+        let rejection = linkage.and_then(|it| TopicLinkage { fence: None, ..it }.rejection(name));
+        rejection.map_or(Ok(()), |why| Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, why)))
     }
 
     fn find(&self, wanted: &TopicRef) -> Result<&TopicImage, ControllerError> {
@@ -284,7 +293,10 @@ impl Controller {
         }
     }
 
-    fn grow(&self, wanted: &MorePartitions) -> Result<Vec<MetadataRecord>, ControllerError> {
+    pub(super) fn grow(
+        &self,
+        wanted: &MorePartitions,
+    ) -> Result<Vec<MetadataRecord>, ControllerError> {
         let topic = self.find(&TopicRef::Name(wanted.name.clone()))?;
         let invalid =
             |message: String| Err(ControllerError::new(ErrorCode::INVALID_PARTITIONS, message));

@@ -1,0 +1,227 @@
+//! Operators' commands about links.
+
+use std::collections::BTreeSet;
+
+use milena_protocol::collect::CollectBTree;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{BrokerEpoch, NodeId, ProducerId, Timestamp, Uuid};
+use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
+
+use super::edits::{LedgerEdit, invalid};
+use crate::controller::machine::{Controller, ControllerDecision, ControllerError};
+use crate::controller::topics::TopicRef;
+use crate::mirror::commands::{MirrorCommand, StoppedPartition};
+use crate::mirror::ledger::{self, Link, MirrorPhase, MirroredTopic, ProducerIdRanges};
+use crate::mirror::settings::{LinkSettings, validate_link_name};
+use crate::tier::DeletedTopic;
+
+const MAX_LINKS: usize = 100;
+
+/// What a decision needs from its driver.
+#[derive(Clone, Copy, Debug)]
+pub struct CommandContext<'a> {
+    /// The id of this cluster.
+    pub cluster_id: &'a str,
+    pub now: Timestamp,
+    /// Random bits.
+    pub random: u64,
+}
+
+impl Controller {
+    /// Decides an operator's command. Returns whether it is complete; a command for very many
+    /// partitions takes several decisions, and is repeated until then.
+    pub fn command_mirror(
+        &self,
+        command: &MirrorCommand,
+        context: CommandContext<'_>,
+    ) -> ControllerDecision<Result<bool, ControllerError>> {
+        LedgerEdit::decide(self, context.now, |edit| {
+            edit.forget_deleted_topics();
+            match command {
+                MirrorCommand::Create { link, settings, source_cluster_id } => {
+                    edit.create(link, settings, source_cluster_id, context)?;
+                }
+                MirrorCommand::Alter { link, settings } => {
+                    settings.validate().or_else(invalid)?;
+                    edit.set_link(link, &Link { settings: settings.clone(), ..edit.link(link)? });
+                }
+                MirrorCommand::Pause { link, topics } => edit.set_paused(link, topics, true)?,
+                MirrorCommand::Resume { link, topics } => edit.set_paused(link, topics, false)?,
+                MirrorCommand::Truncate { link, partitions } => {
+                    require_current(edit.edit_partitions(link, partitions, LedgerEdit::cut))?;
+                }
+                MirrorCommand::Skip { link, partitions } => edit.skip(link, partitions)?,
+                MirrorCommand::Promote { link, topics, fence } => {
+                    edit.promote(link, topics, *fence)?;
+                }
+                MirrorCommand::Failover { link, topics, lags } => {
+                    return edit.fail_over(link, topics, lags);
+                }
+                MirrorCommand::Reverse { link, settings, source_cluster_id, topics } => {
+                    let created = edit.new_link(link, settings, source_cluster_id, context)?;
+                    edit.set_link(link, &created);
+                    return edit.reverse(link, topics);
+                }
+                MirrorCommand::Delete { link, deletes_mirrors } => {
+                    edit.delete(link, *deletes_mirrors)?;
+                }
+                MirrorCommand::Fence { topic_ids, fence } => return edit.fence(topic_ids, fence),
+                MirrorCommand::Release { topics, only } => {
+                    return edit.release(topics, only.as_ref());
+                }
+            }
+            Ok(true)
+        })
+    }
+}
+
+fn require_current(is_current: bool) -> Result<(), ControllerError> {
+    let message = "A partition has changed since its state was read. Run the command again.";
+    is_current
+        .then_some(())
+        .ok_or_else(|| ControllerError::new(ErrorCode::FENCED_LEADER_EPOCH, message))
+}
+
+impl LedgerEdit<'_> {
+    fn create(
+        &mut self,
+        name: &str,
+        settings: &LinkSettings,
+        source_cluster_id: &str,
+        context: CommandContext<'_>,
+    ) -> Result<(), ControllerError> {
+        let link = self.new_link(name, settings, source_cluster_id, context)?;
+        match ledger::link(self.image, name) {
+            None => self.set_link(name, &link),
+            Some(known) if known.settings == link.settings => {}
+            Some(_) => {
+                let message = format!(
+                    "Link {name} exists with other settings. Run `milena mirror alter {name}`, or \
+                     choose another name."
+                );
+                return Err(ControllerError::new(ErrorCode::DUPLICATE_RESOURCE, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a link, and prepares the cluster for its first one.
+    fn new_link(
+        &mut self,
+        name: &str,
+        settings: &LinkSettings,
+        source_cluster_id: &str,
+        context: CommandContext<'_>,
+    ) -> Result<Link, ControllerError> {
+        validate_link_name(name).and_then(|()| settings.validate()).or_else(invalid)?;
+        if source_cluster_id.is_empty() || source_cluster_id == context.cluster_id {
+            return invalid(format!(
+                "The source has no cluster id of its own: this cluster is {}. Run the command \
+                 against the destination, and give the other cluster as the source.",
+                context.cluster_id
+            ));
+        }
+        let links = ledger::links(self.image);
+        match links.get(name) {
+            Some(known) if known.source_cluster_id != source_cluster_id => {
+                let source = &known.source_cluster_id;
+                let message =
+                    format!("Link {name} exists, from cluster {source}. Choose another name.");
+                return Err(ControllerError::new(ErrorCode::DUPLICATE_RESOURCE, message));
+            }
+            None if links.len() >= MAX_LINKS => {
+                return invalid(format!("A cluster can have at most {MAX_LINKS} links."));
+            }
+            _ => {}
+        }
+        if ProducerIdRanges::of(self.image).is_none() {
+            let ranges = ProducerIdRanges::choose(self.image.next_producer_id().0, context.random);
+            self.records.push(ranges.record());
+            self.records.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
+                broker_id: NodeId::NONE,
+                broker_epoch: BrokerEpoch(-1),
+                next_producer_id: ProducerId(ranges.base),
+            }));
+        }
+        let (settings, source_cluster_id) = (settings.clone(), source_cluster_id.to_owned());
+        Ok(Link { settings, source_cluster_id, is_paused: false, is_switched: false })
+    }
+
+    fn set_paused(
+        &mut self,
+        name: &str,
+        topics: &[String],
+        is_paused: bool,
+    ) -> Result<(), ControllerError> {
+        let (mut link, entries) = (self.link(name)?, self.entries(name, topics)?);
+        let promoted = entries.iter().filter(|(_, entry)| !entry.is_mirror()).count();
+        if promoted > 0 && (promoted == entries.len() || !topics.is_empty()) && !is_paused {
+            return invalid(format!(
+                "Promoted topics of link {name} cannot mirror again. Run `milena mirror reverse` \
+                 on their former source instead."
+            ));
+        }
+        for (topic, entry) in entries.into_iter().filter(|(_, entry)| entry.is_mirror()) {
+            let phase = if is_paused { MirrorPhase::Paused } else { MirrorPhase::Mirroring };
+            self.set_topic(topic, &MirroredTopic { phase, ..entry });
+        }
+        if topics.is_empty() || !is_paused {
+            link.is_paused = is_paused;
+        }
+        self.set_link(name, &link);
+        Ok(())
+    }
+
+    fn skip(&mut self, link: &str, partitions: &[StoppedPartition]) -> Result<(), ControllerError> {
+        require_current(self.edit_partitions(link, partitions, |edit, (_, entry), stopped| {
+            entry.accepted_gaps.insert(stopped.partition, stopped.offset);
+            // What compaction has removed so far is accepted too.
+            (entry.created_at, entry.current_at) = (edit.now.0, None);
+        }))
+    }
+
+    fn delete(&mut self, name: &str, deletes_mirrors: bool) -> Result<(), ControllerError> {
+        self.link(name)?;
+        let entries = self.entries(name, &[])?;
+        let is_busy = |entry: &MirroredTopic| {
+            let is_cut = entry.cuts.values().any(|cut| cut.is_pending);
+            if entry.is_mirror() { !deletes_mirrors } else { is_cut }
+        };
+        if let Some((topic, entry)) = entries.iter().find(|(_, entry)| is_busy(entry)) {
+            let topic = topic.name();
+            return invalid(match entry.is_mirror() {
+                true => format!(
+                    "Link {name} has mirrors, such as {topic}. To keep them, run `milena mirror \
+                     promote {name}` or `milena mirror failover {name}` first. To delete them, add \
+                     --delete-mirrors."
+                ),
+                false => format!("The replicas of {topic} are being truncated. Try again later."),
+            });
+        }
+        let mirrors = entries.iter().filter(|(_, entry)| entry.is_mirror());
+        let mirrors: Vec<TopicRef> = mirrors.map(|(topic, _)| TopicRef::Id(topic.id())).collect();
+        self.records.extend(self.controller.delete_topics(&mirrors).records);
+        for key in ledger::copied_entries(self.image, name) {
+            self.records.push(ledger::copied_record(name, &key, false));
+        }
+        self.records.push(ledger::link_record(name, None));
+        Ok(())
+    }
+
+    /// Removes the entries of topics that are gone for good. That of a promoted topic stays as
+    /// long as its link, which would otherwise mirror it again.
+    pub(super) fn forget_deleted_topics(&mut self) {
+        let image = self.image;
+        let restorable: BTreeSet<Uuid> =
+            DeletedTopic::all(image).map(|it| it.topic.id).collect_btree();
+        let is_gone = |id: Uuid| image.topic_by_id(id).is_none() && !restorable.contains(&id);
+        for (id, entry) in ledger::topics(image).filter(|(id, _)| is_gone(*id)) {
+            if entry.is_mirror() || ledger::link(image, &entry.link).is_none() {
+                self.records.push(ledger::topic_record(id, None));
+            }
+        }
+        for (id, _) in ledger::fences(image).filter(|(id, _)| is_gone(*id)) {
+            self.records.push(ledger::fence_record(id, None));
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The commands that change which cluster takes a topic's writes.
+
+use std::collections::BTreeMap;
+
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, Uuid};
+
+use super::edits::{LedgerEdit, highest_epoch, invalid};
+use crate::controller::machine::ControllerError;
+use crate::metadata::image::TopicImage;
+use crate::mirror::commands::ReversedTopic;
+use crate::mirror::epochs;
+use crate::mirror::ledger::{
+    self, FenceMethod, KnownLag, Link, MirrorPhase, MirroredTopic, Promotion, PromotionAttempt,
+    ReadOnlyFence,
+};
+
+/// No further topic is added to a decision with this many records.
+const MAX_RECORDS: usize = 20_000;
+
+impl<'a> LedgerEdit<'a> {
+    pub(super) fn is_full(&self) -> bool {
+        self.records.len() >= MAX_RECORDS
+    }
+
+    pub(super) fn promote(
+        &mut self,
+        name: &str,
+        topics: &[String],
+        fence: FenceMethod,
+    ) -> Result<(), ControllerError> {
+        let link = self.link(name)?;
+        let mut entries = self.entries(name, topics)?;
+        entries.retain(|(_, entry)| entry.is_mirror());
+        let same = |entry: &MirroredTopic| match entry.phase {
+            MirrorPhase::Promoting(attempt) if attempt.fence == fence => Some(attempt),
+            _ => None,
+        };
+        let running = entries.first().and_then(|(_, entry)| same(entry));
+        let running = running.filter(|_| entries.iter().all(|(_, entry)| same(entry) == running));
+        let attempt = running.unwrap_or(PromotionAttempt { id: self.image.offset().0, fence });
+        for (topic, entry) in entries {
+            let held_fence =
+                Some(attempt).filter(|_| fence != FenceMethod::None).or(entry.held_fence);
+            let phase = MirrorPhase::Promoting(attempt);
+            self.set_topic(topic, &MirroredTopic { phase, held_fence, ..entry });
+        }
+        let is_switched = link.is_switched || topics.is_empty();
+        self.set_link(name, &Link { is_paused: false, is_switched, ..link });
+        Ok(())
+    }
+
+    pub(super) fn fail_over(
+        &mut self,
+        name: &str,
+        topics: &[String],
+        lags: &BTreeMap<String, KnownLag>,
+    ) -> Result<bool, ControllerError> {
+        let entries = self.entries(name, topics)?;
+        // A mirror that was restored from the bucket may have outlived its link.
+        match self.link(name) {
+            Ok(link) if topics.is_empty() => {
+                self.set_link(name, &Link { is_switched: true, ..link })
+            }
+            Err(error) if entries.is_empty() => return Err(error),
+            _ => {}
+        }
+        for entry in entries.into_iter().filter(|(_, entry)| entry.is_mirror()) {
+            if self.is_full() {
+                return Ok(false);
+            }
+            let lag = lags.get(entry.0.name().as_str()).copied();
+            self.open(entry, Promotion { is_failover: true, lag, ..Promotion::default() });
+        }
+        Ok(true)
+    }
+
+    pub(super) fn reverse(
+        &mut self,
+        link: &str,
+        topics: &[ReversedTopic],
+    ) -> Result<bool, ControllerError> {
+        for reversed in topics {
+            let topic = self.topic_by_id(&reversed.topic_id)?;
+            let (name, known) = (topic.name(), ledger::topic(self.image, topic.id()));
+            match known.filter(MirroredTopic::is_mirror) {
+                Some(known) if known.source.topic_id == reversed.source.topic_id => continue,
+                Some(known) => {
+                    return invalid(format!("Topic {name} is a mirror of link {}.", known.link));
+                }
+                None if self.is_full() => return Ok(false),
+                None => {}
+            }
+            let source_epoch = LeaderEpoch(reversed.source_epoch.max(reversed.promoted_epoch));
+            let raised = epochs::raised(highest_epoch(topic), source_epoch).filter(|_| {
+                epochs::may_reverse(highest_epoch(topic), LeaderEpoch(reversed.promoted_epoch))
+            });
+            let Some(raised) = raised else {
+                return invalid(format!(
+                    "Topic {name} has a later leader epoch here than the other cluster was \
+                     promoted in. Check that this cluster is the one that should follow."
+                ));
+            };
+            self.raise_all(topic, raised);
+            let entry = MirroredTopic {
+                link: link.to_owned(),
+                source: reversed.source.clone(),
+                created_at: self.now.0,
+                current_at: reversed.promoted_at,
+                reversed_epoch: Some(reversed.promoted_epoch),
+                ..MirroredTopic::default()
+            };
+            self.set_topic(topic, &entry);
+            if ledger::fence(self.image, topic.id()).is_some() {
+                self.records.push(ledger::fence_record(topic.id(), None));
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn fence(
+        &mut self,
+        topic_ids: &[String],
+        fence: &ReadOnlyFence,
+    ) -> Result<bool, ControllerError> {
+        for topic_id in topic_ids {
+            let topic = self.topic_by_id(topic_id)?;
+            let name = topic.name();
+            if let Some(own) = ledger::topic(self.image, topic.id()).filter(|it| it.is_mirror()) {
+                return invalid(format!("Topic {name} is itself a mirror, of link {}.", own.link));
+            }
+            match ledger::fence(self.image, topic.id()) {
+                _ if topic.is_internal() => return invalid(format!("Topic {name} is internal.")),
+                Some(known) if known.cluster_id != fence.cluster_id => {
+                    let other = known.cluster_id;
+                    return invalid(format!("Cluster {other} has taken over topic {name}."));
+                }
+                Some(known) if known.attempt >= fence.attempt => continue,
+                _ if self.is_full() => return Ok(false),
+                Some(_) => {}
+                None => self.raise_all(topic, LeaderEpoch(0)),
+            }
+            self.records.push(ledger::fence_record(topic.id(), Some(fence)));
+        }
+        Ok(true)
+    }
+
+    pub(super) fn release(
+        &mut self,
+        names: &[String],
+        only: Option<&ReadOnlyFence>,
+    ) -> Result<bool, ControllerError> {
+        let image = self.image;
+        if let Some(name) = names.iter().find(|name| only.is_none() && image.topic(name).is_none())
+        {
+            let message = format!("Topic {name:?} does not exist.");
+            return Err(ControllerError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
+        }
+        for (id, fence) in ledger::fences(image) {
+            let Some(topic) = image.topic_by_id(id) else { continue };
+            let is_named = names.is_empty() || names.iter().any(|it| topic.name() == it.as_str());
+            let is_meant = only.is_none_or(|only| {
+                only.cluster_id == fence.cluster_id && only.attempt >= fence.attempt
+            });
+            if !is_named || !is_meant {
+                continue;
+            }
+            if self.is_full() {
+                return Ok(false);
+            }
+            self.raise_all(topic, LeaderEpoch(0));
+            self.records.push(ledger::fence_record(id, None));
+        }
+        Ok(true)
+    }
+
+    fn topic_by_id(&self, id: &str) -> Result<&'a TopicImage, ControllerError> {
+        let found = Uuid::parse(id).and_then(|id| self.image.topic_by_id(id));
+        found.map(|topic| &**topic).ok_or_else(|| {
+            ControllerError::new(
+                ErrorCode::UNKNOWN_TOPIC_ID,
+                format!("No topic has the id {id:?}."),
+            )
+        })
+    }
+}

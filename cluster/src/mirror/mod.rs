@@ -1,0 +1,28 @@
+//! The rules of mirroring: copying topics from another cluster at the same offsets.
+//!
+//! A *link* joins a *source* cluster to this one. A *mirror* is a read-only topic here, whose
+//! leaders fetch from the source as consumers. Decision 0026 has the design and its invariants.
+//!
+//! | Module | Responsibility |
+//! | --- | --- |
+//! | [`settings`] | What an operator chooses for a link |
+//! | [`ledger`] | What the metadata holds |
+//! | [`commands`] | The changes that operators and a link's coordinator request |
+//! | [`epochs`] | How the leader epochs of two clusters stay comparable |
+//! | [`role`] | What the ledger means for one replica |
+//! | [`partition`] | The state machine of a mirror's leader |
+//! | [`progress`] | What a leader reports, and why it stops |
+//! | [`barrier`] | When a group's offsets may be copied |
+//! | [`promotion`] | When a planned switch may complete |
+//! | [`selection`] | Which topics, groups and topic settings are copied |
+
+pub mod barrier;
+pub mod commands;
+pub mod epochs;
+pub mod ledger;
+pub mod partition;
+pub mod progress;
+pub mod promotion;
+pub mod role;
+pub mod selection;
+pub mod settings;
