@@ -16,6 +16,7 @@ pub mod groups;
 pub mod health;
 pub mod history;
 pub mod key_hash;
+pub mod mirror;
 pub mod offsets;
 pub mod reassignment;
 pub mod record_loss;

@@ -50,11 +50,17 @@ pub enum StatusKind {
     Tier = 14,
     /// Uploads the committed records of one topic or of all, and reports the progress.
     TierFlush = 15,
+    /// The links of the cluster, and this broker's part in them.
+    Mirrors = 16,
+    /// The mirrored partitions that the broker leads.
+    MirrorProgress = 17,
+    /// Connects to the source of a link, and reports what can be copied.
+    MirrorCheck = 18,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 19] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -71,7 +77,16 @@ impl StatusKind {
         Self::ZooKeeper,
         Self::Tier,
         Self::TierFlush,
+        Self::Mirrors,
+        Self::MirrorProgress,
+        Self::MirrorCheck,
     ];
+
+    /// Whether it makes the broker send requests to another system, and so needs ALTER on the
+    /// cluster instead of DESCRIBE.
+    pub fn needs_alter(self) -> bool {
+        matches!(self, Self::TierFlush | Self::MirrorCheck)
+    }
 
     pub fn from_number(number: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as i8 == number)
@@ -99,6 +114,9 @@ impl StatusKind {
             Self::Health
             | Self::Tier
             | Self::TierFlush
+            | Self::Mirrors
+            | Self::MirrorProgress
+            | Self::MirrorCheck
             | Self::ZooKeeper
             | Self::NodeHistory
             | Self::TopicHistory

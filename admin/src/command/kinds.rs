@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use milena_cluster::controller::balance::BalanceCommand;
+use milena_cluster::mirror::commands::{LinkStep, MirrorCommand};
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,9 @@ pub enum Command {
     Ca(CaCommand),
     SkipDamaged(SkipDamaged),
     RestoreTopic(RestoreTopic),
+    Mirror(MirrorCommand),
+    /// Only brokers send it.
+    LinkStep(LinkStep),
 }
 
 impl Command {
@@ -22,7 +26,11 @@ impl Command {
     pub fn broker(&self) -> Option<NodeId> {
         match self {
             Self::SkipDamaged(skip) => Some(NodeId(skip.broker)),
-            Self::Balance(_) | Self::Ca(_) | Self::RestoreTopic(_) => None,
+            Self::Balance(_)
+            | Self::Ca(_)
+            | Self::RestoreTopic(_)
+            | Self::Mirror(_)
+            | Self::LinkStep(_) => None,
         }
     }
 
@@ -71,5 +79,5 @@ pub struct RestoreTopic {
 }
 
 pub(super) fn to_json(command: &impl Serialize) -> String {
-    serde_json::to_string(command).expect("a command contains no map")
+    serde_json::to_string(command).expect("the maps of a command have strings as keys")
 }

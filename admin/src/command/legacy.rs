@@ -33,14 +33,16 @@ pub enum LegacyRequest {
 }
 
 impl LegacyRequest {
-    pub fn of(command: &Command) -> Self {
+    /// Returns `None` for a command that no such release has.
+    pub fn of(command: &Command) -> Option<Self> {
         let (key, value) = match command {
             Command::Balance(command) => (BALANCE, to_json(command)),
             Command::Ca(command) => (CA, to_json(command)),
             Command::SkipDamaged(SkipDamaged { topic, partition, offsets, .. }) => {
                 (SKIP_DAMAGED, format!("{topic}:{partition}:{}:{}", offsets.start, offsets.end))
             }
-            Command::RestoreTopic(restore) => return Self::Topic(topic_request(restore)),
+            Command::RestoreTopic(restore) => return Some(Self::Topic(topic_request(restore))),
+            Command::Mirror(_) | Command::LinkStep(_) => return None,
         };
         let (name, value) = (key.into(), Some(value.into()));
         let resources = vec![IncrementalAlterConfigsResource {
@@ -48,7 +50,7 @@ impl LegacyRequest {
             resource_name: command.broker().map(|id| id.to_string().into()).unwrap_or_default(),
             configs: vec![IncrementalAlterConfigsConfig { name, config_operation: 0, value }],
         }];
-        Self::Setting(IncrementalAlterConfigsRequest { resources, validate_only: false })
+        Some(Self::Setting(IncrementalAlterConfigsRequest { resources, validate_only: false }))
     }
 }
 
@@ -140,7 +142,7 @@ mod tests {
             (r#"{"restore_topic":{"name":"t","id":"x"}}"#, "milena.tier.restore=x"),
         ] {
             let command: Command = serde_json::from_str(json).unwrap();
-            let (key, value, decoded) = match LegacyRequest::of(&command) {
+            let (key, value, decoded) = match LegacyRequest::of(&command).unwrap() {
                 LegacyRequest::Setting(request) => {
                     let config = request.resources[0].configs[0].clone();
                     let decoded = command_in_setting(&request.resources[0]).map(Result::unwrap);

@@ -15,7 +15,9 @@ pub async fn execute(
     command: &Command,
 ) -> Result<ExecuteCommandResponse, ClientError> {
     let response = match send(admin, command, &command.to_request()).await {
-        Err(ClientError::Unsupported { .. }) => match LegacyRequest::of(command) {
+        Err(error @ ClientError::Unsupported { .. }) => match LegacyRequest::of(command)
+            .ok_or(error)?
+        {
             LegacyRequest::Setting(it) => legacy::setting_result(send(admin, command, &it).await?),
             LegacyRequest::Topic(it) => legacy::topic_result(send(admin, command, &it).await?),
         },
@@ -26,6 +28,7 @@ pub async fn execute(
         Command::Ca(_) => "the cluster's CA".to_owned(),
         Command::SkipDamaged(skip) => format!("broker {}", skip.broker),
         Command::RestoreTopic(restore) => format!("topic {}", restore.name),
+        Command::Mirror(_) | Command::LinkStep(_) => "mirroring".to_owned(),
     };
     Refused::check(response.error_code, response.error_message.as_deref())
         .map_err(|rejected| rejected.of(subject))?;

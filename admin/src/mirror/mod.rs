@@ -1,0 +1,3 @@
+//! Links that mirror another cluster, from outside: their reports, and operations on them.
+
+pub mod report;

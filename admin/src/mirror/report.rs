@@ -1,0 +1,184 @@
+//! What one broker reports about links. The JSON is part of the wire protocol.
+//!
+//! Times are in milliseconds since 1970, on the reporting broker's clock.
+
+use std::collections::BTreeMap;
+
+use milena_cluster::mirror::commands::ReversedTopic;
+use milena_cluster::mirror::ledger::{Link, MirroredTopic, ReadOnlyFence};
+use milena_cluster::mirror::progress::PartitionProgress;
+use milena_cluster::mirror::settings::LinkSettings;
+use serde::{Deserialize, Serialize};
+
+use crate::status::{StatusKind, StatusQuery};
+
+/// Requests a broker's view of one link, or of all if the name is empty.
+#[derive(Clone, Copy, Debug)]
+pub struct MirrorsQuery<'a>(pub &'a str);
+
+impl StatusQuery for MirrorsQuery<'_> {
+    const KIND: StatusKind = StatusKind::Mirrors;
+    type Report = NodeMirrors;
+
+    fn name(&self) -> &str {
+        self.0
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeMirrors {
+    /// When the report was made.
+    pub now: i64,
+    /// The offset of the metadata that it is based on.
+    pub metadata_offset: i64,
+    pub links: BTreeMap<String, NodeLink>,
+    /// The topics of this cluster that another one has made read-only.
+    pub fences: BTreeMap<String, ReadOnlyFence>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeLink {
+    pub link: Link,
+    /// All topics of the link, by their name in this cluster.
+    pub topics: BTreeMap<String, NodeTopic>,
+    /// What this broker has copied since it started.
+    pub copied_bytes: u64,
+    pub copied_records: u64,
+    /// Why this broker cannot fetch from some or all brokers of the source.
+    pub fetch_error: Option<String>,
+    /// Only from the link's coordinator, which is the live broker with the lowest id.
+    pub coordinator: Option<CoordinatorReport>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeTopic {
+    pub topic_id: String,
+    pub partition_count: i32,
+    pub entry: MirroredTopic,
+    /// The partitions that this broker leads.
+    pub partitions: Vec<PartitionProgress>,
+    /// This broker's files with the records that cuts have removed, by partition.
+    pub tail_files: BTreeMap<i32, Vec<String>>,
+}
+
+/// What the coordinator of a link knows. A new coordinator starts with the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CoordinatorReport {
+    /// When the source last responded.
+    pub contacted_at: Option<i64>,
+    /// Why the last round failed.
+    pub error: Option<String>,
+    /// Whether each topic that the patterns select is a mirror or in `skipped_topics`.
+    pub has_listed_topics: bool,
+    /// The selected topics that are not mirrored, by their name at the source, with the reason.
+    pub skipped_topics: BTreeMap<String, String>,
+    /// The mirrors whose settings or partitions differ from the source's, with the reason.
+    pub topic_warnings: BTreeMap<String, String>,
+    /// The number of groups that have offsets for the link's topics at the source.
+    pub group_count: usize,
+    /// The offsets that the source had at this time are copied.
+    pub offsets_current_at: Option<i64>,
+    /// What newer offsets wait for.
+    pub offsets_wait: Option<String>,
+    /// The groups whose offsets cannot be read or committed, with the reason.
+    pub skipped_groups: BTreeMap<String, String>,
+    /// The groups that have members here. They keep their own offsets.
+    pub local_groups: Vec<String>,
+    /// The groups that have members at the source.
+    pub active_groups: Vec<String>,
+    /// What a promotion waits for.
+    pub promotion_wait: Option<String>,
+    /// Why ACLs or quotas are not copied.
+    pub access_error: Option<String>,
+    /// The source's high watermarks, by local topic and partition, read every few seconds. They
+    /// include paused, stopped and promoted topics, but none that has been reversed.
+    pub source_ends: BTreeMap<String, Vec<Option<i64>>>,
+}
+
+/// Requests the partitions of a link that a broker leads, by topic id.
+#[derive(Clone, Copy, Debug)]
+pub struct MirrorProgressQuery<'a>(pub &'a str);
+
+impl StatusQuery for MirrorProgressQuery<'_> {
+    const KIND: StatusKind = StatusKind::MirrorProgress;
+    type Report = BTreeMap<String, Vec<PartitionProgress>>;
+
+    fn name(&self) -> &str {
+        self.0
+    }
+}
+
+/// What a broker should check at a source. It needs ALTER on the cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CheckRequest {
+    /// The link, which may not exist yet.
+    pub link: String,
+    pub settings: LinkSettings,
+    pub scope: CheckScope,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckScope {
+    /// Only that this broker can connect to the source's brokers.
+    #[default]
+    Connection,
+    /// Also permissions, settings and record formats.
+    Link,
+    /// Also which topics here can follow their former mirrors.
+    Reversal,
+}
+
+/// Has a broker check a source. It responds within about 20 seconds.
+#[derive(Clone, Debug)]
+pub struct SourceCheckQuery(String);
+
+impl SourceCheckQuery {
+    pub fn new(request: &CheckRequest) -> Self {
+        Self(serde_json::to_string(request).expect("a request contains no map"))
+    }
+}
+
+impl StatusQuery for SourceCheckQuery {
+    const KIND: StatusKind = StatusKind::MirrorCheck;
+    type Report = SourceCheck;
+
+    fn name(&self) -> &str {
+        &self.0
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SourceCheck {
+    /// Why the link cannot work from this broker. The other fields are incomplete then.
+    pub error: Option<String>,
+    pub cluster_id: String,
+    pub is_milena: bool,
+    pub broker_count: usize,
+    /// The topics that the patterns select, by their name at the source.
+    pub topics: BTreeMap<String, CheckedTopic>,
+    /// What the link cannot copy or guarantee, one sentence each.
+    pub warnings: Vec<String>,
+    /// The source's SCRAM users that have no password in this cluster. Passwords cannot be copied.
+    pub users_without_password: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CheckedTopic {
+    /// Its name in this cluster.
+    pub mirror: String,
+    pub partition_count: usize,
+    /// Why it cannot be copied.
+    pub problem: Option<String>,
+    /// Its overrides that are unknown or invalid here, as `key=value`.
+    pub unsupported_settings: Vec<String>,
+    /// In a reversal, the evidence for `MirrorCommand::Reverse`, if the topic can be reversed.
+    pub reversed: Option<ReversedTopic>,
+}
