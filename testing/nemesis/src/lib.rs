@@ -13,6 +13,7 @@
 //! | `kill9` | the `nemesis kill9` run |
 //! | [`pairs`] | `nemesis pairs`: many short runs with overlapping faults |
 //! | [`operator`], [`bucket`] | `bucket-nemesis`: an operator's actions as the faults of a cluster with a bucket |
+//! | [`mirror`] | `mirror-nemesis`: failovers and reversals between two clusters |
 //! | [`namespace`], [`tool`] | kernel namespaces and system tools |
 //!
 //! The workload, and the runs that use it, need the feature `librdkafka`.
@@ -24,6 +25,7 @@ pub mod fault;
 pub mod history;
 #[cfg(feature = "librdkafka")]
 pub mod kill9;
+pub mod mirror;
 pub mod namespace;
 pub mod network;
 pub mod operator;

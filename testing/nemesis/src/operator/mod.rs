@@ -20,4 +20,5 @@ mod workload;
 
 pub use actions::operate;
 pub use plan::Plan;
+pub(crate) use session::{retry, succeeded};
 pub use site::{CopyKind, Failure, Site, StoreFault, Transcript};

@@ -31,7 +31,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Repeats an attempt until it succeeds, or returns its last error.
-pub(super) async fn retry<T>(
+pub(crate) async fn retry<T>(
     timeout: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
@@ -45,7 +45,7 @@ pub(super) async fn retry<T>(
     }
 }
 
-pub(super) fn succeeded(request: &str, code: ErrorCode) -> Result<(), Failure> {
+pub(crate) fn succeeded(request: &str, code: ErrorCode) -> Result<(), Failure> {
     if code.is_none() { Ok(()) } else { Err(format!("{request} returns {code}").into()) }
 }
 

@@ -1,0 +1,283 @@
+//! One topic that moves back and forth. A cycle is: writes on the source, a failover or a
+//! promotion, writes on both sides, a reversal during writes, and the checks.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use milena_admin::mirror::report::{CheckScope, NodeTopic};
+use milena_client::admin::NewTopic;
+use milena_client::consumer::Isolation;
+use milena_client::group::CommittedOffset;
+use milena_cluster::mirror::commands::MirrorCommand;
+use milena_cluster::mirror::ledger::FenceMethod;
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
+use milena_seeds::Rng;
+use tokio::time::sleep;
+
+use super::faults::FaultLog;
+use super::invariants::{self, INPUT, OUTPUT, PartitionLog};
+use super::session::{Session, TIMEOUT};
+use super::workload::{Ending, LaneHistory, Workload};
+use crate::history::operation::{ClientOperation, OperationOutcome};
+use crate::operator::{Failure, retry};
+
+/// The share of planned switches, in per mille.
+const PROMOTIONS: u64 = 150;
+
+/// A lane's view of one cluster.
+pub(super) struct Side {
+    pub(super) session: Session,
+    /// The data directories of its nodes.
+    pub(super) directories: Vec<PathBuf>,
+}
+
+/// What the lanes of a run have done. Only cycles that have passed all checks count.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    pub(super) failovers: u64,
+    pub(super) promotions: u64,
+    /// The cycles during which a fault was in effect.
+    pub(super) hit_cycles: u64,
+    /// The same from the command to switch until it is reported as done.
+    pub(super) hit_switches: u64,
+    pub(super) acknowledged_records: u64,
+    pub(super) aborted_transactions: u64,
+    pub(super) quarantined_batches: u64,
+}
+
+pub(super) struct Lane {
+    source: Side,
+    mirror: Side,
+    /// The epoch of the last switch.
+    epoch: LeaderEpoch,
+    shared: Rc<LaneHistory>,
+    history: Vec<ClientOperation>,
+    rng: Rng,
+    /// What it is doing, for the report of a failure.
+    step: &'static str,
+}
+
+/// Both sides of a cycle, once all clients have stopped.
+struct Split {
+    is_failover: bool,
+    /// The group in the promoted cluster, before its clients start.
+    position: CommittedOffset,
+    /// The source's logs and group, before the reversal.
+    old_logs: [PartitionLog; 2],
+    old_position: Option<CommittedOffset>,
+    old_operations: Vec<ClientOperation>,
+    new_logs: [PartitionLog; 2],
+}
+
+impl Lane {
+    pub(super) fn new([source, mirror]: [Side; 2], rng: Rng) -> Self {
+        let (epoch, shared, history) = (LeaderEpoch::NONE, Rc::default(), Vec::new());
+        Self { source, mirror, epoch, shared, history, rng, step: "creating the link" }
+    }
+
+    /// Creates the topic, the group and the link.
+    pub(super) async fn prepare(&self) -> Result<(), Failure> {
+        let (source, mirror) = (&self.source.session, &self.mirror.session);
+        let name = source.name.to_string();
+        let start = [((name.clone(), PartitionIndex(INPUT as i32)), Offset::ZERO)].into();
+        retry(TIMEOUT, async || {
+            // The commit fails unless the topic exists, from this attempt or an earlier one.
+            source.admin.create_topics(&[NewTopic::new(&name).partitions(2)], false).await?;
+            source.admin.set_group_offsets(&name, &start).await?;
+            source.group_offset().await
+        })
+        .await?;
+        let check = retry(TIMEOUT, async || mirror.check(source, CheckScope::Connection).await);
+        let (source_cluster_id, settings) = (check.await?.cluster_id, source.as_source.clone());
+        mirror.command(MirrorCommand::Create { link: name, settings, source_cluster_id }).await?;
+        retry(TIMEOUT, async || mirror.group_offset().await).await.map(drop)
+    }
+
+    /// Adds the state of both links to a failure.
+    pub(super) async fn explain(&self, failure: &Failure) -> Failure {
+        let (source, mirror) = (&self.source.session, &self.mirror.session);
+        let (old, new) = (source.reports().await, mirror.reports().await);
+        let (name, step, epoch) = (&source.name, self.step, self.epoch);
+        format!("{name}, epoch {epoch}, {step}: {failure}\nsource: {old:?}\nmirror: {new:?}").into()
+    }
+
+    pub(super) async fn cycle(
+        &mut self,
+        faults: &FaultLog,
+        tally: &RefCell<Tally>,
+    ) -> Result<(), Failure> {
+        let (began, is_failover) = (faults.mark(), !self.rng.chance(PROMOTIONS));
+        let old = Workload::begin(&self.source.session, &self.shared, &mut self.rng);
+        self.let_clients_work().await;
+        let commanded = faults.mark();
+        self.switch(is_failover).await?;
+        let is_switch_hit = faults.has_hit_since(commanded);
+        let position = position_in(&self.mirror.session).await?;
+        let new = Workload::begin(&self.mirror.session, &self.shared, &mut self.rng);
+        self.let_clients_work().await;
+
+        self.step = "reading the source";
+        let ending = if is_failover { Ending::Abandoned } else { Ending::Settled };
+        let old_operations = old.finish(ending).await?;
+        let old_logs = self.read_source(&old_operations).await?;
+        let old_position =
+            if is_failover { None } else { Some(position_in(&self.source.session).await?) };
+        let reversed_at = self.reverse().await?;
+        self.let_clients_work().await;
+        let new_operations = new.finish(Ending::Settled).await?;
+        let new_logs = self.await_equal_logs(reversed_at).await?;
+
+        self.step = "checking";
+        let operations = old_operations.iter().chain(&new_operations);
+        let acknowledged = operations.filter(|it| it.outcome == OperationOutcome::Ok);
+        let acknowledged = acknowledged.flat_map(ClientOperation::sends).count() as u64;
+        self.history.extend(new_operations);
+        let split =
+            Split { is_failover, position, old_logs, old_position, old_operations, new_logs };
+        self.check(split, tally).await?;
+        let mut tally = tally.borrow_mut();
+        tally.failovers += u64::from(is_failover);
+        tally.promotions += u64::from(!is_failover);
+        tally.hit_cycles += u64::from(faults.has_hit_since(began));
+        tally.hit_switches += u64::from(is_switch_hit);
+        tally.acknowledged_records += acknowledged;
+        std::mem::swap(&mut self.source, &mut self.mirror);
+        Ok(())
+    }
+
+    async fn let_clients_work(&mut self) {
+        sleep(Duration::from_millis(self.rng.within(50, 900))).await;
+    }
+
+    async fn switch(&mut self, is_failover: bool) -> Result<(), Failure> {
+        self.step = if is_failover { "failing over" } else { "promoting" };
+        let session = &self.mirror.session;
+        let (link, topics) = (session.name.to_string(), Vec::new());
+        let command = match is_failover {
+            true => MirrorCommand::Failover { link, topics, lags: BTreeMap::new() },
+            false => MirrorCommand::Promote { link, topics, fence: FenceMethod::ReadOnly },
+        };
+        session.command(command).await?;
+        let epoch = retry(TIMEOUT, async || {
+            let topics = topics_in(session).await?;
+            let epochs = topics.iter().filter_map(|it| Some(it.entry.phase.promotion()?.epoch));
+            // A broker that lags reports an earlier switch.
+            Ok(epochs.max().filter(|epoch| *epoch > self.epoch.0).ok_or("it does not end")?)
+        });
+        self.epoch = LeaderEpoch(epoch.await?);
+        Ok(())
+    }
+
+    /// Reads the source's logs, with all that it has acknowledged or the mirror has copied.
+    async fn read_source(
+        &self,
+        operations: &[ClientOperation],
+    ) -> Result<[PartitionLog; 2], Failure> {
+        retry(TIMEOUT, async || {
+            let copies = self.mirror.session.read_all(Isolation::ReadUncommitted).await?;
+            let logs = self.source.session.read_all(Isolation::ReadUncommitted).await?;
+            let has_copies =
+                logs.iter().zip(&copies).all(|(log, it)| log.end >= it.switch_offset(self.epoch));
+            let mut sends = operations.iter().flat_map(ClientOperation::sends);
+            let has_sends = sends
+                .all(|it| it.offset.is_none_or(|offset| offset.0 < logs[it.key.0 as usize].end));
+            if has_copies && has_sends { Ok(logs) } else { Err("it lacks records".into()) }
+        })
+        .await
+    }
+
+    /// Returns a time before the command, in milliseconds since 1970.
+    async fn reverse(&mut self) -> Result<i64, Failure> {
+        self.step = "reversing";
+        let (old, new) = (&self.source.session, &self.mirror.session);
+        let began = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as i64;
+        let command = retry(TIMEOUT, async || {
+            let check = old.check(new, CheckScope::Reversal).await?;
+            let reversed = check.topics.values().find_map(|it| it.reversed.clone());
+            let reversed = reversed.filter(|it| it.promoted_epoch == self.epoch.0);
+            Ok(MirrorCommand::Reverse {
+                link: old.name.to_string(),
+                settings: new.as_source.clone(),
+                topics: vec![reversed.ok_or_else(|| format!("the check finds {check:?}"))?],
+                source_cluster_id: check.cluster_id,
+            })
+        });
+        old.command(command.await?).await?;
+        Ok(began)
+    }
+
+    /// Waits until the reversal has ended, and no transaction is open on either side.
+    async fn await_equal_logs(&mut self, reversed_at: i64) -> Result<[PartitionLog; 2], Failure> {
+        self.step = "waiting for equal logs";
+        let (old, new) = (&self.source.session, &self.mirror.session);
+        retry(TIMEOUT, async || {
+            let mut topics = topics_in(old).await?;
+            topics.retain(|it| it.entry.created_at >= reversed_at);
+            if !topics.iter().any(|it| it.entry.reversed_epoch.is_none()) {
+                return Err("the reversal does not end".into());
+            }
+            let logs = new.read_all(Isolation::ReadCommitted).await?;
+            if logs.iter().any(|log| log.end < log.high_watermark) {
+                return Err("a transaction stays open".into());
+            }
+            if old.read_all(Isolation::ReadCommitted).await? != logs {
+                return Err("the logs differ".into());
+            }
+            Ok(logs)
+        })
+        .await
+    }
+
+    async fn check(&mut self, split: Split, tally: &RefCell<Tally>) -> Result<(), Failure> {
+        let Split { old_logs, new_logs, position, .. } = &split;
+        let switch = new_logs.each_ref().map(|log| log.switch_offset(self.epoch));
+        for index in [INPUT, OUTPUT] {
+            let name = format!("{}-{index}", self.source.session.name);
+            let named = |failure| format!("{name}, switched at {}: {failure}", switch[index]);
+            let replicas = self.source.directories.iter().map(|it| it.join(&name));
+            let (old, new) = (&old_logs[index], &new_logs[index]);
+            let aborted = invariants::check_prefix(old, new, self.epoch).map_err(named)?;
+            let kept = invariants::check_quarantine(old, switch[index], replicas).map_err(named)?;
+            tally.borrow_mut().aborted_transactions += aborted;
+            tally.borrow_mut().quarantined_batches += kept;
+        }
+        invariants::check_group(new_logs, switch, position.offset.0)?;
+        if let Some(old) = &split.old_position {
+            invariants::check_promotion(old_logs, switch, [old.offset.0, position.offset.0])?;
+        }
+        self.history.extend(match split.is_failover {
+            true => invariants::after_failover(&split.old_operations, switch),
+            false => split.old_operations.clone(),
+        });
+        invariants::check_history(&mut self.history, &self.shared.recorder, new_logs)?;
+        self.check_follower(new_logs).await
+    }
+
+    /// Checks the group and the leader epochs of the former source.
+    async fn check_follower(&mut self, logs: &[PartitionLog; 2]) -> Result<(), Failure> {
+        self.step = "checking the reversed side";
+        let session = &self.source.session;
+        let position = position_in(session).await?;
+        invariants::check_group(logs, logs.each_ref().map(|log| log.end), position.offset.0)?;
+        let batches = |index: usize| logs[index].batches().map(|it| it.leader_epoch()).max();
+        let highest = [batches(INPUT).max(Some(position.leader_epoch)), batches(OUTPUT)];
+        // The reads have put epochs into the client's metadata that its leaders have accepted.
+        let known = session.admin.client().topic(&session.name, false).await?;
+        match known.partitions.iter().zip(highest).find(|(it, seen)| Some(it.leader_epoch) < *seen)
+        {
+            Some(found) => Err(format!("a leader epoch is too low: {found:?}").into()),
+            None => Ok(()),
+        }
+    }
+}
+
+async fn position_in(session: &Session) -> Result<CommittedOffset, Failure> {
+    retry(TIMEOUT, async || session.group_offset().await).await
+}
+
+async fn topics_in(session: &Session) -> Result<Vec<NodeTopic>, Failure> {
+    Ok(session.reports().await?.into_iter().flat_map(|it| it.topics.into_values()).collect())
+}
