@@ -13,6 +13,7 @@ use super::catalog::{
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
 use super::finding::{AffectedItems, Finding};
+use super::mirror_check::MirrorCheck;
 use super::observations::{HeldLetters, NodeObservations, SlowFollower};
 use super::offline_storage::OfflineStorageCheck;
 use super::replica_losses::ClusterLosses;
@@ -49,6 +50,7 @@ pub(super) struct NodeCheck {
     offline_storage: OfflineStorageCheck,
     losses: ClusterLosses,
     tier: TierCheck,
+    mirrors: MirrorCheck,
     hung: Vec<String>,
     joining_voters: Vec<String>,
     zookeeper_outages: Vec<String>,
@@ -77,6 +79,7 @@ pub(super) struct NodeFindings {
     pub losses: [Finding; 2],
     pub warnings: Vec<Finding>,
     pub balance_hint: Finding,
+    pub mirror_hints: [Finding; 2],
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
     pub faults: BTreeMap<NodeId, &'static str>,
 }
@@ -88,6 +91,7 @@ impl NodeCheck {
         self.check_stalls(node, observed, may_see);
         self.check_storage(node, report, may_see);
         self.check_consumers(observed, may_see);
+        self.mirrors.add(&observed.mirrors, &|topic| may_see(ObservedName::Topic(topic)));
         let transactions = report.long_transactions.iter();
         let visible = transactions.filter(|id| may_see(ObservedName::TransactionalId(id)));
         self.long_transactions.extend(visible.cloned());
@@ -182,9 +186,11 @@ impl NodeCheck {
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
         failures.push(Finding::new(&REGISTRY_FAILURES, Vec::from_iter(self.registry_failures)));
         failures.push(Finding::new(&JOINING_VOTERS, self.joining_voters));
+        let mirrors = self.mirrors.findings();
+        failures.push(mirrors.failure);
         let slow = self.slow_followers.iter().filter(|((id, _), _)| !unavailable.contains(*id));
         let slow = slow.map(|((follower, leader), lag)| lag.describe(*follower, *leader));
-        NodeFindings {
+        let mut findings = NodeFindings {
             failures,
             full_disks: Finding::new(&FULL_DISKS, self.full_disks),
             losses: self.losses.findings(),
@@ -208,8 +214,11 @@ impl NodeCheck {
                 if self.balance.is_automatic { &PENDING_BALANCE } else { &UNBALANCED_CLUSTER },
                 Vec::from_iter(self.balance.plan),
             ),
+            mirror_hints: mirrors.hints,
             faults: self.faults,
-        }
+        };
+        findings.warnings.extend(mirrors.warnings);
+        findings
     }
 }
 

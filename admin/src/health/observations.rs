@@ -6,6 +6,7 @@ use milena_protocol::ids::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::damage::DamageReport;
+use super::mirror_problems::MirrorProblems;
 use super::offline_storage::OfflineStorage;
 use super::replica_losses::ReplicaLosses;
 use crate::balance::BalanceAdvice;
@@ -51,6 +52,9 @@ pub struct NodeObservations {
     /// What is failing in tiered storage.
     #[serde(skip_serializing_if = "TierProblems::is_empty")]
     pub tier: TierProblems,
+    /// What is wrong with the links and their mirrors.
+    #[serde(skip_serializing_if = "MirrorProblems::is_empty")]
+    pub mirrors: MirrorProblems,
     /// The node's time when it responded, in milliseconds since the Unix epoch; 0 if not reported.
     pub wall_clock_ms: i64,
     /// How far that time was ahead of the requester's clock, in milliseconds.

@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_admin::health::{
-    BrokerReport, DirectoryReport, NodeObservations, RepairCounts, long_transactions_request,
+    BrokerReport, DirectoryReport, MirrorProblems, NodeObservations, RepairCounts,
+    long_transactions_request,
 };
 use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
 use milena_protocol::ids::NodeId;
@@ -54,6 +55,7 @@ pub fn observations(broker: &Broker) -> NodeObservations {
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
         replica_losses: broker.replicas.losses(),
         tier: tier_problems(&broker.tier_sources()),
+        mirrors: MirrorProblems::of(&broker.mirrors.report("")),
         balance: broker.balancer.advice(),
         zookeeper_outage: broker.zookeeper.lasting_outage(),
         schema_registry: broker.registry.problems(&broker.resolver(&broker.metadata.image())),

@@ -21,6 +21,7 @@ use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 
 use super::group_scrape;
+use super::mirror_metrics::MirrorMetrics;
 use crate::broker::Broker;
 
 /// Collects the current state. `address` is the node's client-facing address, if known.
@@ -120,6 +121,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.zookeeper.clone(),
             broker.registry.clone(),
             broker.tiering.clone(),
+            Arc::new(MirrorMetrics(broker.mirrors.report(""))),
             broker.config.otlp.logs.clone(),
         ],
         directory_moves: broker.replicas.moves().state(),

@@ -2,7 +2,7 @@
 //! may not describe. Problems keep their entries, so that health checks still fail.
 
 use milena_admin::format::names::{Name, NameKind, rewrite_names};
-use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
+use milena_admin::health::{BrokerReport, HiddenPartition, MirrorProblems, NodeObservations};
 use milena_admin::history::Samples;
 use milena_replication::security::{AclResource, Visibility, rename_keys};
 use milena_replication::telemetry::client_metrics::{ClientDetails, ClientSummary};
@@ -50,6 +50,7 @@ pub fn hide_in_client_details(view: &Visibility<'_>, client: &mut ClientDetails)
 /// Replaces the hidden names in a node's problems with placeholders.
 pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservations) {
     hide_in_tier_problems(view, &mut problems.tier);
+    hide_in_mirror_problems(view, &mut problems.mirrors);
     let (losses, offline) = (&mut problems.replica_losses, &mut problems.offline_storage);
     rename_keys(&mut problems.restless_groups, |group| view.name(AclResource::Group(group)));
     rename_keys(&mut problems.held_letters, |group| view.name(AclResource::Group(group)));
@@ -79,5 +80,21 @@ pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservatio
             };
             Name(kind, &name).to_string()
         });
+    }
+}
+
+/// A skipped topic may exist only at the source, where redaction does not find its name.
+fn hide_in_mirror_problems(view: &mut Visibility<'_>, mirrors: &mut MirrorProblems) {
+    for problem in &mut mirrors.problems {
+        if let Some(topic) = &mut problem.topic
+            && !view.sees(AclResource::Topic(topic))
+        {
+            *topic = view.name(AclResource::Topic(topic));
+            problem.detail.clear();
+        }
+        problem.detail = view.redact(&problem.detail);
+    }
+    for ends in mirrors.switched.values_mut() {
+        ends.topic = view.name(AclResource::Topic(&ends.topic));
     }
 }

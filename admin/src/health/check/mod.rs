@@ -78,6 +78,7 @@ impl<'a> ClusterHealthCheck<'a> {
         let reassignments = partitions.reassigning;
         let mut hints = partitions.into_hints();
         hints.push(nodes.balance_hint);
+        hints.extend(nodes.mirror_hints);
         hints.retain(|hint| hint.count > 0);
         let healthy = findings.is_empty() && !survey.is_incomplete();
         Diagnosis { healthy, causes, findings, warnings, reassignments, hints }
