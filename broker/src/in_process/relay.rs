@@ -278,7 +278,8 @@ impl Rule for DescribeNodeStatusRequest {
     const IS_QUERY: bool = true;
 
     fn is_authorized(&self, caller: &Caller<'_>) -> bool {
-        caller.may(Describe, Cluster)
+        let needs_alter = StatusKind::from_number(self.kind).is_some_and(StatusKind::needs_alter);
+        caller.may(if needs_alter { AclOperation::Alter } else { Describe }, Cluster)
     }
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {

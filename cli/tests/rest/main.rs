@@ -16,6 +16,7 @@ mod fixture;
 mod groups;
 mod lags;
 mod metrics;
+mod mirrors;
 mod monitoring;
 mod offsets;
 mod openapi;

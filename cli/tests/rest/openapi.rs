@@ -38,6 +38,7 @@ fn fill_in(rest: &Rest, path: &str, (topic, broker, config): (&str, &str, &str))
         .replace("{consumer_group_id}", &format!("{topic}-readers"))
         .replace("{consumer_id}", "none")
         .replace("{group_id}", "none")
+        .replace("{link_name}", "none")
         .replace("{user_name}", "none")
         .replace("{name}", config)
 }

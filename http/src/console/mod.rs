@@ -10,6 +10,7 @@ mod fields;
 mod groups;
 mod health;
 mod locks;
+mod mirroring;
 mod overview;
 mod records;
 mod schemas;
@@ -102,6 +103,11 @@ pub fn router() -> Router<Arc<Broker>> {
         .route(
             "/console/cluster/balance",
             get(erased!(cluster::balance::show)).post(erased!(cluster::balance::submit)),
+        )
+        .route("/console/cluster/mirroring", get(erased!(mirroring::list::show)))
+        .route(
+            "/console/cluster/mirroring/{link}",
+            get(erased!(mirroring::link::show)).post(erased!(mirroring::actions::submit)),
         )
         .route("/console/nodes", get(erased!(cluster::nodes::show)))
         .route("/console/nodes/{id}", get(erased!(cluster::node::show)))

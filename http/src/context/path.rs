@@ -102,6 +102,7 @@ paths! {
     BrokerPath { broker_id: i32 = BROKER }
     BrokerConfigPath { broker_id: i32 = BROKER, name: String = CONFIG }
     ClientPath { client: String = "A client id or a client instance id." }
+    LinkPath { link_name: String = "The link's name." }
     UserPath { user_name: String = "The user's name, without `User:`." }
     TopicPath { topic_name: String = TOPIC }
     TopicConfigPath { topic_name: String = TOPIC, name: String = CONFIG }

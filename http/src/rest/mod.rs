@@ -8,6 +8,7 @@ pub mod clients;
 pub mod clusters;
 pub mod configs;
 pub mod groups;
+pub mod links;
 pub mod monitoring;
 pub mod partitions;
 pub mod position;

@@ -16,6 +16,7 @@ use crate::monitoring::{cluster_health, probes, stop_check};
 use crate::records::{batch, page, stream, watch};
 use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
 use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, share};
+use crate::rest::links::{link, mirrors};
 use crate::rest::monitoring;
 use crate::rest::{
     access, acls, balance, brokers, clients, clusters, partitions, quorum, quotas, reassignments,
@@ -125,6 +126,8 @@ static RESOURCES: &[DocumentedRoute] = routes! {
     monitoring: storage, reassignment_progress;
     tier: status;
     balance: show, alter, drain, cancel_drain, pin;
+    link: list, create, one, alter, delete, reverse;
+    mirrors: list, pause, resume, truncate, skip, promote, fail_over, release;
     quorum: one, add, remove;
     acls: list, create, delete, create_many;
     access: grant, explain;

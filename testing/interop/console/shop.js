@@ -67,6 +67,7 @@ const PAGES = [
   "/cluster/disks",
   "/cluster/repairs",
   "/cluster/balance",
+  "/cluster/mirroring",
   "/moves",
   "/nodes",
   "/nodes/2",

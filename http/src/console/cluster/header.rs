@@ -16,6 +16,7 @@ pub const METRICS: &str = "/console/cluster";
 pub const DISKS: &str = "/console/cluster/disks";
 pub const REPAIRS: &str = "/console/cluster/repairs";
 pub const BALANCE: &str = "/console/cluster/balance";
+pub const MIRRORING: &str = "/console/cluster/mirroring";
 pub const REASSIGNMENTS: &str = "/console/moves";
 
 /// Returns the cluster page with the tab whose path is `current`.
@@ -26,6 +27,7 @@ pub fn cluster_page(current: &str) -> Page {
         ("Repairs", REPAIRS),
         ("Balance", BALANCE),
         ("Reassignments", REASSIGNMENTS),
+        ("Mirroring", MIRRORING),
     ]
     .into_iter()
     .fold(Page::new(Section::Cluster, "Cluster"), |page, (name, path)| {

@@ -6,6 +6,7 @@ pub mod groups;
 pub mod header;
 pub mod list;
 pub mod lookup;
+mod mirror;
 pub mod overview;
 pub mod partitions;
 mod replication;

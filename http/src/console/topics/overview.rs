@@ -8,6 +8,7 @@ use milena_client::admin::ConfigDetails;
 use super::actions::page_with_actions;
 use super::header::{TopicTab, topic_path};
 use super::lookup::find_topic;
+use super::mirror::mirror_note;
 use super::replication::replication_factor;
 use super::setting_field::display_value;
 use super::tier::tier_status;
@@ -48,6 +49,7 @@ pub async fn show(context: HttpRequestContext, name: PathName) -> PageResult {
     let bytes = latest(&history, Metric::Size);
     let records = [("Produced", Metric::RecordsIn), ("Consumed", Metric::RecordsOut)];
     let content = html! {
+        (mirror_note(&context, &topic))
         (stats(&[
             Stat::new("Partitions", number(topic.partition_count()))
                 .link(format!("{path}/partitions")),

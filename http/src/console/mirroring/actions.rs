@@ -1,0 +1,167 @@
+//! The actions on a whole link: pause, resume, promote and fail over.
+
+use milena_admin::mirror::status::{LinkStatus, MirrorState};
+use milena_admin::mirror::{control, failover, promote};
+use milena_client::admin::Admin;
+use milena_cluster::mirror::ledger::FenceMethod;
+
+use super::display::{describe_loss, link_page, link_path};
+use crate::console::fields::PathName;
+use crate::console::ui::{
+    ButtonStyle, Field, Form, FormError, FormInput, Page, PageResult, command, redirect,
+};
+use crate::context::error::Failure;
+use crate::context::permissions::ALTER_CLUSTER;
+use crate::context::request_context::HttpRequestContext;
+
+const FENCES: [(&str, &str); 3] = [
+    ("read-only", "Make a Milena source read-only"),
+    ("acl", "Deny them with an ACL"),
+    ("none", "I have stopped the producers"),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LinkAction {
+    Pause,
+    Resume,
+    CancelPromotion,
+    Promote,
+    Failover,
+}
+
+impl LinkAction {
+    const ALL: [Self; 5] =
+        [Self::Pause, Self::Resume, Self::CancelPromotion, Self::Failover, Self::Promote];
+
+    /// Its value in a form, and its label.
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Pause => ("pause", "Pause"),
+            Self::Resume => ("resume", "Resume"),
+            Self::CancelPromotion => ("cancel", "Cancel promotion"),
+            Self::Promote => ("promote", "Promote"),
+            Self::Failover => ("failover", "Fail over"),
+        }
+    }
+
+    fn applies_to(self, link: &LinkStatus) -> bool {
+        let has = |state| link.topics.iter().any(|topic| topic.state == state);
+        let has_mirrors = link.topics.iter().any(|topic| topic.switch.is_none());
+        let is_promoting = link.promotion_wait.is_some() || has(MirrorState::Promoting);
+        let is_active = has_mirrors || !link.is_switched;
+        match self {
+            Self::Pause => is_active && !is_promoting && !link.is_paused,
+            Self::Resume => {
+                is_active && !is_promoting && (link.is_paused || has(MirrorState::Paused))
+            }
+            Self::CancelPromotion => is_promoting,
+            Self::Promote => has_mirrors && !is_promoting,
+            Self::Failover => has_mirrors,
+        }
+    }
+}
+
+/// Adds the actions that the link's state allows to the header.
+pub fn with_actions(context: &HttpRequestContext, page: Page, link: &LinkStatus) -> Page {
+    let input = FormInput::default();
+    let actions = LinkAction::ALL.into_iter().filter(|action| action.applies_to(link));
+    actions.fold(page, |page, action| {
+        let style = match action {
+            LinkAction::Failover => ButtonStyle::Danger,
+            LinkAction::Promote => ButtonStyle::Primary,
+            _ => ButtonStyle::Secondary,
+        };
+        page.action(form(context, link, action, &input).dialog(action.names().1, style))
+    })
+}
+
+fn form<'a>(
+    context: &HttpRequestContext,
+    link: &LinkStatus,
+    action: LinkAction,
+    input: &'a FormInput,
+) -> Form<'a> {
+    let (id, label) = action.names();
+    let line = |verb: &str| command::line(&format!("milena mirror {verb}"), &link.name, &[]);
+    let confirmation = Field::text("name", "Type the link's name to confirm").required();
+    let form = Form::new(id, label, &link_path(&link.name), input).hidden("command", id);
+    let form = match action {
+        LinkAction::Pause => form
+            .text("Nothing is copied until you resume. Do so before the source's retention ends.")
+            .command(&[&line("pause")])
+            .done("Link paused."),
+        LinkAction::Resume => form
+            .text("All paused mirrors continue where they stopped.")
+            .command(&[&line("resume")])
+            .done("Link resumed."),
+        LinkAction::CancelPromotion => form
+            .text("The topics stay mirrors, and the source accepts writes again.")
+            .command(&[&line("resume")])
+            .done("Promotion cancelled."),
+        LinkAction::Promote => form
+            .text(
+                "This stops writes at the source, waits for its last records and group offsets, \
+                 and makes all mirrors writable. Stop the consumers first. Unless the source is \
+                 Milena or you choose an ACL, stop the producers too.",
+            )
+            .field(Field::select("fence", "Writes at the source", &FENCES))
+            .field(confirmation)
+            .command(&[&line("promote"), "--fence={fence}"])
+            .done("The promotion has begun."),
+        LinkAction::Failover => form
+            .text(&describe_loss(link.lag))
+            .text(
+                "All mirrors become writable at once, and their open transactions are aborted. \
+                 This does not stop writes at the source, and cannot be undone.",
+            )
+            .field(confirmation)
+            .danger()
+            .command(&[&line("failover")])
+            .done("The topics are writable."),
+    };
+    form.requires(context, ALTER_CLUSTER)
+}
+
+pub async fn submit(context: HttpRequestContext, name: PathName, input: FormInput) -> PageResult {
+    let admin = context.link_admin()?;
+    let action = LinkAction::ALL.into_iter().find(|it| it.names().0 == input.text("command"));
+    let action =
+        action.ok_or_else(|| Failure::unprocessable("the form is incomplete; reload the page"))?;
+    Ok(match execute(&context, &admin, &name, action, &input).await {
+        Ok(()) => redirect(&link_path(&name)),
+        Err(error) => {
+            let link = context.link_status(&name).await?;
+            form(&context, &link, action, &input.rejected(error))
+                .respond(&context, link_page(&name))
+        }
+    })
+}
+
+async fn execute(
+    context: &HttpRequestContext,
+    admin: &Admin,
+    link: &str,
+    action: LinkAction,
+    input: &FormInput,
+) -> Result<(), FormError> {
+    if matches!(action, LinkAction::Promote | LinkAction::Failover) && input.text("name") != link {
+        return Err(FormError::invalid("name", format!("type `{link}` to switch this link")));
+    }
+    let result = match action {
+        LinkAction::Pause => control::pause(admin, link, &[]).await.map(drop),
+        LinkAction::Resume => control::resume(admin, link, &[]).await.map(drop),
+        LinkAction::CancelPromotion => promote::cancel(admin, link, &[]).await.map(drop),
+        LinkAction::Promote => promote::begin(admin, link, &[], fence(input)?).await.map(drop),
+        LinkAction::Failover => failover::fail_over(admin, link, &[]).await.map(drop),
+    };
+    result.map_err(|error| context.link_failure(error).into())
+}
+
+fn fence(input: &FormInput) -> Result<FenceMethod, FormError> {
+    match input.text("fence") {
+        "read-only" => Ok(FenceMethod::ReadOnly),
+        "acl" => Ok(FenceMethod::Acl),
+        "none" => Ok(FenceMethod::None),
+        _ => Err(FormError::invalid("fence", "choose how writes at the source stop")),
+    }
+}

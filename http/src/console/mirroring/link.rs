@@ -1,0 +1,165 @@
+//! One link: what a failover would lose, its topics, its stopped partitions and its kept tails.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use milena_admin::mirror::status::{LinkStatus, MirrorTopicStatus};
+use milena_protocol::ids::NodeId;
+
+use super::actions::with_actions;
+use super::display::{format_age, format_records, is_switched, lag_cells, link_page, state_badge};
+use crate::console::cluster::header::{node_link, unresponsive_alert};
+use crate::console::fields::PathName;
+use crate::console::topics::header::{partition_link, topic_path};
+use crate::console::ui::format::{NONE, count, number, size};
+use crate::console::ui::{
+    PageResult, Stat, Table, TableQuery, Tone, alert, command, section, sentence, stats, user_link,
+    user_text,
+};
+use crate::context::request_context::HttpRequestContext;
+
+pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
+    let link = context.link_status(&name).await?;
+    let titled = |title: &str, table: Markup| section(title, &html! {}, &table);
+    let skipped_groups = &link.group_offsets.skipped_groups;
+    let content = html! {
+        (alerts(&link))
+        (summary(&link))
+        @if link.stopped_partitions > 0 {
+            (titled("Stopped partitions", stopped(&query.prefixed("stopped."), &link)))
+        }
+        (titled("Topics", topics(&query, &link)))
+        @if !link.skipped_topics.is_empty() {
+            (skipped("Skipped topics", &query.prefixed("skipped."), &link.skipped_topics))
+        }
+        @if !skipped_groups.is_empty() {
+            (skipped("Skipped groups", &query.prefixed("groups."), skipped_groups))
+        }
+        @if link.partitions().any(|(_, partition)| partition.kept_tail.is_some()) {
+            (titled("Kept tails", tails(&query.prefixed("tails."), &link)))
+        }
+    };
+    let source = link.settings.bootstrap.as_deref().unwrap_or_default();
+    let page = link_page(&name)
+        .badge(state_badge(link.state))
+        .description(&format!("From cluster {} at {source}", link.source_cluster_id))
+        .command(command::line("milena mirror status", &name, &[]));
+    Ok(with_actions(&context, page, &link).live().render(&context, &content))
+}
+
+fn alerts(link: &LinkStatus) -> Markup {
+    let silent: Vec<NodeId> = link.unresponsive_brokers.keys().copied().map(NodeId).collect();
+    let paragraph = |text: &str| html! { p { (sentence(text)) } };
+    // A switched link works without its source.
+    let tone = if is_switched(link.state) { Tone::Info } else { Tone::Danger };
+    html! {
+        (unresponsive_alert(&silent, "The lag of its partitions is unknown."))
+        @if !link.errors.is_empty() {
+            @let errors = html! { @for error in &link.errors { (paragraph(error)) } };
+            (alert(tone, "The link cannot read its source", &errors))
+        }
+        @if let Some(wait) = &link.promotion_wait {
+            (alert(Tone::Info, "The promotion is waiting", &paragraph(wait)))
+        }
+        @if let Some(error) = &link.access_error {
+            (alert(Tone::Warning, "ACLs or quotas are not copied", &paragraph(error)))
+        }
+    }
+}
+
+fn summary(link: &LinkStatus) -> Markup {
+    let (lag, offsets) = (link.lag, &link.group_offsets);
+    let loss = if is_switched(link.state) {
+        let switches = || link.topics.iter().filter_map(|topic| topic.switch);
+        let records = switches().map(|it| it.records_only_at_source).fold(0, i64::saturating_add);
+        let records = format_records(records, switches().any(|it| it.is_lower_bound));
+        vec![Stat::new("Only at the source", records).note("Records")]
+    } else {
+        let note = offsets.wait.clone().unwrap_or_else(|| count(offsets.group_count, "group"));
+        vec![
+            Stat::new("A failover would lose", format_records(lag.records, lag.is_lower_bound))
+                .note("Records"),
+            Stat::new("Lag in time", format_age(lag.seconds)),
+            Stat::new("Age of group offsets", format_age(offsets.age_seconds)).note(note),
+        ]
+    };
+    let totals = [
+        Stat::new("Topics", number(link.topics.len()))
+            .note(count(link.partition_count, "partition")),
+        Stat::new("Copied", size(link.copied_bytes)).note("Since the brokers started"),
+    ];
+    stats(&loss.into_iter().chain(totals).collect::<Vec<_>>())
+}
+
+fn topics(query: &TableQuery, link: &LinkStatus) -> Markup {
+    Table::new("Topics", query, link.topics.iter().collect())
+        .search("Filter by name", |topic| vec![&topic.name])
+        .wide("Topic")
+        .sort("name", |topic| topic.name.as_str().into())
+        .text("State")
+        .number("Partitions")
+        .number("Lag in records")
+        .sort("lag", |topic| topic.lag.records.into())
+        .number("Lag in time")
+        .empty("No topics", "Topics appear here once the link's patterns select them.")
+        .render(|topic| {
+            let [records, time] = lag_cells(topic.state, topic.lag);
+            let partitions = html! { (number(topic.partition_count)) };
+            vec![topic_cell(topic), state_badge(topic.state), partitions, records, time]
+        })
+}
+
+fn topic_cell(topic: &MirrorTopicStatus) -> Markup {
+    let late = topic.switch.map_or(0, |switch| switch.records_only_at_source);
+    html! {
+        (user_link(&topic_path(&topic.name), &topic.name))
+        @if let Some(warning) = &topic.warning { div.sub { (sentence(warning)) } }
+        @if late > 0 { div.sub { (count(late, "record")) " only at the source" } }
+    }
+}
+
+fn stopped(query: &TableQuery, link: &LinkStatus) -> Markup {
+    let rows = link.partitions().filter_map(|(topic, it)| Some((topic, it, it.stop.as_ref()?)));
+    Table::new("Stopped partitions", query, rows.collect())
+        .text("Partition")
+        .wide("Cause")
+        .wide("Next step")
+        .render(|(topic, partition, stop)| {
+            let name = partition_link(&topic.name, partition.partition);
+            vec![name, sentence(&stop.description), sentence(&stop.remedy)]
+        })
+}
+
+fn skipped(title: &'static str, query: &TableQuery, reasons: &BTreeMap<String, String>) -> Markup {
+    let table = Table::new(title, query, reasons.iter().collect())
+        .text("Name")
+        .wide("Reason")
+        .render(|(name, reason)| vec![user_text(name), sentence(reason)]);
+    section(title, &html! {}, &table)
+}
+
+fn tails(query: &TableQuery, link: &LinkStatus) -> Markup {
+    let rows =
+        link.partitions().filter_map(|(topic, it)| Some((topic, it, it.kept_tail.as_ref()?)));
+    Table::new("Kept tails", query, rows.collect())
+        .text("Partition")
+        .number("First removed offset")
+        .number("Former end offset")
+        .wide("Export on the node")
+        .render(|(topic, partition, tail)| {
+            let export = format!("milena mirror export --from-offset={}", tail.offset);
+            let exports = html! {
+                @if tail.files.is_empty() { (NONE) }
+                @for (node, files) in &tail.files {
+                    @let files: Vec<String> = files.iter().map(|it| command::quoted(it)).collect();
+                    p { (node_link(NodeId(*node))) ": " code { (export) " " (files.join(" ")) } }
+                }
+            };
+            vec![
+                partition_link(&topic.name, partition.partition),
+                html! { (number(tail.offset)) },
+                html! { (number(tail.end_offset)) },
+                exports,
+            ]
+        })
+}
