@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_protocol::ids::Timestamp;
 
 /// Milliseconds since an arbitrary start, on a clock that never goes back.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MonotonicTime(pub u64);
 
 impl MonotonicTime {

@@ -15,7 +15,7 @@ use super::progress::PartitionProgress;
 const MAX_WAITING: usize = 8;
 
 /// The end of a partition at the source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SourceEnd {
     /// Its high watermark.
     pub offset: i64,
@@ -27,7 +27,7 @@ pub struct SourceEnd {
 pub type SourceEnds = BTreeMap<TopicIdPartition, SourceEnd>;
 
 /// Readings of offsets `T` that wait for their data.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OffsetBarrier<T> {
     waiting: VecDeque<(T, SourceEnds)>,
 }

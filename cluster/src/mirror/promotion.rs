@@ -38,7 +38,7 @@ pub enum PromotionVerdict {
 }
 
 /// The progress of one promotion. A new coordinator starts again.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PromotionWatch {
     ends: SourceEnds,
     unchanged_since: MonotonicTime,

@@ -6,7 +6,7 @@ use super::ledger::{ProducerIdRanges, TopicLinkage};
 use crate::metadata::image::MetadataImage;
 
 /// Who may append to a partition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum WriteAccess {
     /// Producers and coordinators.
     #[default]
@@ -29,7 +29,7 @@ pub struct PromotionDuties {
 }
 
 /// A cut that replicas may have yet to apply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PendingCut {
     pub offset: Offset,
     pub leader_epoch: LeaderEpoch,

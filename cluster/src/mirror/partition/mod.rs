@@ -18,6 +18,8 @@ use crate::replica::follower::EpochEnd;
 
 /// A longer gap between two batches is taken for a damaged offset, which no checksum covers.
 const MAX_GAP: i64 = 1 << 42;
+/// The same for an offset, so that arithmetic on a log's offsets cannot overflow.
+const MAX_OFFSET: Offset = Offset(1 << 62);
 
 /// What the machine needs to know of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -93,7 +95,8 @@ pub enum SourceResponse<'a> {
     Batches {
         batches: &'a [BatchHeader],
         high_watermark: Offset,
-        /// Whether the source would have returned a batch if it had one.
+        /// Whether the source would have returned a batch if it had one. Kafka also returns none
+        /// while it cannot read its remote tier, which compacted topics do not use.
         is_exhaustive: bool,
     },
     /// `source` is the highest epoch of the source that is not above the requested one. `own` is
@@ -138,8 +141,8 @@ enum Stage {
         offset: Offset,
         epoch: LeaderEpoch,
     },
-    /// The fetch offset is outside the source's log.
-    Locating,
+    /// This fetch offset is outside the source's log.
+    Locating(Offset),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -153,6 +156,8 @@ pub struct PartitionMirror {
     /// The source has no records between the log end and this offset.
     gap_end: Option<Offset>,
     confirmed_in: Option<LeaderEpoch>,
+    /// Whether the previous response began with a batch above its high watermark.
+    was_ahead: bool,
 }
 
 impl PartitionMirror {
@@ -165,6 +170,7 @@ impl PartitionMirror {
             skips_to: None,
             gap_end: None,
             confirmed_in: None,
+            was_ahead: false,
         }
     }
 
@@ -192,7 +198,7 @@ impl PartitionMirror {
             (Stage::Copying, None) => fetch(end, self.source_last_epoch, false),
             (Stage::Doubting, _) => fetch(end, self.tip.last_epoch, true),
             (Stage::Searching { offset, epoch }, _) => fetch(offset, epoch, true),
-            (Stage::Locating, _) => SourceRequest::Range,
+            (Stage::Locating(_), _) => SourceRequest::Range,
         }
     }
 
@@ -202,10 +208,10 @@ impl PartitionMirror {
         conditions: &CopyConditions,
     ) -> CopyAction {
         let action = match (self.stage, response) {
-            (Stage::Locating, SourceResponse::Range { start, end }) => {
-                self.locate(start..end, conditions)
+            (Stage::Locating(rejected), SourceResponse::Range { start, end }) => {
+                self.locate(rejected, start..end, conditions)
             }
-            (Stage::Locating, _) | (_, SourceResponse::Range { .. }) => CopyAction::Continue,
+            (Stage::Locating(_), _) | (_, SourceResponse::Range { .. }) => CopyAction::Continue,
             (
                 Stage::Comparing(last),
                 SourceResponse::Batches { batches, high_watermark, is_exhaustive },
@@ -218,9 +224,11 @@ impl PartitionMirror {
             }
             (Stage::Comparing(_), _) => self.enter(Stage::Copying),
             (_, SourceResponse::Diverging { source, own }) => self.search(source, own),
-            (Stage::Searching { offset, .. }, _) => diverged(offset),
+            (Stage::Searching { offset, .. }, _) => self.stop_at(offset),
             (Stage::Doubting, _) => CopyAction::Stop(StopReason::Replaced),
-            (Stage::Copying, SourceResponse::OutOfRange) => self.enter(Stage::Locating),
+            (Stage::Copying, SourceResponse::OutOfRange) => {
+                self.enter(Stage::Locating(self.next_offset()))
+            }
             (
                 Stage::Copying,
                 SourceResponse::Batches { batches, high_watermark, is_exhaustive },
@@ -235,7 +243,7 @@ impl PartitionMirror {
         action
     }
 
-    /// Reports that the log now ends with `last`, as the source has sent it, or is empty and has
+    /// Reports that the log ends with `last`, as the source has sent it, or is empty and has
     /// started again at `end_offset`. `last_epoch` is the log's.
     pub fn advance(
         &mut self,
@@ -249,6 +257,10 @@ impl PartitionMirror {
         (self.skips_to, self.gap_end) = (None, None);
     }
 
+    fn next_offset(&self) -> Offset {
+        self.skips_to.unwrap_or(self.tip.end_offset)
+    }
+
     fn enter(&mut self, stage: Stage) -> CopyAction {
         self.stage = stage;
         CopyAction::Continue
@@ -259,7 +271,12 @@ impl PartitionMirror {
         self.stage = match first.filter(|first| first.base_offset < last.end_offset) {
             Some(first) if !last.matches(first) => Stage::Doubting,
             Some(first) => {
-                self.source_last_epoch = first.leader_epoch.min(self.tip.last_epoch);
+                // A lower epoch has fallen only if it is the same batch. Offsets alone also match
+                // an older branch that an unclean election has brought back.
+                let is_same = last.original_crc.and(first.original_crc).is_some();
+                if is_same || first.leader_epoch == LeaderEpoch::NONE {
+                    self.source_last_epoch = first.leader_epoch.min(self.tip.last_epoch);
+                }
                 Stage::Copying
             }
             // Compaction has removed it, or the fetch at the end shows a truncation.
@@ -276,15 +293,9 @@ impl PartitionMirror {
         if self.source_last_epoch != self.tip.last_epoch {
             return CopyAction::Stop(StopReason::Replaced);
         }
-        let offset = own.end_offset.min(requested);
+        let offset = own.end_offset.min(source.end_offset).min(requested).max(Offset::ZERO);
         if own.epoch == source.epoch {
-            let offset = offset.min(source.end_offset).max(Offset::ZERO);
-            let is_shorter = offset < self.tip.end_offset;
-            return if is_shorter {
-                diverged(offset)
-            } else {
-                CopyAction::Stop(StopReason::Replaced)
-            };
+            return self.stop_at(offset);
         }
         if own.epoch >= last_epoch {
             return invalid("its diverging epoch is above the requested one");
@@ -292,7 +303,20 @@ impl PartitionMirror {
         self.enter(Stage::Searching { offset, epoch: own.epoch })
     }
 
-    fn locate(&mut self, source: Range<Offset>, conditions: &CopyConditions) -> CopyAction {
+    /// Stops at a divergence. If a cut there would remove nothing, it is no remedy.
+    fn stop_at(&self, offset: Offset) -> CopyAction {
+        match offset < self.tip.end_offset {
+            true => diverged(offset),
+            false => CopyAction::Stop(StopReason::Replaced),
+        }
+    }
+
+    fn locate(
+        &mut self,
+        rejected: Offset,
+        source: Range<Offset>,
+        conditions: &CopyConditions,
+    ) -> CopyAction {
         let end = self.tip.end_offset;
         if source.start <= end {
             // The source knows neither the offset nor the epoch, so it has lost its history.
@@ -303,6 +327,12 @@ impl PartitionMirror {
         if end > Offset::ZERO && !is_accepted {
             let (from, end) = (end.0, source.start.0);
             return CopyAction::Stop(StopReason::Gap { from, end, has_open_transaction });
+        }
+        if source.start == rejected {
+            return invalid("it rejects a fetch at its log start offset");
+        }
+        if source.start > MAX_OFFSET || (!self.is_blank() && source.start.0 - end.0 > MAX_GAP) {
+            return invalid("its log start offset is implausibly far ahead");
         }
         (self.stage, self.skips_to) = (Stage::Copying, Some(source.start));
         match self.is_blank() && source.is_empty() {
@@ -317,7 +347,7 @@ impl PartitionMirror {
         high_watermark: Offset,
         conditions: &CopyConditions,
     ) -> CopyAction {
-        let from = self.skips_to.unwrap_or(self.tip.end_offset);
+        let (from, was_ahead) = (self.next_offset(), std::mem::take(&mut self.was_ahead));
         let Some(first) = batches.first() else {
             self.confirmed_in = Some(conditions.source_epoch);
             return CopyAction::Continue;
@@ -329,6 +359,11 @@ impl PartitionMirror {
         }
         if first.base_offset < Offset::ZERO || first.end_offset <= from {
             return invalid("it starts with a batch below the fetch offset");
+        }
+        // Kafka notes its high watermark before it reads, so the next response must cover these.
+        if first.end_offset > high_watermark && !was_ahead {
+            self.was_ahead = true;
+            return CopyAction::Continue;
         }
         let mut next = first.base_offset.min(from);
         let mut count = 0;
@@ -355,7 +390,9 @@ impl PartitionMirror {
         let is_compacted = batch.base_offset > next || batch.original_crc.is_none();
         Some(if batch.base_offset < next || batch.end_offset <= batch.base_offset {
             invalid("the offsets of its batches do not ascend")
-        } else if batch.end_offset > high_watermark || batch.base_offset.0 - next.0 > MAX_GAP {
+        } else if batch.end_offset > high_watermark.min(MAX_OFFSET)
+            || batch.base_offset.0 - next.0 > MAX_GAP
+        {
             invalid("a batch is above the high watermark, or implausibly far ahead")
         } else if batch.leader_epoch > source_epoch && source_epoch != LeaderEpoch::NONE {
             invalid("a batch has a leader epoch above the partition's")
@@ -381,3 +418,6 @@ fn diverged(offset: Offset) -> CopyAction {
 fn invalid(detail: &str) -> CopyAction {
     CopyAction::Stop(StopReason::InvalidResponse { detail: detail.to_owned() })
 }
+
+#[cfg(test)]
+mod tests;
