@@ -44,16 +44,25 @@ pub(super) const SKIPPED_TOPICS: FindingKind = FindingKind {
     id: "topics that a link skips",
     one: "1 selected topic is not mirrored",
     many: "selected topics are not mirrored",
-    advice: "A failover would lack them. Fix the cause, or exclude them from the link.",
-    command: Some("milena mirror alter LINK --exclude-topics TOPIC"),
+    advice: "A failover would lack them. Fix the cause, or add them to the link's excluded topics.",
+    command: Some("milena mirror alter --help"),
 };
 
-pub(super) const INCOMPLETE_MIRRORS: FindingKind = FindingKind {
-    id: "settings that a link cannot copy",
-    one: "1 mirror or link lacks settings of its source",
-    many: "mirrors or links lack settings of their sources",
-    advice: "Fix the cause, or leave the topic setting out of the link.",
-    command: Some("milena mirror alter LINK --local-setting KEY"),
+pub(super) const FAILING_ACCESS: FindingKind = FindingKind {
+    id: "links that cannot copy ACLs or quotas",
+    one: "1 link cannot copy ACLs or quotas",
+    many: "links cannot copy ACLs or quotas",
+    advice: "Clients would have outdated permissions or quotas after a failover. The link's status \
+             has the reason.",
+    command: STATUS,
+};
+
+pub(super) const DIFFERENT_SETTINGS: FindingKind = FindingKind {
+    id: "mirrors that lack settings of their source",
+    one: "1 mirror lacks settings of its source",
+    many: "mirrors lack settings of their sources",
+    advice: "Check that applications do not depend on these settings before you switch.",
+    command: None,
 };
 
 pub(super) const WAITING_PROMOTIONS: FindingKind = FindingKind {

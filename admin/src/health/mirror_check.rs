@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use super::catalog::FindingKind;
 use super::finding::{AffectedItems, Finding};
 use super::mirror_catalog::{
-    FAILING_SOURCES, FENCED_TOPICS, INCOMPLETE_MIRRORS, LAGGING_MIRRORS, LATE_WRITES,
-    PAUSED_MIRRORS, SKIPPED_TOPICS, STALE_OFFSETS, STOPPED_MIRRORS, WAITING_PROMOTIONS,
+    DIFFERENT_SETTINGS, FAILING_ACCESS, FAILING_SOURCES, FENCED_TOPICS, LAGGING_MIRRORS,
+    LATE_WRITES, PAUSED_MIRRORS, SKIPPED_TOPICS, STALE_OFFSETS, STOPPED_MIRRORS,
+    WAITING_PROMOTIONS,
 };
 use super::mirror_problems::{MirrorProblem, MirrorProblemKind, MirrorProblems, SwitchedEnds};
 
@@ -24,7 +25,7 @@ pub(super) struct MirrorCheck {
 pub(super) struct MirrorFindings {
     pub failure: Finding,
     pub warnings: [Finding; 7],
-    pub hints: [Finding; 2],
+    pub hints: [Finding; 3],
 }
 
 impl MirrorCheck {
@@ -58,11 +59,12 @@ impl MirrorCheck {
                 self.finding(Kind::Lagging, &LAGGING_MIRRORS),
                 self.finding(Kind::StaleOffsets, &STALE_OFFSETS),
                 self.finding(Kind::Skipped, &SKIPPED_TOPICS),
-                self.finding(Kind::Incomplete, &INCOMPLETE_MIRRORS),
+                self.finding(Kind::AccessFails, &FAILING_ACCESS),
             ],
             hints: [
                 self.finding(Kind::Paused, &PAUSED_MIRRORS),
                 self.finding(Kind::Fenced, &FENCED_TOPICS),
+                self.finding(Kind::SettingsDiffer, &DIFFERENT_SETTINGS),
             ],
         }
     }

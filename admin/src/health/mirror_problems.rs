@@ -20,8 +20,9 @@ pub enum MirrorProblemKind {
     SourceFails,
     Lagging,
     Skipped,
-    /// Settings, partitions, ACLs or quotas differ from the source's.
-    Incomplete,
+    SettingsDiffer,
+    /// ACLs or quotas are not copied.
+    AccessFails,
     StaleOffsets,
     Promoting,
     Paused,
@@ -174,8 +175,8 @@ impl LinkCheck<'_> {
         self.found.switched.insert(topic.topic_id.clone(), ends);
     }
 
-    /// The coordinator's texts about offsets and promotions can name groups, so they are left to
-    /// `milena mirror status`.
+    /// The coordinator's texts about offsets, promotions and ACLs can name groups, so they are left
+    /// to `milena mirror status`.
     fn check_coordinator(&mut self, report: &CoordinatorReport) {
         if self.link.link.is_paused {
             return self.add(MirrorProblemKind::Paused, None, String::new());
@@ -190,14 +191,14 @@ impl LinkCheck<'_> {
         }
         for (kind, reasons) in [
             (MirrorProblemKind::Skipped, &report.skipped_topics),
-            (MirrorProblemKind::Incomplete, &report.topic_warnings),
+            (MirrorProblemKind::SettingsDiffer, &report.topic_warnings),
         ] {
             for (topic, reason) in reasons {
                 self.add(kind, Some(topic), reason.clone());
             }
         }
-        if let Some(error) = &report.access_error {
-            self.add(MirrorProblemKind::Incomplete, None, error.clone());
+        if report.access_error.is_some() {
+            self.add(MirrorProblemKind::AccessFails, None, String::new());
         }
         if let Some(detail) = self.stale_offsets(report).filter(|_| self.link.is_copying()) {
             self.add(MirrorProblemKind::StaleOffsets, None, detail);

@@ -79,7 +79,7 @@ pub(super) struct NodeFindings {
     pub losses: [Finding; 2],
     pub warnings: Vec<Finding>,
     pub balance_hint: Finding,
-    pub mirror_hints: [Finding; 2],
+    pub mirror_hints: [Finding; 3],
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
     pub faults: BTreeMap<NodeId, &'static str>,
 }

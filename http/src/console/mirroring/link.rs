@@ -59,7 +59,7 @@ fn alerts(link: &LinkStatus) -> Markup {
             (alert(tone, "The link cannot read its source", &errors))
         }
         @if let Some(wait) = &link.promotion_wait {
-            (alert(Tone::Info, "The promotion is waiting", &paragraph(wait)))
+            (alert(Tone::Info, "The promotion is waiting", &paragraph(&format!("It waits for {wait}"))))
         }
         @if let Some(error) = &link.access_error {
             (alert(Tone::Warning, "ACLs or quotas are not copied", &paragraph(error)))
@@ -75,7 +75,10 @@ fn summary(link: &LinkStatus) -> Markup {
         let records = format_records(records, switches().any(|it| it.is_lower_bound));
         vec![Stat::new("Only at the source", records).note("Records")]
     } else {
-        let note = offsets.wait.clone().unwrap_or_else(|| count(offsets.group_count, "group"));
+        let note = match &offsets.wait {
+            Some(wait) => format!("Waiting: {wait}"),
+            None => count(offsets.group_count, "group"),
+        };
         vec![
             Stat::new("A failover would lose", format_records(lag.records, lag.is_lower_bound))
                 .note("Records"),
