@@ -19,6 +19,8 @@ pub mod check;
 pub mod consensus;
 pub mod election;
 pub mod log;
+pub mod mirror;
+pub mod mirror_offsets;
 pub mod replication;
 pub mod restart;
 pub mod runs;

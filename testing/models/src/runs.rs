@@ -8,6 +8,8 @@ use crate::consensus::{CoinKind, ConsensusDesign, ConsensusModel, ConsensusScope
 use crate::election::{
     ElectionAction, ElectionDesign, ElectionModel, ElectionScope, QuorumMessage,
 };
+use crate::mirror::{MirrorDesign, MirrorModel, MirrorScope};
+use crate::mirror_offsets::{OffsetsDesign, OffsetsModel, OffsetsScope};
 use crate::replication::{
     ReplicationAction, ReplicationDesign, ReplicationMessage, ReplicationModel, ReplicationScope,
 };
@@ -39,6 +41,8 @@ pub fn run(
     explore(consensuses(size), wrong_consensuses(), threads, only, &mut each);
     explore(transactions(size), wrong_transactions(), threads, only, &mut each);
     explore(tiers(size), wrong_tiers(), threads, only, &mut each);
+    explore(mirrors(size), wrong_mirrors(), threads, only, &mut each);
+    explore(mirrored_offsets(size), wrong_mirrored_offsets(), threads, only, &mut each);
 }
 
 fn explore<M>(
@@ -409,4 +413,100 @@ pub fn wrong_tiers() -> Vec<TierModel> {
 
 fn two_tiered_leaders() -> TierScope {
     TierScope { records: 2, epochs: 2, uploads: 2, commits: 4, is_compacted: false }
+}
+
+pub fn mirrors(size: ExplorationSize) -> Vec<MirrorModel> {
+    let (cut, failback) = (mirror_cut(), mirror_failback());
+    let branches = MirrorScope { has_follower: [true, false], unclean_elections: 2, ..cut };
+    let single = MirrorScope { has_follower: [false; 2], elections: 0, absences: 0, ..failback };
+    let mut scopes = vec![
+        cut,
+        branches,
+        MirrorScope { elections: 0, deletions: 1, ..failback },
+        MirrorScope { unclean_elections: 1, leaps: 1, has_checksums: true, ..single },
+    ];
+    if size != ExplorationSize::Quick {
+        scopes.extend([
+            failback,
+            MirrorScope { deletions: 1, switches: 1, has_checksums: true, ..cut },
+            MirrorScope { records: 3, deletions: 1, ..branches },
+            MirrorScope { records: 3, leaps: 1, switches: 3, ..single },
+        ]);
+    }
+    if size == ExplorationSize::Large {
+        let both = MirrorScope { has_follower: [true; 2], absences: 2, ..cut };
+        scopes.extend([
+            MirrorScope { records: 3, unclean_elections: 2, ..both },
+            MirrorScope { elections: 0, switches: 2, ..both },
+            MirrorScope { records: 3, deletions: 1, ..failback },
+        ]);
+    }
+    scopes.into_iter().map(|scope| MirrorModel { design: MirrorDesign::Correct, scope }).collect()
+}
+
+/// Returns the faulty models of mirroring, each with a scope that exposes the fault.
+pub fn wrong_mirrors() -> Vec<MirrorModel> {
+    let plain = MirrorScope { records: 2, ..MirrorScope::default() };
+    let unclean = MirrorScope { unclean_elections: 1, ..plain };
+    let replicated = MirrorScope { has_follower: [false, true], ..plain };
+    let leaping = MirrorScope { leaps: 1, switches: 2, ..plain };
+    [
+        (MirrorDesign::EpochNotRaised, MirrorScope { leaps: 1, ..plain }),
+        (MirrorDesign::EpochBegun, plain),
+        (MirrorDesign::UnwrittenEpochsKept, MirrorScope { switches: 2, ..unclean }),
+        (MirrorDesign::UnseenEpochUnanswered, MirrorScope { elections: 1, ..replicated }),
+        (MirrorDesign::PromotedInNextEpoch, leaping),
+        (MirrorDesign::ReversalUnchecked, leaping),
+        (MirrorDesign::UnguardedCut, MirrorScope { unclean_elections: 1, ..replicated }),
+        (MirrorDesign::CutEndsEarly, MirrorScope { unclean_elections: 1, ..replicated }),
+        (MirrorDesign::GapSkipped, MirrorScope { records: 3, deletions: 2, ..plain }),
+        (MirrorDesign::CopiesAfterPromotion, MirrorScope { switches: 1, ..plain }),
+        (MirrorDesign::OffsetsAloneCompared, MirrorScope { switches: 1, ..unclean }),
+    ]
+    .map(|(design, scope)| MirrorModel { design, scope })
+    .to_vec()
+}
+
+/// Returns a scope in which the source loses a record that a mirror with two replicas has.
+fn mirror_cut() -> MirrorScope {
+    MirrorScope {
+        has_follower: [false, true],
+        records: 2,
+        elections: 1,
+        unclean_elections: 1,
+        absences: 1,
+        ..MirrorScope::default()
+    }
+}
+
+/// Returns a scope in which a source with two replicas is left, reversed and promoted.
+fn mirror_failback() -> MirrorScope {
+    MirrorScope { has_follower: [true, false], unclean_elections: 0, switches: 2, ..mirror_cut() }
+}
+
+pub fn mirrored_offsets(size: ExplorationSize) -> Vec<OffsetsModel> {
+    let (inputs, transactions, rounds) = match size {
+        ExplorationSize::Quick => (1, 1, 3),
+        ExplorationSize::Small => (2, 2, 2),
+        ExplorationSize::Large => (2, 2, 3),
+    };
+    let scope = OffsetsScope { inputs, transactions, rounds };
+    vec![OffsetsModel { design: OffsetsDesign::Correct, scope }]
+}
+
+pub fn wrong_mirrored_offsets() -> Vec<OffsetsModel> {
+    let scope = OffsetsScope { inputs: 1, transactions: 1, rounds: 2 };
+    [
+        OffsetsDesign::NoBarrier,
+        OffsetsDesign::EndsReadFirst,
+        OffsetsDesign::HighWatermarkPasses,
+        OffsetsDesign::NotClamped,
+        OffsetsDesign::OffsetsNotReadAgain,
+        OffsetsDesign::UnstableOffsetsCount,
+        OffsetsDesign::NoAbort,
+        OffsetsDesign::ProducersKept,
+        OffsetsDesign::MarkersOnce,
+    ]
+    .map(|design| OffsetsModel { design, scope })
+    .to_vec()
 }

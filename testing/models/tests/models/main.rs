@@ -48,6 +48,18 @@ fn only_the_correct_rules_of_tiered_storage_hold() {
     assert_as_claimed(runs::tiers(size()), runs::wrong_tiers());
 }
 
+/// A mirror has the source's records, through elections, cuts, switches and reversals.
+#[test]
+fn only_the_correct_rules_of_mirroring_hold() {
+    assert_as_claimed(runs::mirrors(size()), runs::wrong_mirrors());
+}
+
+/// A group skips no record after a failover, and also repeats none after a promotion.
+#[test]
+fn only_the_correct_rules_of_mirrored_offsets_hold() {
+    assert_as_claimed(runs::mirrored_offsets(size()), runs::wrong_mirrored_offsets());
+}
+
 /// No transaction is partially committed or blocks its partitions for ever.
 #[test]
 fn only_the_correct_rules_of_transactions_hold() {
