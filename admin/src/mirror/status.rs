@@ -219,6 +219,15 @@ impl LinkStatus {
         self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
     }
 
+    /// Describes the first stopped partition, with the command that helps.
+    pub fn first_stop(&self) -> Option<String> {
+        self.partitions().find_map(|(topic, partition)| {
+            let PartitionStop { description, remedy, .. } = partition.stop.as_ref()?;
+            let (name, index) = (&topic.name, partition.partition);
+            Some(format!("{name}-{index} is stopped: {description}; {remedy}"))
+        })
+    }
+
     /// Leaves out the partitions that are not stopped and have no kept tail.
     pub fn summarize(&mut self) {
         for topic in &mut self.topics {

@@ -390,3 +390,6 @@ fn age(at: i64, now: i64) -> f64 {
 fn by_node_id(failures: &[(NodeId, String)]) -> BTreeMap<i32, String> {
     failures.iter().map(|(broker, reason)| (broker.0, reason.clone())).collect_btree()
 }
+
+#[cfg(test)]
+mod tests;

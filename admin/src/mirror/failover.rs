@@ -1,0 +1,111 @@
+//! The switch without the source, and the report of what it may have lost.
+
+use std::collections::BTreeMap;
+
+use milena_client::admin::Admin;
+use milena_cluster::mirror::commands::MirrorCommand;
+use milena_cluster::mirror::ledger::KnownLag;
+use serde::Serialize;
+use tokio::time::Instant;
+use utoipa::ToSchema;
+
+use super::control::send;
+use super::merge::LinkReports;
+use super::read::{self, Urgency};
+use super::status::MirrorTopicStatus;
+use super::switch::{ClosedPartitions, await_leaders};
+use super::torn::{AbortedTransaction, CopiedPartition, find_aborted};
+use crate::error::OperationError;
+use crate::format::counts::counted;
+
+/// What a failover has done. Repeating the failover returns it again.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+pub struct FailoverReport {
+    pub link: String,
+    /// False if the topics were writable already.
+    pub is_changed: bool,
+    /// The selected topics. Their `switch` says what may be lost.
+    pub topics: Vec<MirrorTopicStatus>,
+    /// The source's transactions that were open here.
+    pub aborted_transactions: Vec<AbortedTransaction>,
+    /// Why the report is incomplete.
+    pub warnings: Vec<String>,
+    /// The time until the leaders took writes, in milliseconds.
+    pub elapsed_ms: u64,
+}
+
+/// Makes the named mirrors, or all of a link, writable at once. It needs an active controller, but
+/// neither the source nor all brokers.
+///
+/// # Errors
+/// When the link or a topic does not exist, or the command is not committed.
+pub async fn fail_over(
+    admin: &Admin,
+    link: &str,
+    topics: &[String],
+) -> Result<FailoverReport, OperationError> {
+    let started_at = Instant::now();
+    let before = read::reports(admin, link, Urgency::Prompt).await?;
+    let status = before.link(link).map(|link| link.status(topics));
+    let mut lags = BTreeMap::new();
+    for topic in status.iter().flat_map(|it| &it.topics).filter(|it| it.switch.is_none()) {
+        let lag = KnownLag { records: topic.lag.records, current_at: topic.lag.current_at };
+        lags.insert(topic.name.clone(), lag);
+    }
+    let is_changed =
+        !lags.is_empty() || status.is_none_or(|it| topics.is_empty() && !it.is_switched);
+    // Mirrors that were restored from a bucket can lack their link, so the controller decides.
+    let command = MirrorCommand::Failover { link: link.to_owned(), topics: topics.to_vec(), lags };
+    if let Err(error) = send(admin, command).await {
+        if matches!(error, OperationError::NotFound(_)) {
+            read::require_link(admin, &before, link, topics).await?;
+        }
+        return Err(error);
+    }
+    let after = await_leaders(admin, link, topics, before.failures).await.unwrap_or_default();
+    let elapsed_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let mut report =
+        FailoverReport { link: link.to_owned(), is_changed, elapsed_ms, ..Default::default() };
+    let Some(known) = after.link(link) else {
+        report.warnings.push("No broker has reported what may be lost.".to_owned());
+        return Ok(report);
+    };
+    for (broker, reason) in &after.failures {
+        report.warnings.push(format!("Broker {broker} has not reported: {reason}."));
+    }
+    let closed = ClosedPartitions::of(&known, topics);
+    if closed != ClosedPartitions::default() {
+        report.warnings.push(format!(
+            "No leader has confirmed the failover of {}. Each opens once it has a leader and \
+             enough replicas; repeat this command then for a complete report.",
+            counted(closed.opening + closed.leaderless, "partition")
+        ));
+    }
+    report.topics = known.status(topics).topics;
+    let (transactions, warning) = find_aborted(admin, &copied_partitions(&known, topics)).await;
+    report.aborted_transactions = transactions;
+    report.warnings.extend(warning);
+    Ok(report)
+}
+
+/// All partitions of the link that have a leader. Only selected ones are searched for aborts.
+fn copied_partitions(link: &LinkReports<'_>, selected: &[String]) -> Vec<CopiedPartition> {
+    let mut partitions = Vec::new();
+    for (name, topic) in link.topics(&[]) {
+        let is_selected = selected.is_empty() || selected.contains(name);
+        let promotion = topic.entry.phase.promotion();
+        for leader in link.leaders(name, topic).into_iter().flatten() {
+            let progress = leader.value;
+            let end = progress.switch_offset.unwrap_or(i64::MAX).min(progress.committed_offset);
+            partitions.push(CopiedPartition {
+                topic: name.clone(),
+                partition: progress.partition,
+                leader: leader.broker,
+                end,
+                has_later_records: progress.committed_offset > end,
+                is_failed_over: is_selected && promotion.is_some_and(|it| it.is_failover),
+            });
+        }
+    }
+    partitions
+}
