@@ -99,7 +99,11 @@ impl Connect {
     /// When no broker responds, or the one that does cannot join its cluster because no controller
     /// is active.
     pub async fn client(&self) -> CliResult<Client> {
-        let settings = self.settings()?;
+        self.client_with(self.settings()?).await
+    }
+
+    /// As [`Self::client`], for the cluster of other settings. Only the timeouts apply.
+    pub async fn client_with(&self, settings: ClientSettings) -> CliResult<Client> {
         let mut security = settings.security()?;
         // Only a node's `local.properties` has this key, and the node replaces the files in it.
         if settings.properties.contains_key("clients.bootstrap.servers") {

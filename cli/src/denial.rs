@@ -43,6 +43,8 @@ const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
     ("client list", CLUSTER, "DESCRIBE on the cluster"),
     ("client describe", CLUSTER, "DESCRIBE on the cluster"),
     ("tier status", CLUSTER, "DESCRIBE on the cluster"),
+    ("mirror delete", TOPIC, "DELETE on the link's mirrors"),
+    ("mirror", CLUSTER, "DESCRIBE on the cluster, and ALTER for changes"),
 ];
 
 /// Remembers which command this process runs.

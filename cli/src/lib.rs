@@ -20,6 +20,7 @@ mod local_node;
 mod lock;
 mod log_dump;
 mod manifest;
+mod mirror;
 mod outage;
 mod output;
 mod profile;
@@ -68,6 +69,7 @@ use crate::lock::Lock;
 use crate::log_dump::LogCommand;
 use crate::manifest::apply::{self, Apply};
 use crate::manifest::export::{self, Export};
+use crate::mirror::MirrorCommand;
 use crate::output::{CliError, CliResult, print_failure, print_stderr};
 use crate::profile::ProfileCommand;
 use crate::quorum::QuorumCommand;
@@ -225,6 +227,9 @@ Examples:
     /// Profiles that store a cluster's brokers and credentials: add, list, show, use, remove.
     #[command(subcommand)]
     Profile(ProfileCommand),
+    /// Mirroring from another cluster: create a link, show its lag, promote, fail over, verify.
+    #[command(subcommand)]
+    Mirror(MirrorCommand),
     /// Tiered storage: upload lag and failures, verification of a bucket.
     #[command(subcommand)]
     Tier(TierCommand),
@@ -271,6 +276,7 @@ impl Command {
                 | Self::Quorum(_)
                 | Self::Restore(_)
                 | Self::Tier(TierCommand::Verify(_))
+                | Self::Mirror(MirrorCommand::Export(_))
                 | Self::Log(_)
                 | Self::Completion(_)
                 | Self::Man(_)
@@ -399,6 +405,7 @@ pub fn main() -> ExitCode {
         Some(Command::Bench(command)) => bench::run(command, &mut out()),
         Some(Command::Log(command)) => log_dump::run(command, &mut out()),
         Some(Command::Profile(command)) => profile::run(command, &mut out()),
+        Some(Command::Mirror(command)) => mirror::run(command, &mut out()),
         Some(Command::Tier(command)) => tier::run(command, &mut out()),
         Some(Command::Restore(line)) => restore::run(&line, &mut out()),
         Some(Command::Quorum(command)) => quorum::run(command, &mut out()),

@@ -27,10 +27,10 @@ use crate::output::CliResult;
 /// The log directory of the cluster metadata.
 const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 /// The maximum decompressed size of a batch, in bytes.
-const BATCH_BYTES: usize = 1 << 30;
+pub const BATCH_BYTES: usize = 1 << 30;
 
 /// Why there are no more batches.
-enum BatchEnd {
+pub enum BatchEnd {
     /// The file ends after the last batch.
     Clean,
     /// Only zeros follow: preallocated space that has not been written yet.
@@ -43,8 +43,7 @@ enum BatchEnd {
 pub fn dump(arguments: &LogDump, path: &Path, out: &mut impl Write) -> CliResult<bool> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-    let file = File::open(path).map_err(named)?;
-    let size = file.metadata().map_err(named)?.len();
+    let mut source = BatchFile::open(path).map_err(named)?;
     let is_metadata = arguments.metadata
         || path.canonicalize().is_ok_and(|path| {
             path.parent().is_some_and(|parent| parent.ends_with(METADATA_DIRECTORY))
@@ -52,7 +51,6 @@ pub fn dump(arguments: &LogDump, path: &Path, out: &mut impl Write) -> CliResult
     if let (Some(base), false) = (base_offset(path), arguments.json) {
         writeln!(out, "base_offset {base}")?;
     }
-    let mut source = BatchFile { file: BufReader::new(file), position: 0, size };
     let mut whole = true;
     let end = loop {
         let position = source.position;
@@ -87,14 +85,21 @@ pub fn dump(arguments: &LogDump, path: &Path, out: &mut impl Write) -> CliResult
 }
 
 /// A reader that yields one batch at a time, so that a whole segment is never in memory.
-struct BatchFile {
+pub struct BatchFile {
     file: BufReader<File>,
     position: u64,
     size: u64,
 }
 
 impl BatchFile {
-    fn next(&mut self) -> io::Result<Result<Vec<u8>, BatchEnd>> {
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let file = File::open(path)?;
+        let size = file.metadata()?.len();
+        Ok(Self { file: BufReader::new(file), position: 0, size })
+    }
+
+    /// Returns the bytes of the next batch, or why there is none.
+    pub fn next(&mut self) -> io::Result<Result<Vec<u8>, BatchEnd>> {
         let left = self.size.saturating_sub(self.position);
         if left == 0 {
             return Ok(Err(BatchEnd::Clean));

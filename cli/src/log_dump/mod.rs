@@ -3,7 +3,7 @@
 //! It only reads files and needs no broker. It also works on the files of a running broker, where
 //! an active segment ends with preallocated zeros.
 
-mod batches;
+pub mod batches;
 mod file;
 mod small;
 mod verify;

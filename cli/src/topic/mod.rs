@@ -20,7 +20,7 @@ mod list;
 mod position;
 mod produce;
 mod record_kinds;
-mod record_style;
+pub mod record_style;
 mod relocate;
 mod restore;
 mod schema_source;
@@ -29,7 +29,7 @@ mod share_reader;
 mod skip_damaged;
 mod text_input;
 mod tombstones;
-mod transaction_marks;
+pub mod transaction_marks;
 mod trim;
 
 use std::io::Write;

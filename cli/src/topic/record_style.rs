@@ -87,6 +87,15 @@ fn warn_of_mark(record: &ConsumedRecord, mark: Uncommitted) {
     ));
 }
 
+/// Prints a record as `topic consume --json` does without a schema.
+pub fn write_undecoded_json(
+    record: &ConsumedRecord,
+    mark: Option<Uncommitted>,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    write_json(record, DecodedRecord::default(), mark, out)
+}
+
 /// Prints a record in kcat's JSON format. Bytes that are not text become `{"base64": …}`. Decoded
 /// keys and values are embedded unchanged, because parsing them would round their numbers.
 fn write_json(

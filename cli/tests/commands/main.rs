@@ -13,6 +13,7 @@ mod lock;
 mod loggers;
 mod manifest;
 mod manual;
+mod mirror;
 mod positions;
 mod profiles;
 mod records;

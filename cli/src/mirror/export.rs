@@ -1,0 +1,283 @@
+//! `milena mirror export`: the records of quarantined files, as `topic consume --json` prints them.
+//!
+//! The files of one truncation are read twice: first for how their transactions end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufWriter, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use clap::Args;
+use milena_admin::mirror::batches::marker_type;
+use milena_client::consumer::{ConsumedRecord, TimestampKind};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
+use milena_protocol::record::Batch;
+use milena_protocol::record::batch::TimestampType;
+use milena_protocol::record::compression::decompress;
+use milena_protocol::record::control::ControlType;
+use milena_protocol::record::record::Records;
+
+use crate::log_dump::batches::{BATCH_BYTES, BatchEnd, BatchFile};
+use crate::output::{CliError, CliResult, counted, print_stderr};
+use crate::topic::record_style::write_undecoded_json;
+use crate::topic::transaction_marks::Uncommitted;
+
+/// The arguments of `milena mirror export`.
+#[derive(Args, Clone, Debug)]
+pub struct Export {
+    /// Quarantined files, directories of partitions, or log directories. Give those of only one
+    /// replica of each partition.
+    #[arg(required = true, value_name = "FILE|DIRECTORY")]
+    paths: Vec<PathBuf>,
+    /// Leaves out earlier records. The files of a compacted topic can contain its whole log.
+    #[arg(long, value_name = "OFFSET")]
+    from_offset: Option<i64>,
+    /// Also prints the records of aborted transactions, with a mark.
+    #[arg(long)]
+    aborted: bool,
+    /// Accepted like on the other commands. The output is always JSON.
+    #[arg(long, hide = true)]
+    json: bool,
+}
+
+/// One truncation of one partition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Truncation {
+    topic: Arc<str>,
+    partition: PartitionIndex,
+    /// The time in the names of its files.
+    at: u64,
+    directory: PathBuf,
+}
+
+/// The files of each truncation, whose names sort by offset.
+type QuarantinedFiles = BTreeMap<Truncation, BTreeSet<PathBuf>>;
+
+/// Whether a transaction is committed, by producer and the offset of its marker.
+type Outcomes = BTreeMap<(ProducerId, Offset), bool>;
+
+/// The offsets of a partition that have been read. Files can overlap, and a leader epoch with an
+/// offset names one record. Maps an epoch and the start of a range to its end.
+#[derive(Debug, Default)]
+struct ReadOffsets(BTreeMap<(LeaderEpoch, Offset), Offset>);
+
+impl ReadOffsets {
+    /// Adds the offsets of a batch. Returns whether they are new.
+    fn insert(&mut self, epoch: LeaderEpoch, offsets: Range<Offset>) -> bool {
+        let earlier = self.0.range_mut((epoch, Offset(i64::MIN))..=(epoch, offsets.start));
+        match earlier.map(|(_, end)| end).next_back() {
+            Some(end) if *end > offsets.start => return false,
+            Some(end) if *end == offsets.start => *end = offsets.end,
+            _ => self.0.extend([((epoch, offsets.start), offsets.end)]),
+        }
+        true
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct RecordCounts {
+    printed: usize,
+    aborted: usize,
+    pending: usize,
+}
+
+pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
+    let mut files = QuarantinedFiles::new();
+    for path in &arguments.paths {
+        let path = path.canonicalize().map_err(|error| named(path, &error))?;
+        if find_files(&path, 2, &mut files)? == 0 {
+            let problem = "found no files named like OFFSET.log.TIME.quarantined; `milena mirror \
+                           status` shows where they are";
+            return Err(named(&path, &problem));
+        }
+    }
+    require_one_replica(&files, arguments.from_offset.is_some())?;
+    let (mut out, mut counts) = (BufWriter::new(out), RecordCounts::default());
+    let mut read: BTreeMap<(&str, PartitionIndex), ReadOffsets> = BTreeMap::new();
+    for (truncation, paths) in &files {
+        let read = read.entry((&truncation.topic, truncation.partition)).or_default();
+        let mut outcomes = Outcomes::new();
+        // The second pass reports damage, after it has printed the records before it.
+        let _ = for_each_batch(paths, &mut |batch| {
+            let key = (batch.producer_id(), batch.base_offset());
+            outcomes.extend(marker_type(batch).map(|kind| (key, kind == ControlType::Commit)));
+            Ok(())
+        });
+        for_each_batch(paths, &mut |batch| {
+            if !read.insert(batch.leader_epoch(), batch.base_offset()..batch.next_offset()) {
+                return Ok(());
+            }
+            print_batch(arguments, truncation, batch, &outcomes, &mut counts, &mut out)
+        })?;
+    }
+    out.flush()?;
+    let RecordCounts { printed, aborted, pending } = counts;
+    print_stderr(format_args!("exported {}", counted(printed, "record")));
+    if aborted > 0 && !arguments.aborted {
+        let aborted = counted(aborted, "record");
+        print_stderr(format_args!("left out {aborted} of aborted transactions"));
+    }
+    if pending > 0 {
+        print_stderr(format_args!(
+            "warning: {} marked \"pending\", because the transaction has not ended in these files; \
+             `milena topic produce` writes those too",
+            counted(pending, "record")
+        ));
+    }
+    Ok(())
+}
+
+/// Adds the quarantined files at or below a path. Returns how many it has found.
+fn find_files(path: &Path, depth: usize, files: &mut QuarantinedFiles) -> CliResult<usize> {
+    if path.is_dir() {
+        let mut count = 0;
+        for entry in std::fs::read_dir(path).map_err(|error| named(path, &error))? {
+            let entry = entry.map_err(|error| named(path, &error))?.path();
+            if depth > 1 || !entry.is_dir() {
+                count += find_files(&entry, depth - 1, files)?;
+            }
+        }
+        return Ok(count);
+    }
+    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let Some(at) = quarantine_time(&name(path)) else { return Ok(0) };
+    let directory = path.parent().unwrap_or(path).to_owned();
+    let directory_name = name(&directory);
+    let parts = directory_name.rsplit_once('-');
+    let parts = parts.and_then(|(topic, index)| Some((topic, index.parse().ok()?)));
+    let problem = "its directory must be named TOPIC-PARTITION, as on the broker";
+    let (topic, index) = parts.ok_or_else(|| named(path, &problem))?;
+    let truncation =
+        Truncation { topic: topic.into(), partition: PartitionIndex(index), at, directory };
+    files.entry(truncation).or_default().insert(path.to_owned());
+    Ok(1)
+}
+
+/// Parses `OFFSET.log.TIME.quarantined`. Unconfirmed records, which have another name, were never
+/// acknowledged.
+fn quarantine_time(name: &str) -> Option<u64> {
+    name.strip_suffix(".quarantined")?.split_once(".log.")?.1.parse().ok()
+}
+
+fn require_one_replica(files: &QuarantinedFiles, has_offset: bool) -> CliResult {
+    for (one, next) in files.keys().zip(files.keys().skip(1)) {
+        let is_same_partition = (&one.topic, one.partition) == (&next.topic, next.partition);
+        if is_same_partition && one.directory != next.directory {
+            let (one, next) = (one.directory.display(), next.directory.display());
+            return Err(CliError::Usage(format!(
+                "{one} and {next} are replicas of one partition; give only one of them"
+            )));
+        }
+        if has_offset && !is_same_partition {
+            let problem = "--from-offset applies to one partition; export each by itself";
+            return Err(CliError::Usage(problem.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+fn for_each_batch(
+    paths: &BTreeSet<PathBuf>,
+    visit: &mut dyn FnMut(&Batch<'_>) -> CliResult,
+) -> CliResult {
+    for path in paths {
+        let mut file = BatchFile::open(path).map_err(|error| named(path, &error))?;
+        loop {
+            let bytes = match file.next().map_err(|error| named(path, &error))? {
+                Ok(bytes) => bytes,
+                Err(BatchEnd::Clean | BatchEnd::Zeros) => break,
+                Err(BatchEnd::Damaged(why)) => return Err(named(path, &why)),
+            };
+            let (batch, _) = Batch::parse(&bytes).map_err(|error| named(path, &error))?;
+            batch.verify_crc().map_err(|error| named(path, &error))?;
+            visit(&batch)?;
+        }
+    }
+    Ok(())
+}
+
+fn print_batch(
+    arguments: &Export,
+    truncation: &Truncation,
+    batch: &Batch<'_>,
+    outcomes: &Outcomes,
+    counts: &mut RecordCounts,
+    out: &mut impl Write,
+) -> CliResult {
+    let from = Offset(arguments.from_offset.unwrap_or(0));
+    if batch.attributes().is_control() || batch.last_offset() < from {
+        return Ok(());
+    }
+    let producer = batch.producer_id();
+    let later = (producer, batch.base_offset())..=(producer, Offset(i64::MAX));
+    let mark = match outcomes.range(later).next() {
+        _ if !batch.attributes().is_transactional() => None,
+        Some((_, true)) => None,
+        Some((_, false)) => Some(Uncommitted::Aborted),
+        None => Some(Uncommitted::Pending),
+    };
+    let records = decode(truncation, batch).map_err(|error| {
+        named(&truncation.directory, &format!("at offset {}: {error}", batch.base_offset()))
+    })?;
+    for record in records.iter().filter(|record| record.offset >= from) {
+        counts.aborted += usize::from(mark == Some(Uncommitted::Aborted));
+        counts.pending += usize::from(mark == Some(Uncommitted::Pending));
+        if arguments.aborted || mark != Some(Uncommitted::Aborted) {
+            counts.printed += 1;
+            write_undecoded_json(record, mark, out)?;
+        }
+    }
+    Ok(())
+}
+
+fn decode(truncation: &Truncation, batch: &Batch<'_>) -> io::Result<Vec<ConsumedRecord>> {
+    let codec = batch.attributes().codec().ok_or_else(|| io::Error::other("unknown codec"))?;
+    let mut plain = Vec::new();
+    decompress(codec, batch.records_bytes(), BATCH_BYTES, &mut plain).map_err(io::Error::other)?;
+    let plain = Bytes::from(plain);
+    let share = |bytes: Option<&[u8]>| bytes.map(|bytes| plain.slice_ref(bytes));
+    let mut records = Vec::new();
+    for record in Records::new(&plain, batch.record_count()) {
+        let record = record.map_err(io::Error::other)?;
+        let headers =
+            record.headers().map(|it| it.map(|(name, value)| (name.into(), share(value))));
+        let created = Timestamp(batch.base_timestamp().0.saturating_add(record.timestamp_delta));
+        let (timestamp, timestamp_kind) = match batch.attributes().timestamp_type() {
+            TimestampType::CreateTime => (created, TimestampKind::Created),
+            TimestampType::LogAppendTime => (batch.max_timestamp(), TimestampKind::Appended),
+        };
+        records.push(ConsumedRecord {
+            topic: Arc::clone(&truncation.topic),
+            partition: truncation.partition,
+            offset: batch.base_offset().plus(i64::from(record.offset_delta)),
+            leader_epoch: batch.leader_epoch(),
+            timestamp,
+            timestamp_kind,
+            key: share(record.key),
+            value: share(record.value),
+            headers: headers.collect::<Result<_, _>>().map_err(io::Error::other)?,
+        });
+    }
+    Ok(records)
+}
+
+fn named(path: &Path, problem: &dyn std::fmt::Display) -> CliError {
+    CliError::Cannot(format!("{}: {problem}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_in_overlapping_files_is_read_once() {
+        let mut read = ReadOffsets::default();
+        let batches =
+            [(0, 4, 6), (0, 6, 9), (0, 2, 4), (0, 4, 6), (0, 6, 9), (0, 9, 10), (7, 4, 6)];
+        let is_new = batches
+            .map(|(epoch, start, end)| read.insert(LeaderEpoch(epoch), Offset(start)..Offset(end)));
+        assert_eq!(is_new, [true, true, true, false, false, true, true]);
+    }
+}

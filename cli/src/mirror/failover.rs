@@ -1,0 +1,98 @@
+//! `milena mirror failover`.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Args;
+use milena_admin::format::duration::format_duration;
+use milena_admin::mirror::failover::{FailoverReport, fail_over};
+use milena_admin::mirror::read;
+use milena_admin::mirror::status::{LinkStatus, MirrorState};
+use milena_admin::mirror::torn::AbortedTransaction;
+
+use super::arguments::{LinkTarget, TopicSelection};
+use super::display::{ProgressNotice, failover_loss, losses, some_names, warn, write_section};
+use crate::confirmation::Confirmation;
+use crate::connect::block_on;
+use crate::outage::await_controller;
+use crate::output::{CliResult, counted, write_json};
+
+/// The arguments of `milena mirror failover`.
+#[derive(Args, Clone, Debug)]
+pub struct Failover {
+    #[command(flatten)]
+    selection: TopicSelection,
+    #[command(flatten)]
+    link: LinkTarget,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+pub fn run(arguments: &Failover, out: &mut impl Write) -> CliResult {
+    let Failover { selection, link, confirmation } = arguments;
+    let report = block_on(async {
+        let admin = link.connect.admin().await?;
+        if confirmation.is_needed() {
+            let status = read::link_status(&admin, &link.name, &selection.topics).await;
+            status.iter().for_each(warn_of_loss);
+            let question = format!("Fail over {}", selection.describe(&link.name));
+            confirmation.confirm(&link.connect, &question)?;
+        }
+        let switch = await_controller(&admin, fail_over(&admin, &link.name, &selection.topics));
+        ProgressNotice::during("waiting for the leaders and their transactions", switch).await
+    })?;
+    Ok(if link.json { write_json(&report, out) } else { write_report(&report, out) }?)
+}
+
+fn warn_of_loss(status: &LinkStatus) {
+    if status.topics.iter().any(|topic| topic.switch.is_none()) {
+        warn(&format!("a failover loses {}", failover_loss(&status.lag)));
+    }
+    if status.state == MirrorState::Mirroring && !status.lag.is_lower_bound {
+        warn("the source responds, so `milena mirror promote` can switch without a loss");
+    }
+}
+
+fn write_report(report: &FailoverReport, out: &mut impl Write) -> io::Result<()> {
+    let (name, topics) = (&report.link, counted(report.topics.len(), "topic"));
+    let elapsed = format_duration(Duration::from_millis(report.elapsed_ms));
+    match report.is_changed {
+        true => writeln!(out, "failed over {topics} of link {name} in {elapsed}")?,
+        false => writeln!(out, "writable already, so there is nothing to do: {topics} of {name}")?,
+    }
+    write_section("Only at the source", losses(&report.topics), out)?;
+    let is_torn = |it: &&AbortedTransaction| {
+        !it.committed_in.is_empty() || !it.possibly_committed_in.is_empty()
+    };
+    let transactions = report.aborted_transactions.iter();
+    let torn = transactions.clone().filter(is_torn).map(describe);
+    write_section("Torn transactions, which consumers see in part", torn, out)?;
+    let whole = transactions.filter(|it| !is_torn(it)).map(describe);
+    write_section("Aborted transactions", whole, out)?;
+    write_section("Warnings", report.warnings.iter().cloned(), out)?;
+    if !report.is_changed {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "\nPoint the producers and consumers at this cluster. The source is not fenced."
+    )?;
+    writeln!(
+        out,
+        "If it runs Milena, `milena mirror reverse {name} --from HOST:PORT` there makes it follow \
+         this\ncluster, and keeps its other records for export."
+    )
+}
+
+fn describe(transaction: &AbortedTransaction) -> String {
+    let AbortedTransaction { producer_id, producer_epoch, .. } = transaction;
+    let parts = [
+        ("aborted", &transaction.aborted_in),
+        ("committed", &transaction.committed_in),
+        ("possibly committed", &transaction.possibly_committed_in),
+    ];
+    let parts = parts.iter().filter(|(_, partitions)| !partitions.is_empty());
+    let parts: Vec<String> =
+        parts.map(|(state, partitions)| format!("{state} in {}", some_names(partitions))).collect();
+    format!("producer {producer_id}, epoch {producer_epoch}: {}", parts.join("; "))
+}

@@ -1,0 +1,135 @@
+//! `milena mirror` between two single nodes.
+
+use milena_client::producer::{NewRecord, Producer};
+use milena_harness::client::{connect, transactional_producer};
+use milena_harness::command::{
+    CommandLine, assert_contains, assert_exit, milena_line, stdout, stdout_of,
+};
+use milena_harness::process::broker::{Broker, until};
+use serde_json::{Value, json};
+
+/// A source with topics `a` and `b`, and a destination whose link `l` has copied them.
+fn linked() -> (Broker, Broker) {
+    let (source, destination) = (Broker::start(&[]), Broker::start(&[]));
+    source.run("topic create a b --partitions 1");
+    source.run_with_input("topic produce a", "1\n2\n");
+    let create = format!("mirror create l --from {}", source.process.address);
+    destination.assert_prints(&create, &["link l is created: 2 topics"]);
+    catch_up(&destination, "l");
+    (source, destination)
+}
+
+fn catch_up(destination: &Broker, link: &str) -> Value {
+    destination.json(&format!("mirror status {link} --wait --timeout 20"))
+}
+
+fn await_records(broker: &Broker, options: &str, expected: &str) {
+    until("the records arrive", || broker.run(&format!("topic consume -e {options}")) == expected);
+}
+
+async fn write_transaction(producer: &Producer, value: &'static str, topics: &[&str]) {
+    producer.begin_transaction().unwrap();
+    for topic in topics {
+        producer.send(NewRecord::new(*topic).value(value)).await.unwrap().wait().await.unwrap();
+    }
+}
+
+#[test]
+fn a_promotion_and_its_reversal_lose_nothing() {
+    let (east, west) = linked();
+    assert_eq!(catch_up(&west, "l")["lag"]["records"], 0);
+    west.assert_prints("mirror status l", &["link l: mirroring", "a failover loses"]);
+    assert_eq!(west.json("mirror verify l")["partitions"][0]["equal_records"], 2);
+
+    west.assert_prints("mirror promote l", &["promoted 2 topics"]);
+    west.assert_prints("mirror promote l", &["nothing to do"]);
+    east.assert_prints("mirror list", &["a: taken over by link l"]);
+    east.assert_fails("mirror promote l", &["this cluster is the source of link"]);
+    west.run_with_input("topic produce a", "3\n");
+    west.run("mirror verify l");
+
+    let backwards = format!("mirror reverse l --from {}", east.process.address);
+    west.assert_fails(&backwards, &["against the former source"]);
+    let reverse = format!("mirror reverse back --from {}", west.process.address);
+    east.assert_prints(&reverse, &["link back is reversed: 2 topics"]);
+    east.assert_prints(&reverse, &["nothing to do"]);
+    catch_up(&east, "back");
+    east.run("mirror promote back");
+    east.run_with_input("topic produce a", "4\n");
+    assert_eq!(east.run("topic consume a -e"), "1\n2\n3\n4\n");
+    west.assert_prints("mirror release", &["writable again: a, b"]);
+    west.assert_prints("mirror release", &["nothing to do"]);
+}
+
+#[test]
+fn commands_can_be_repeated_and_name_a_mix_up() {
+    let (source, destination) = linked();
+    let (from, to) = (&source.process.address, &destination.process.address);
+    destination.assert_prints(&format!("mirror create l --from {from}"), &["nothing to do"]);
+    destination.assert_fails(&format!("mirror create l --from {from} --acls"), &["mirror alter l"]);
+    destination.assert_fails(&format!("mirror create m --from {to}"), &["destination"]);
+    source.assert_fails(&format!("mirror create m --from {to}"), &["mixed up"]);
+    source.assert_fails("mirror failover l", &["run the command against the destination"]);
+    destination.assert_fails("mirror release", &["destination of link l"]);
+    destination.assert_fails("mirror pause l --topic c", &["\"c\" is not a topic of link l"]);
+    destination.assert_fails("mirror delete l", &["--delete-mirrors"]);
+    for command in ["alter l --rate 1MB", "pause l", "resume l", "delete l --delete-mirrors"] {
+        let line = format!("mirror {command}");
+        assert_eq!(destination.json(&line)["is_changed"], true, "{line}");
+        destination.assert_prints(&line, &["nothing to do"]);
+    }
+}
+
+#[test]
+fn verify_fails_for_missing_and_for_other_records() {
+    let (source, destination) = linked();
+    destination.run("mirror pause l");
+    source.run_with_input("topic produce a", "3\n");
+    source.run("topic delete b");
+    source.run("topic create b --partitions 1");
+    let output = destination.output("mirror verify l");
+    assert_exit(&output, 1, &["2 of 2 partitions"]);
+    let expected =
+        ["a-0: offsets 2 to 2 are not copied", "b-0: the topic was deleted and recreated"];
+    assert_contains(&stdout(&output), &expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_that_times_out_is_cancelled() {
+    let (source, destination) = linked();
+    let producer = transactional_producer(&connect(&source.process.address).await, "p").await;
+    write_transaction(&producer, "open", &["a"]).await;
+    destination.assert_fails("mirror promote l --timeout 2", &["cancelled", "source takes writes"]);
+    source.run_with_input("topic produce b", "1\n");
+    source.run("topic create later");
+    until("the link takes new topics", || destination.succeeds("mirror status l --topic later"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failover_names_torn_transactions_and_the_lost_records_can_be_exported() {
+    let (east, west) = linked();
+    let producer = transactional_producer(&connect(&east.process.address).await, "p").await;
+    write_transaction(&producer, "torn", &["a", "b"]).await;
+    await_records(&west, "a", "1\n2\ntorn\n");
+    west.run("mirror pause l --topic a");
+    producer.commit_transaction().await.unwrap();
+    write_transaction(&producer, "aborted", &["a"]).await;
+    producer.abort_transaction().await.unwrap();
+    east.run_with_input("topic produce a", "lost\n");
+    await_records(&west, "b --committed", "torn\n");
+
+    let report = west.json("mirror failover l");
+    let torn = &report["aborted_transactions"][0];
+    let commits = [&torn["committed_in"], &torn["possibly_committed_in"]];
+    assert!(torn["aborted_in"] == json!(["a-0"]) && commits.contains(&&json!(["b-0"])), "{report}");
+    west.assert_prints("mirror failover l", &["nothing to do", "Torn transactions"]);
+
+    east.run(&format!("mirror reverse back --from {}", west.process.address));
+    let tail = &catch_up(&east, "back")["topics"][0]["partitions"][0]["kept_tail"];
+    east.run("mirror verify back");
+    let files = tail["files"].as_object().and_then(|files| files.values().next()).unwrap();
+    let export = format!("mirror export {}", files[0].as_str().unwrap());
+    let lines = stdout_of(&mut milena_line(&export));
+    west.run_with_input("topic produce a --input json", lines);
+    assert_eq!(west.run("topic consume a --committed -e"), "1\n2\nlost\n");
+}
