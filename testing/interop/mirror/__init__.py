@@ -1,0 +1,1 @@
+"""Mirroring from real Apache Kafka clusters. `run` starts the suites."""
