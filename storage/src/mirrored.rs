@@ -6,6 +6,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::run::Batches;
 
+use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::error::{AppendError, StorageError};
 use crate::log::quarantine;
 use crate::log::writer::{Log, PlacedBy};
@@ -64,6 +65,20 @@ impl Log {
         self.quarantine(Offset::ZERO, self.log_end_offset(), now)?;
         self.mark_incomplete()?;
         self.truncate_fully_and_start_at(Offset::ZERO, now)
+    }
+
+    /// Keeps batches that are not on the disk in a quarantined file, durably. Blocks.
+    ///
+    /// # Errors
+    /// When the disk fails or is full.
+    pub fn quarantine_batches(&self, records: &[u8], now: Timestamp) -> Result<(), StorageError> {
+        let Some(first) = Batches::new(records).next() else { return Ok(()) };
+        let (environment, base) = (&self.state.environment, first.base_offset());
+        let name = format!("{:020}.log.{}{}", base.0, now.0, quarantine::COMMITTED_SUFFIX);
+        let (path, durability) = (self.path().join(name), DurabilityLevel::PowerLoss);
+        let written =
+            checkpoint::replace_atomically(&*environment.disk, &path, records, durability);
+        environment.check_io("quarantine records", written)
     }
 
     /// Lists the quarantined files that only an operator may delete. Blocks.

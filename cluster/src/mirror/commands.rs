@@ -101,6 +101,9 @@ pub struct ReversedTopic {
     pub promoted_at: Option<i64>,
     /// The highest leader epoch of the source's partitions.
     pub source_epoch: i32,
+    /// The partitions that share no record with the source and start again, with their ends here.
+    #[serde(default)]
+    pub restarted: Vec<(i32, i64)>,
 }
 
 /// A change that the coordinator of a link requests. Whatever the metadata has outdated is ignored.

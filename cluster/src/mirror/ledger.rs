@@ -10,6 +10,7 @@
 //! | `copied:` and a link's name | An ACL or a quota that the link has created | `true` |
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
@@ -18,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::settings::LinkSettings;
-use crate::metadata::image::{MIRROR_LEVEL, MetadataImage};
+use crate::metadata::image::{ConfigOverrides, MIRROR_LEVEL, MetadataImage};
 use crate::metadata::private::{MIRROR, PrivateResource, to_json};
 
 const LINKS: PrivateResource<'_> = MIRROR.sibling("links");
@@ -266,6 +267,22 @@ impl ProducerIdRanges {
 
     pub fn record(self) -> MetadataRecord {
         MIRROR.json_record(PRODUCER_IDS, Some(self))
+    }
+}
+
+/// The links and their topics as of one image, to notice when they change.
+#[derive(Clone, Debug)]
+pub struct LedgerRevision([Option<Arc<ConfigOverrides>>; 2]);
+
+impl LedgerRevision {
+    pub fn of(image: &MetadataImage) -> Self {
+        Self([LINKS, TOPICS].map(|resource| resource.stored(image).cloned()))
+    }
+
+    pub fn is_current(&self, image: &MetadataImage) -> bool {
+        let mut pairs = self.0.iter().zip([LINKS, TOPICS]);
+        pairs
+            .all(|(known, it)| known.as_ref().map(Arc::as_ptr) == it.stored(image).map(Arc::as_ptr))
     }
 }
 

@@ -23,7 +23,7 @@ use crate::log::state::LogState;
 use crate::log::writer::Log;
 use crate::segment::SegmentFileKind;
 
-const COMMITTED_SUFFIX: &str = ".quarantined";
+pub(crate) const COMMITTED_SUFFIX: &str = ".quarantined";
 const UNCONFIRMED_SUFFIX: &str = ".unconfirmed.quarantined";
 /// The minimum retention of unconfirmed batches.
 const UNCONFIRMED_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;

@@ -162,6 +162,8 @@ impl LedgerEdit<'_> {
             ));
         }
         for (topic, entry) in entries.into_iter().filter(|(_, entry)| entry.is_mirror()) {
+            // A cancelled promotion leaves the link as it was.
+            link.is_switched &= !matches!(entry.phase, MirrorPhase::Promoting(_));
             let phase = if is_paused { MirrorPhase::Paused } else { MirrorPhase::Mirroring };
             self.set_topic(topic, &MirroredTopic { phase, ..entry });
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Uuid};
 
@@ -12,7 +13,7 @@ use crate::mirror::commands::ReversedTopic;
 use crate::mirror::epochs;
 use crate::mirror::ledger::{
     self, FenceMethod, KnownLag, Link, MirrorPhase, MirroredTopic, Promotion, PromotionAttempt,
-    ReadOnlyFence,
+    ReadOnlyFence, TailCut,
 };
 
 /// No further topic is added to a decision with this many records.
@@ -102,11 +103,16 @@ impl<'a> LedgerEdit<'a> {
                 ));
             };
             self.raise_all(topic, raised);
+            let cut = |(index, end_offset): &(i32, i64)| {
+                let (end_offset, leader_epoch) = (*end_offset, raised.0);
+                (*index, TailCut { offset: 0, end_offset, leader_epoch, is_pending: true })
+            };
+            let exists = |it: &&(i32, i64)| (0..topic.partition_count()).contains(&it.0);
             let entry = MirroredTopic {
+                cuts: reversed.restarted.iter().filter(exists).map(cut).collect_btree(),
                 link: link.to_owned(),
                 source: reversed.source.clone(),
-                created_at: self.now.0,
-                current_at: reversed.promoted_at,
+                created_at: reversed.promoted_at.unwrap_or(self.now.0),
                 reversed_epoch: Some(reversed.promoted_epoch),
                 ..MirroredTopic::default()
             };
