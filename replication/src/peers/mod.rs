@@ -17,6 +17,7 @@ mod identity;
 mod port_probe;
 mod purpose;
 mod record_forwarder;
+mod source;
 
 pub use batched_request::BatchedRequest;
 pub use batching_client::{BatchingClient, MissingResponse};
@@ -27,3 +28,4 @@ pub use dialer::NodeDialer;
 pub use identity::{PeerIdentity, identify_controller};
 pub use port_probe::is_refused;
 pub use purpose::PeerPurpose;
+pub use source::SourceConnector;

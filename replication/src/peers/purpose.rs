@@ -57,6 +57,8 @@ pub enum PeerPurpose {
     ZooKeeperRelay,
     /// Reads and changes of the schema registry, for the leader of its topic.
     SchemaRegistry,
+    /// The requests of a link's coordinator to its own cluster.
+    Mirror,
     /// The check that a new voter serves Vote requests at its advertised address.
     VoterCheck,
     /// The search for voters that have moved.
@@ -147,6 +149,7 @@ impl PeerPurpose {
             Self::Metrics => format!("broker-{node}-client-metrics"),
             Self::ZooKeeperRelay => format!("broker-{node}-zookeeper"),
             Self::SchemaRegistry => format!("broker-{node}-schema-registry"),
+            Self::Mirror => format!("broker-{node}-mirror"),
             Self::VoterCheck | Self::VoterSearch => Self::VOTERS_CLIENT_ID.to_owned(),
             Self::Reachability => Self::REACHABILITY_CLIENT_ID.to_owned(),
             Self::Join => "milena-join".to_owned(),
@@ -180,6 +183,7 @@ impl PeerPurpose {
             | Self::Repair
             | Self::Audit
             | Self::DeadLetters
+            | Self::Mirror
             | Self::Metrics => Duration::from_secs(15),
             Self::VoterCheck | Self::VoterSearch | Self::Formation => Duration::from_secs(1),
         }

@@ -117,6 +117,8 @@ pub(super) struct FollowerStep<'a> {
     following: &'a mut FollowerState,
     records: &'a [u8],
     time: FetchResponseTiming,
+    /// Whether the partition is or was a mirror, whose committed records a cut may have removed.
+    is_linked: bool,
     follow_up: FetchFollowUp,
     event: Option<PartitionEvent>,
 }
@@ -130,6 +132,7 @@ impl<'a> FollowerStep<'a> {
         following: &'a mut FollowerState,
         (fetch, responded): (&ReplicaFetch, &'a FetchPartitionResponse),
         time: FetchResponseTiming,
+        is_linked: bool,
     ) -> Option<(FetchFollowUp, Option<PartitionEvent>)> {
         let requested = following.ask.filter(|_| following.machine.is_some())?;
         let question = |ask: &ReplicaFetch| (ask.leadership, ask.fetch_offset);
@@ -142,7 +145,7 @@ impl<'a> FollowerStep<'a> {
             following.leader_high_watermark = Some(high_watermark);
         }
         let (records, follow_up) = (records_of(responded), FetchFollowUp::default());
-        let mut step = Self { log, following, records, time, follow_up, event: None };
+        let mut step = Self { log, following, records, time, is_linked, follow_up, event: None };
         let mut outputs = OUTPUTS.take();
         step.run(FollowerInput::Fetched { epoch: fetch.leadership.epoch, response }, &mut outputs);
         OUTPUTS.set(outputs);
@@ -185,8 +188,7 @@ impl<'a> FollowerStep<'a> {
             FollowerOutput::Truncate(end) => {
                 self.event = Some(PartitionEvent::Truncated);
                 self.quarantine_from(*end)?;
-                let cut = self.log.truncate_to(*end, self.time.appended_at);
-                cut.map_err(|error| self.storage_failed(&error))?;
+                self.truncate_to(*end)?;
                 return Ok(Some(FollowerInput::Truncated(position(self.log))));
             }
             FollowerOutput::StartAt(start) => {
@@ -319,6 +321,15 @@ impl<'a> FollowerStep<'a> {
             error!(%partition, %error, "cannot write the report of lost records");
         }
         Ok(())
+    }
+
+    /// A replica that has missed a cut may have compacted earlier records away, and copies all.
+    fn truncate_to(&mut self, end: Offset) -> Result<(), StepEnd> {
+        if self.is_linked && end < self.log.high_watermark() && self.log.depends_on_tail(end) {
+            return self.restart_log_at(Offset::ZERO);
+        }
+        let cut = self.log.truncate_to(end, self.time.appended_at);
+        cut.map_err(|error| self.storage_failed(&error))
     }
 
     fn restart_log_at(&mut self, start: Offset) -> Result<(), StepEnd> {

@@ -23,6 +23,8 @@ pub mod partition;
 pub mod partition_throttle;
 pub mod partition_waiters;
 mod pending_acks;
+pub mod planted;
+mod promotion;
 pub mod registry;
 mod removed_logs;
 pub mod replay;

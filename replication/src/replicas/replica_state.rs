@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 
+use milena_cluster::mirror::role::{MirrorRole, WriteAccess};
 use milena_cluster::replica::{
     LeaderInput, LeaderOutput, LeadershipStart, PartitionEpochState, PartitionLeader,
 };
@@ -36,6 +37,8 @@ pub(super) struct ReplicaState {
     /// Counts appends, to decide when the partition's footprint is rebuilt.
     pub(super) footprint_age: u8,
     stable: StableOffsetTracker,
+    /// As of the latest metadata, whose leader epoch may not have begun yet.
+    pub(super) mirror: MirrorRole,
 }
 
 impl ReplicaState {
@@ -50,6 +53,7 @@ impl ReplicaState {
             acks: PendingAcks::default(),
             footprint_age: 0,
             stable,
+            mirror: MirrorRole::default(),
         }
     }
 
@@ -69,6 +73,12 @@ impl ReplicaState {
                 Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
             }
         }
+    }
+
+    /// Who may append, if this broker leads.
+    pub(super) fn write_access(&self) -> Option<WriteAccess> {
+        let ReplicaRole::Leading(leading) = &self.role else { return None };
+        Some(leading.access)
     }
 
     /// Returns when a follower last had all records, if this broker leads and knows.
@@ -102,7 +112,7 @@ impl ReplicaState {
         let mut outputs = Vec::new();
         let (appended_end, idle_until) = (start.log_end_offset, context.clock().now());
         let machine = PartitionLeader::begin(start, idle_until, &mut outputs);
-        let leading = LeaderState { machine, appended_end, idle_until };
+        let leading = LeaderState { machine, access: self.mirror.access, appended_end, idle_until };
         self.role = ReplicaRole::Leading(leading);
         self.transactions = TransactionGate::default();
         self.execute(context, &mut outputs);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use milena_cluster::mirror::role::WriteAccess;
 use milena_cluster::replica::PartitionLeader;
 use milena_cluster::replica::follower::{self, LeaderAndEpoch, LogPosition, PartitionFollower};
 use milena_cluster::time::MonotonicTime;
@@ -24,6 +25,8 @@ pub(super) enum ReplicaRole {
 #[derive(Debug)]
 pub(super) struct LeaderState {
     pub(super) machine: PartitionLeader,
+    /// It holds for the whole leader epoch.
+    pub(super) access: WriteAccess,
     /// The log end offset after the last append.
     pub(super) appended_end: Offset,
     /// The time of the last append before which everything was committed. The ISR was caught up

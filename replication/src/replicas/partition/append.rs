@@ -1,6 +1,7 @@
 //! Appending to a partition that this broker leads.
 
 use milena_cluster::coordinator::ProducerIdentity;
+use milena_cluster::mirror::role::WriteAccess;
 use milena_cluster::replica::LeaderInput;
 use milena_coordinators::transaction::verification::{InitialSequence, VerificationGuard};
 use milena_protocol::error_code::ErrorCode;
@@ -16,6 +17,9 @@ use crate::system::thread_work::Work;
 
 /// The value of `acks` for appends that are acknowledged once every in-sync replica has them.
 const ALL_REPLICAS: i16 = -1;
+
+/// The error for an append to a mirror, or to a topic that another cluster takes over.
+const READ_ONLY: ErrorCode = ErrorCode::POLICY_VIOLATION;
 
 /// The source of a batch.
 enum Appender {
@@ -170,8 +174,15 @@ impl Partition {
             // Another broker may have led and written in between.
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
         }
+        let is_read_only = match state.write_access() {
+            Some(WriteAccess::Mirror) => return Err(READ_ONLY.into()),
+            Some(WriteAccess::ReadOnly) => !matches!(appender, Appender::TransactionEnd { .. }),
+            Some(WriteAccess::Open) | None => false,
+        };
         leader.check_append(acks)?;
         let admitted = match appender {
+            // A producer must not take a stored batch for a rejected one, and send it elsewhere.
+            _ if is_read_only => admitted?.only_as_retry(READ_ONLY),
             Appender::Coordinator(_, Some(offset)) => admitted?.only_at(*offset),
             _ => admitted?,
         };
@@ -180,6 +191,7 @@ impl Partition {
         }
         let context = AppendContext { leader_epoch, now, origin };
         let appended = match state.log.append_admitted(admitted, context) {
+            Err(_) if is_read_only => return Err(READ_ONLY.into()),
             Err(AppendError::OutOfOrderSequence { producer_id, .. })
                 if state.retries_gap(producer_id) =>
             {

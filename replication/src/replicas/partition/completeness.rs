@@ -126,8 +126,9 @@ impl Partition {
     }
 
     /// The ZooKeeper service's replay rejects a gap, and its clients see zxids instead of offsets.
+    /// A mirror fetches lost records from its source again.
     fn tolerates_gaps(&self) -> bool {
-        &**self.topic() != ZOOKEEPER_TOPIC
+        &**self.topic() != ZOOKEEPER_TOPIC && !self.is_mirror()
     }
 
     /// Publishes the last stable offset again, which damage may have held back. With

@@ -15,6 +15,7 @@
 //! | `completeness` | tracks a log that may lack records |
 //! | `deletion` | deletes the oldest records |
 //! | `remote_tier` | continues the log at the end of the bucket |
+//! | `mirror` | appends the batches of another cluster, and cuts a diverged tail |
 //! | `relocation` | switches to a log in another directory |
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,6 +52,7 @@ pub mod deletion;
 mod follow;
 pub mod followers;
 mod footprint;
+pub mod mirror;
 mod relocation;
 mod remote_tier;
 mod role_changes;
@@ -88,6 +90,7 @@ pub struct Partition {
     is_durable: AtomicBool,
     /// Spares the producers of other topics a look at the log's configuration.
     validates_schemas: AtomicBool,
+    is_mirror: AtomicBool,
     undecided: UndecidedFrom,
     /// Requests that wait for the high watermark, the log's start or another leader.
     progress: PartitionWaiters,
@@ -131,6 +134,7 @@ impl Partition {
             syncs,
             is_durable,
             validates_schemas,
+            is_mirror: AtomicBool::new(false),
             undecided: state.stable().published(),
             progress: PartitionWaiters::default(),
             log_end_waiters: PartitionWaiters::default(),

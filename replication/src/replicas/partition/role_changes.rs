@@ -6,12 +6,15 @@ use std::sync::atomic::Ordering;
 use milena_cluster::replica::follower::{FollowerInput, LeaderAndEpoch, PartitionFollower};
 use milena_cluster::replica::{LeaderInput, LeaderSettings, LeadershipStart, PartitionEpochState};
 use milena_protocol::ids::{LeaderEpoch, NodeId};
-use milena_storage::{LogConfig, StorageError};
+use milena_storage::{AppendError, LogConfig, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
+use super::super::planted::MirrorBug;
+use super::super::promotion::finish_promotion;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole};
 use super::Partition;
+use crate::system::clock::WallClock;
 use crate::system::thread_work::Work;
 
 impl Partition {
@@ -61,6 +64,7 @@ impl Partition {
         }
         self.skip_offsets_of_former_leader(state, epoch);
         state.log.set_followed_epoch(epoch);
+        self.begin_epoch(state, epoch)?;
         if self.is_durable() {
             // A leader counts its whole log as durable, but after a crash some of it may not be
             // synced.
@@ -72,7 +76,6 @@ impl Partition {
                 state.log.flush_handle().flush_marks()?;
             }
         }
-        state.log.begin_epoch(epoch);
         let log_end_offset = state.log.log_end_offset();
         self.leadership.begin_epoch(log_end_offset);
         let high_watermark = state.log.high_watermark();
@@ -80,6 +83,30 @@ impl Partition {
         state.begin_to_lead(&self.context, start);
         self.set_leadership(LeaderAndEpoch { leader: node, epoch });
         Ok(())
+    }
+
+    /// Begins a leader epoch in the log, unless the log has the epochs of another cluster.
+    fn begin_epoch(
+        &self,
+        state: &mut ReplicaState,
+        epoch: LeaderEpoch,
+    ) -> Result<(), StorageError> {
+        if self.is_mirror() && !MirrorBug::BeginsEpoch.is_planted() {
+            state.log.forget_unwritten_epochs();
+            return Ok(());
+        }
+        state.log.begin_epoch(epoch);
+        let Some(duties) = state.mirror.promotion else { return Ok(()) };
+        let finished = finish_promotion(&mut state.log, duties, epoch, WallClock.now());
+        state.log_changed();
+        match finished {
+            Ok(()) => Ok(()),
+            Err(AppendError::Storage(error)) => Err(error),
+            Err(error) => {
+                error!(partition = %self, %error, "cannot end the transactions of a former source");
+                Ok(())
+            }
+        }
     }
 
     /// Becomes a follower of a leader, or waits for one. Returns whether that is a change. Blocks
@@ -147,7 +174,7 @@ impl Partition {
         }
     }
 
-    fn set_leadership(&self, leadership: LeaderAndEpoch) {
+    pub(super) fn set_leadership(&self, leadership: LeaderAndEpoch) {
         assert!(leadership.epoch >= self.leader_epoch(), "the leader epoch falls");
         if self.leadership.set(self.context.node(), leadership) {
             self.context.leadership_changed();
@@ -155,7 +182,7 @@ impl Partition {
         self.notify_tiering();
     }
 
-    fn wake_all(&self) {
+    pub(super) fn wake_all(&self) {
         PartitionWaiters::wake_all([&self.progress, &self.log_end_waiters]);
     }
 }

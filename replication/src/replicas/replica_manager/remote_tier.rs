@@ -54,7 +54,8 @@ impl ReplicaManager {
     /// Whether a new leader must compare its log with the bucket: after an unclean election, with
     /// an empty log that no leader has confirmed, with a transaction that may lack its marker, with
     /// an impossible leader epoch, and after [`Self::await_bucket`]. Also with a log start that is
-    /// only assumed, which would reset consumers and make followers delete records.
+    /// only assumed, which would reset consumers and make followers delete records, and after the
+    /// cut of a mirror.
     pub(super) fn must_await_bucket(
         hosted: &Partition,
         image: &MetadataImage,
@@ -69,6 +70,7 @@ impl ReplicaManager {
             || (hosted.is_unchecked_against_bucket(image, standing.leader_epoch)
                 && (standing.is_recovering
                     || is_unconfirmed()
+                    || hosted.pending_cut().is_some()
                     || hosted.reader().is_start_assumed()
                     || hosted.reader().latest_epoch() > Some(standing.leader_epoch)
                     || !hosted.transactions_open_before_disk().is_empty()))

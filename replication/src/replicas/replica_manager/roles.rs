@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_cluster::balance::ledger;
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage, TopicImage};
+use milena_cluster::mirror::role::{MirrorRole, MirrorRoles};
 use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_cluster::replica::incomplete::IncompleteAction;
@@ -36,6 +37,7 @@ struct ReplicaAssignment<'a> {
     index: PartitionIndex,
     partition: &'a PartitionImage,
     config: &'a TopicConfig,
+    mirror: MirrorRole,
     /// Whether the replica is older than this process, so that its log should be there.
     is_expected: bool,
 }
@@ -85,6 +87,7 @@ impl ReplicaManager {
             else {
                 continue;
             };
+            let mirrors = MirrorRoles::of(image, *topic_id);
             for index in indexes.iter().copied() {
                 let Some(partition) = topic.partition(index) else { continue };
                 let is_kept = partition.replicas.contains(&self.node);
@@ -92,8 +95,16 @@ impl ReplicaManager {
                 let is_new = unopened.is_new(&key);
                 let was_unopened = unopened.remove(&key);
                 let is_expected = !is_new && (are_expected || was_unopened);
-                let assignment =
-                    ReplicaAssignment { image, topic, index, partition, config, is_expected };
+                let mirror = mirrors.partition(index);
+                let assignment = ReplicaAssignment {
+                    image,
+                    topic,
+                    index,
+                    partition,
+                    config,
+                    mirror,
+                    is_expected,
+                };
                 match self.registry.find(topic_id, index) {
                     Some(hosted) if is_kept && self.can_replace_offline_log(&hosted, partition) => {
                         self.close_offline_log(&hosted);
@@ -159,6 +170,7 @@ impl ReplicaManager {
     ) -> Result<(), StorageError> {
         let ReplicaAssignment { image, topic, index, partition, config, .. } = assignment;
         let (leader, epoch) = (partition.leader, partition.leader_epoch);
+        hosted.set_mirror_role(assignment.mirror)?;
         self.throttle(hosted, config);
         let is_paced = partition.adding_replicas.contains(&self.node)
             && ledger::is_own_move(image, topic.id(), *index);

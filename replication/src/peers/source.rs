@@ -1,0 +1,84 @@
+//! Connections to the source cluster of a link.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use milena_client::client::{Client, ClientOptions};
+use milena_client::connection::{ConnectionOptions, Transport};
+use milena_client::security::Security;
+use milena_client::settings::{ClientSettings, PropertiesFile};
+use milena_cluster::configs::broker_keys;
+use milena_cluster::mirror::settings::LinkSettings;
+
+use crate::config::Config;
+use crate::system::blocking;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request waits for a coordinator.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Connects to sources, with the credentials in this node's files.
+#[derive(Clone, Debug)]
+pub struct SourceConnector {
+    directory: PathBuf,
+}
+
+impl SourceConnector {
+    pub fn new(config: &Config) -> Self {
+        Self { directory: config.get(broker_keys::MILENA_MIRROR_CONFIG_DIR).into() }
+    }
+
+    /// Reads a link's client properties again, and connects to one of its bootstrap brokers.
+    ///
+    /// # Errors
+    /// What is wrong with the file, or why no broker responds. The text contains no secret.
+    #[expect(clippy::disallowed_methods, reason = "this is the place that connects to sources")]
+    pub async fn connect(&self, link: &str, settings: &LinkSettings) -> Result<Client, String> {
+        let options = ClientOptions {
+            patience: RETRY_TIMEOUT,
+            connection: ConnectionOptions {
+                client_id: format!("milena-mirror-{link}"),
+                connect_timeout: CONNECT_TIMEOUT,
+                request_timeout: REQUEST_TIMEOUT,
+                ..ConnectionOptions::default()
+            },
+            ..ClientOptions::new(&settings.bootstrap)
+        };
+        let mut transport = Transport::default();
+        if let Some(file) = settings.config_file.clone() {
+            let (directory, bootstrap) = (self.directory.clone(), options.bootstrap.clone());
+            let read = blocking::spawn(move || read_security(&directory, &file, &bootstrap));
+            transport.security = read.await.map_err(|_| "this node is stopping".to_owned())??;
+        }
+        Client::connect_over(options, transport).await.map_err(|error| error.to_string())
+    }
+}
+
+fn read_security(directory: &Path, file: &str, bootstrap: &[String]) -> Result<Security, String> {
+    let path = directory.join(file);
+    // Otherwise a link could send any credential on this node to any host.
+    if directory.as_os_str().is_empty() || !path.starts_with(directory) || !path.is_file() {
+        return Err(format!(
+            "{file} is not a file in {}; put it there on every broker, or set \
+             milena.mirror.config.dir",
+            directory.display()
+        ));
+    }
+    let settings = ClientSettings::read(PropertiesFile { profile: None, path });
+    let settings = settings.map_err(|error| error.to_string())?;
+    if let Some(listed) = settings.bootstrap() {
+        let is_listed = |address: &String| {
+            // librdkafka allows a protocol before each address.
+            let mut listed = listed.split(',').filter_map(|it| it.trim().rsplit("://").next());
+            listed.any(|it| it.eq_ignore_ascii_case(address))
+        };
+        if let Some(other) = bootstrap.iter().find(|address| !is_listed(address)) {
+            return Err(format!(
+                "{file} is for other brokers than {other}; add that address to its \
+                 bootstrap.servers, or remove that property"
+            ));
+        }
+    }
+    settings.security().map(Security::following_files).map_err(|error| error.to_string())
+}
