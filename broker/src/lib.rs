@@ -22,6 +22,7 @@ mod diagnostics;
 mod handlers;
 mod in_process;
 mod membership;
+mod mirror;
 mod network;
 mod node;
 mod registry;
@@ -42,6 +43,8 @@ pub mod server {
     };
     #[cfg(feature = "simulation")]
     pub use crate::tiering::TieringBug;
+    #[cfg(feature = "simulation")]
+    pub use milena_replication::replicas::planted::MirrorBug;
     pub use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
 }
 

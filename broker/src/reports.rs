@@ -5,6 +5,7 @@ use futures_util::future::BoxFuture;
 use milena_admin::balance::BalanceQuery;
 use milena_admin::health::{BrokerReport, HealthQuery, ObservationsQuery};
 use milena_admin::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
+use milena_admin::mirror::report::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery};
 use milena_admin::status::{StatusKind, StatusQuery, query_over};
 use milena_admin::tier::{FlushQuery, TierQuery};
 use milena_admin::zookeeper_status::ZooKeeperQuery;
@@ -20,6 +21,7 @@ use crate::backup::flush_report;
 use crate::balancer::{self, LoadQuery};
 use crate::broker::Broker;
 use crate::ca::{CaStatus, CaStatusQuery};
+use crate::mirror;
 use crate::status::{health_report, observations, visibility};
 use crate::tiering;
 use crate::zookeeper;
@@ -158,6 +160,18 @@ reports! {
     TierFlush: FlushQuery<'_> {
         build: flush_report(broker, Some(name).filter(|name| !name.is_empty())).await?,
         hide: tiering::hide_in_flush(view, name, report),
+    }
+    Mirrors: MirrorsQuery<'_> {
+        build: broker.mirrors.report(name),
+        hide: mirror::hide_in_report(view, report),
+    }
+    MirrorProgress: MirrorProgressQuery<'_> {
+        build: broker.mirrors.progress(name),
+        hide: { /* It names nothing. */ },
+    }
+    MirrorCheck: SourceCheckQuery {
+        build: broker.mirrors.check_source(&serde_json::from_str(name).ok()?).await,
+        hide: { /* It is about another cluster, for a caller who may alter this one. */ },
     }
 }
 

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use milena_cluster::controller::features::FeatureUpdate;
-use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
+use milena_cluster::metadata::image::MILENA_VERSION;
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_protocol::api::alter_share_group_offsets::{
@@ -54,7 +54,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
                     restore has taken over the bucket"
             .to_owned());
     }
-    enable_tiering(broker).await?;
+    raise_level(broker, saved.required_level()).await?;
     let controller = &broker.controllers.local;
     // The plan always has a record, that of the producer ids, and so sets the owner.
     for records in saved.records.chunks(BATCH_SIZE) {
@@ -97,9 +97,9 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
 
 /// A new cluster starts below the feature level of tiered storage. Its leaders would ignore the
 /// bucket and reuse the offsets of its records, so the level must precede the topics.
-async fn enable_tiering(broker: &Broker) -> Result<(), String> {
-    let call = broker.controllers.local.call(|controller, _| {
-        let level = controller.image().milena_version().max(OWN_FORMATS_LEVEL);
+async fn raise_level(broker: &Broker, required: i16) -> Result<(), String> {
+    let call = broker.controllers.local.call(move |controller, _| {
+        let level = controller.image().milena_version().max(required);
         let update = FeatureUpdate { name: MILENA_VERSION.to_owned(), level, upgrade_type: 1 };
         controller.update_features(&[update], false)
     });

@@ -31,6 +31,7 @@ use crate::balancer::Balancer;
 use crate::controller::Controllers;
 use crate::coordinators::Coordinators;
 use crate::diagnostics::Diagnostics;
+use crate::mirror::Mirrors;
 use crate::registry::SchemaRegistry;
 use crate::share::ShareGroups;
 use crate::tiering::{TierSources, Tiering};
@@ -86,6 +87,8 @@ pub struct Subsystems {
     /// The connected clients, recent requests and running tasks.
     pub diagnostics: Diagnostics,
     pub balancer: Arc<Balancer>,
+    /// The links that mirror other clusters.
+    pub mirrors: Arc<Mirrors>,
     pub readiness: Readiness,
     pub clock: WallClock,
 }

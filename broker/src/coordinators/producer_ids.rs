@@ -1,8 +1,10 @@
 //! Allocates producer ids from a block of this broker. Blocks come from the controller (KIP-730).
 
+use milena_cluster::mirror::ledger::ProducerIdRanges;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::ProducerId;
 use milena_replication::metadata::MetadataCache;
+use milena_replication::replicas::planted::MirrorBug;
 use tokio::sync::Mutex;
 
 use crate::controller::active_controller::ActiveController;
@@ -25,7 +27,9 @@ impl ProducerIds {
     ) -> Result<ProducerId, ErrorCode> {
         // The lock is held during the controller request, because all callers need the same block.
         let mut block = self.block.lock().await;
-        if block.0 >= block.1 {
+        // From the first link on, earlier ids may also be those of mirrored producers.
+        let base = ProducerIdRanges::of(&metadata.image()).map_or(0, |ranges| ranges.base);
+        if block.0 >= block.1 || block.0 < base {
             let node = controller.local().node();
             let epoch = metadata.image().broker(node).map(|known| known.epoch);
             let epoch = epoch.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
@@ -33,6 +37,6 @@ impl ProducerIds {
         }
         let id = block.0;
         block.0 += 1;
-        Ok(ProducerId(id))
+        Ok(ProducerId(if MirrorBug::IdsFromZero.is_planted() { id - base } else { id }))
     }
 }

@@ -85,6 +85,9 @@ fn delete(
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
     let partition = broker.replicas.leading(&topic.id, requested.partition_index)?;
+    if partition.is_mirror() {
+        return Err(ErrorCode::POLICY_VIOLATION);
+    }
     let deleted =
         partition.delete_records_before(requested.offset).map_err(|error| match error {
             DeleteRecordsError::OutOfRange => ErrorCode::OFFSET_OUT_OF_RANGE,

@@ -10,6 +10,7 @@ use milena_cluster::configs::{
     describe_topic,
 };
 use milena_cluster::controller::topics::check_name;
+use milena_cluster::mirror::ledger::{LINKAGE_SETTING, TopicLinkage};
 use milena_cluster::request_limits::{MAX_BROKER_RESOURCES, MAX_DESCRIBED_GROUPS};
 use milena_protocol::api::describe_configs::{
     DescribeConfigsConfig, DescribeConfigsRequest, DescribeConfigsResource,
@@ -119,9 +120,15 @@ fn describe(
     let described = match requested.resource_type {
         TOPIC => {
             check_name(name).map_err(|why| (ErrorCode::INVALID_TOPIC_EXCEPTION, why))?;
-            if resolver.image.topic(name).is_none() {
+            let Some(topic) = resolver.image.topic(name) else {
                 let message = format!("The topic '{name}' does not exist.");
                 return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
+            };
+            if matches!(wanted, Some([key]) if *key == LINKAGE_SETTING) {
+                return Ok(TopicLinkage::of(resolver.image, topic.id())
+                    .map(linkage)
+                    .into_iter()
+                    .collect());
             }
             describe_topic(resolver, name, wanted)
         }
@@ -142,6 +149,16 @@ fn describe(
         kind => return invalid(format!("Unsupported resource type: {kind}")),
     };
     Ok(described.into_iter().map(|config| show.config(config)).collect())
+}
+
+/// The hidden setting from which another cluster's link learns what a topic mirrors.
+fn linkage(linkage: TopicLinkage) -> DescribeConfigsConfig {
+    DescribeConfigsConfig {
+        name: LINKAGE_SETTING.into(),
+        value: serde_json::to_string(&linkage.summary()).ok().map(Text::from),
+        read_only: true,
+        ..Default::default()
+    }
 }
 
 /// Returns a status report, if only its hidden setting is requested. Earlier releases request them

@@ -20,9 +20,8 @@ pub async fn handle(
     request: DescribeNodeStatusRequest,
 ) -> DescribeNodeStatusResponse {
     let rejected = |error_code| DescribeNodeStatusResponse { error_code, ..Default::default() };
-    // A flush causes requests to the object store.
-    let is_flush = request.kind == StatusKind::TierFlush as i8;
-    let operation = if is_flush { AclOperation::Alter } else { AclOperation::Describe };
+    let needs_alter = StatusKind::from_number(request.kind).is_some_and(StatusKind::needs_alter);
+    let operation = if needs_alter { AclOperation::Alter } else { AclOperation::Describe };
     if !broker.allows(&context, operation, AclResource::Cluster) {
         return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }

@@ -174,7 +174,7 @@ impl OffsetLookup {
         requested: &ListOffsetsPartition,
     ) -> Result<Lookup, ErrorCode> {
         let offsets = partition.reader().offsets();
-        let epoch = partition.leader_epoch();
+        let epoch = partition.epoch_at_end();
         let looks_back = matches!(requested.timestamp.0, EARLIEST | EARLIEST_LOCAL);
         if self.is_consumer && !looks_back && partition.is_catching_up() {
             // A new leader's high watermark may still be below the one that the previous leader

@@ -48,7 +48,7 @@ pub fn handle(
                         if requested.leader_epoch == LeaderEpoch::NONE {
                             return Ok(unknown);
                         }
-                        let known = partition.reader().end_offset_for_epoch(requested.leader_epoch);
+                        let known = partition.end_offset_for_epoch(requested.leader_epoch);
                         Ok(known.unwrap_or(unknown))
                     });
                     let (error_code, leader_epoch, end_offset) = match looked {

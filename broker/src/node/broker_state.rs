@@ -28,6 +28,7 @@ use crate::controller::metadata_publisher::PublishTargets;
 use crate::controller::{ControllerHandle, Controllers};
 use crate::coordinators::{CoordinatorResources, Coordinators};
 use crate::diagnostics::Diagnostics;
+use crate::mirror::Mirrors;
 use crate::registry::SchemaRegistry;
 use crate::share::{ShareGroups, state_changes};
 use crate::tiering::Tiering;
@@ -104,6 +105,8 @@ pub(super) fn new_broker(
     let peers = InterBrokerClients::new(config, &metadata);
     let balancer =
         Balancer::new(resources.node_id, config, &metadata, &replicas, controller, &peers);
+    let mirrors =
+        Mirrors::new(resources.node_id, &resources.cluster_id, config, &metadata, &replicas);
     Broker::new(Subsystems {
         node_id: resources.node_id,
         cluster_id: resources.cluster_id.as_str().into(),
@@ -133,6 +136,7 @@ pub(super) fn new_broker(
         diagnostics: Diagnostics::default(),
         metrics,
         balancer,
+        mirrors,
         readiness: Readiness::default(),
         clock: WallClock,
         config: config.clone(),

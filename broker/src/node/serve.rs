@@ -44,6 +44,7 @@ use crate::controller::{broker_liveness, decoy_secret};
 use crate::diagnostics::stall_watch::{self, WatchedNode};
 use crate::membership::registration::{BrokerLifecycle, EndOfLife};
 use crate::membership::{self, reachability, removal_notice::RemovalNotice};
+use crate::mirror;
 use crate::network::listener::{self, BoundListener};
 use crate::network::{truststores, zookeeper};
 use crate::status;
@@ -201,6 +202,9 @@ impl Node {
         tasks::spawn(client_metrics_export::send_to_collector(broker.clone()));
         tasks.spawn("health sampling", status::sample(broker.clone()));
         broker.balancer.spawn_tasks(&broker.diagnostics.tasks, &broker.config, self.is_new);
+        if broker.config.process_roles.broker {
+            tasks.spawn("mirroring", mirror::drive_links(broker.mirrors.clone()));
+        }
         tasks::spawn(status::export_metrics(broker.clone()));
         start_self_checks(&broker, logs);
         if let Some(tracer) = broker.tracer.clone() {

@@ -197,6 +197,13 @@ fn append(
             requirement.must_flush = true;
             Ok(requirement)
         }
+        Err(ProduceError::Rejected(ErrorCode::POLICY_VIOLATION)) => {
+            let message = format!(
+                "{TOPIC} is read-only here, because a link mirrors it or takes it over. Use the \
+                 other cluster's registry; `milena mirror list` shows the links."
+            );
+            Err(RegistryError::new(code::NOT_PERMITTED, message).into())
+        }
         Err(ProduceError::Rejected(code)) => Err(format!("the leader has returned {code}").into()),
         Err(ProduceError::Append(AppendError::OffsetConflict(_))) => {
             Err("other clients keep writing to it".to_owned().into())

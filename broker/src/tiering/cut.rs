@@ -57,7 +57,8 @@ pub(super) async fn restart_leader(
     let diverged =
         first_unbacked(tiering, log, &manifest).await?.map_or(diverged, |it| it.min(diverged));
     let mut open = cut.producers.producers();
-    open.retain(|producer| producer.transaction_start_offset.is_some());
+    // A mirror fetches their markers from its source.
+    open.retain(|it| it.transaction_start_offset.is_some() && !log.partition.is_mirror());
     list_aborts(log, writer, &open, cut.end).await?;
     let partition = Arc::clone(&log.partition);
     on_disk(move || Ok(partition.lead_from_cut(epoch, diverged, &cut, &open)?)).await
@@ -96,7 +97,7 @@ pub(super) async fn abort_uploaded_transactions(
     let mut open = on_disk(move || Ok(partition.transactions_open_before_disk())).await?;
     let offsets = log.partition.reader().offsets();
     open.retain(|it| must_abort(writer.manifest(), offsets.log_start_offset, transaction_of(it)));
-    if open.is_empty() {
+    if open.is_empty() || log.partition.is_mirror() {
         return Ok(());
     }
     list_aborts(log, writer, &open, offsets.log_end_offset).await?;

@@ -45,7 +45,8 @@ pub(super) fn repair(
     // This leader may have appended records meanwhile.
     let own = EpochStart { epoch: leading, start_offset: offsets.log_end_offset };
     let convert = |EpochStart { epoch, start_offset }| EpochEntry { epoch, start_offset };
-    let entries: Vec<EpochEntry> = epochs.into_iter().chain([own]).map(convert).collect();
+    let own = (!partition.is_mirror()).then_some(own);
+    let entries: Vec<EpochEntry> = epochs.into_iter().chain(own).map(convert).collect();
     partition.replace_epochs(leading, &entries);
     warn!(%partition, "replaced damaged leader epochs with those in the bucket");
     Ok(())

@@ -25,7 +25,7 @@ use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use super::upload::Uploader;
-use super::{compare, cut, switch_off};
+use super::{compare, cut, mirror_cut, switch_off};
 
 /// How often the bucket is searched for objects whose upload took effect after it had failed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -199,6 +199,7 @@ impl TierLeader {
     ) -> Result<(), TieringError> {
         let (_turn, epoch) = (tiering.admit(0).await, self.epoch);
         let writer = self.claim(tiering, log).await?;
+        mirror_cut::follow_cut(tiering, log, writer).await?;
         let manifest = Arc::clone(writer.manifest());
         // An empty log starts where the bucket does, even if all records have expired. But one
         // whose records were deleted before their upload must not use their offsets again.

@@ -38,6 +38,7 @@ mod flush;
 mod follower;
 mod leader;
 mod metrics;
+mod mirror_cut;
 mod origin;
 mod outdated;
 mod planted;

@@ -10,6 +10,7 @@ use milena_admin::command::legacy::{self, LegacyRequest};
 use milena_cluster::controller::ControllerError;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::execute_command::{ExecuteCommandRequest, ExecuteCommandResponse};
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
@@ -17,7 +18,7 @@ use milena_replication::security::{AclOperation, AclResource};
 use crate::backup::restore_topic;
 use crate::broker::forward::try_forward;
 use crate::broker::{Broker, client_change, resolve};
-use crate::{balancer, ca};
+use crate::{balancer, ca, mirror};
 
 /// Executes a command here, or forwards it to the active controller.
 pub async fn handle(
@@ -53,7 +54,7 @@ async fn forward_legacy(
     command: &Command,
 ) -> Result<ExecuteCommandResponse, ErrorCode> {
     let in_version = |version| RequestContext { version, ..context.clone() };
-    match LegacyRequest::of(command) {
+    match LegacyRequest::of(command).ok_or(ErrorCode::UNSUPPORTED_VERSION)? {
         LegacyRequest::Setting(request) => {
             try_forward(broker, &in_version(1), &request).await.map(legacy::setting_result)
         }
@@ -100,6 +101,10 @@ async fn run(
         Command::Balance(_) | Command::Ca(_) if validate_only => None,
         Command::Balance(command) => Some(balancer::execute(&broker.balancer, command).await?),
         Command::Ca(command) => ca::execute(broker, context, command).await?,
+        Command::Mirror(command) => {
+            Some(mirror::execute(&broker.controllers.local, &broker.cluster_id, command).await?)
+        }
+        Command::LinkStep(step) => mirror::apply_step(&broker.controllers.local, step).await?,
         Command::SkipDamaged(command) => skip_damaged::execute(broker, &command, validate_only)?,
         Command::RestoreTopic(command) => {
             return restore_topic::execute(broker, context, command, validate_only, response).await;
@@ -129,6 +134,18 @@ fn authorize(
         // As for reassigning partitions, or adding a voter.
         Command::Balance(_) | Command::Ca(_) => {
             alter_cluster(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+        }
+        Command::Mirror(command) => {
+            alter_cluster(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)?;
+            let deleted = mirror::deleted_topics(&broker.metadata.image(), command);
+            let may_delete =
+                |name: &Text| resolve::check(broker, context, AclOperation::Delete, name);
+            deleted.iter().try_for_each(may_delete)
+        }
+        Command::LinkStep(_) => {
+            let is_node =
+                authorizer.allows(origin, AclOperation::ClusterAction, AclResource::Cluster);
+            is_node.then_some(()).ok_or(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
         }
         // As for DeleteRecords.
         Command::SkipDamaged(skip) => {

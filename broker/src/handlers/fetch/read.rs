@@ -313,11 +313,11 @@ impl FetchOperation {
 
     fn read_fault(&self, partition: &Partition, error: ReadError) -> ErrorCode {
         let code = read_code(&error);
-        if let ReadError::OutOfRange { .. } = error
+        if let ReadError::OutOfRange { offset, log_end_offset, .. } = error
             && self.fetcher == FetcherKind::Consumer
-            && !partition.is_leading()
+            && (!partition.is_leading() || (partition.is_mirror() && offset > log_end_offset))
         {
-            // The leader may have acknowledged records that this follower does not have yet.
+            // The leader or the source may have records that this replica does not have yet.
             return ErrorCode::OFFSET_NOT_AVAILABLE;
         }
         // The repair logs damage once.
@@ -353,7 +353,7 @@ fn diverging(
     if wanted.last_fetched_epoch == LeaderEpoch::NONE {
         return None;
     }
-    let known = partition.reader().end_offset_for_epoch(wanted.last_fetched_epoch);
+    let known = partition.end_offset_for_epoch(wanted.last_fetched_epoch);
     let Some((epoch, end)) = known else {
         return Some(Err(ErrorCode::OFFSET_OUT_OF_RANGE));
     };

@@ -49,6 +49,7 @@ use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
+use crate::mirror::write_rejection;
 use crate::registry::{RegistryView, UNDECIDED};
 
 /// The client id that may write to Kafka's internal topics.
@@ -519,6 +520,9 @@ impl<'a> ProduceAppender<'a> {
         };
         let appended = run_in_place_if(is_costly(partition, &batch), validate_and_append);
         let receipt = appended.map_err(|error| match error {
+            ProduceError::Rejected(ErrorCode::POLICY_VIOLATION) => {
+                write_rejection(&self.broker.metadata.image(), partition)
+            }
             ProduceError::Rejected(code) => AppendFault::from(code),
             ProduceError::Append(error) => self.log_fault(partition, &error),
         })?;

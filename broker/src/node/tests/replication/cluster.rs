@@ -276,6 +276,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         crate::registry::SchemaRegistry::new(&config, ground, tiering.clone(), groups, &audit);
     let peers = InterBrokerClients::new(&config, &metadata);
     let balancer = Balancer::new(node, &config, &metadata, &replicas, &controller, &peers);
+    let mirrors = crate::mirror::Mirrors::new(node, "cluster", &config, &metadata, &replicas);
     Broker::new(Subsystems {
         node_id: node,
         cluster_id: "cluster".into(),
@@ -288,6 +289,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         },
         peers,
         balancer,
+        mirrors,
         readiness: Readiness::default(),
         metadata,
         coordinators,

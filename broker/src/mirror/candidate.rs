@@ -1,0 +1,102 @@
+//! Which of a source's topics can be mirrored, and how.
+
+use std::sync::Arc;
+
+use milena_client::metadata::{Metadata, Topic};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::topic_names::check_name;
+use milena_cluster::mirror::commands::{NewMirror, SourceShape};
+use milena_cluster::mirror::epochs::MAX_SOURCE_EPOCH;
+use milena_cluster::mirror::ledger::{SourceTopic, TopicLinkage};
+use milena_cluster::mirror::selection::{
+    CopiedSettings, RETENTION_SETTINGS, SourceSetting, is_internal_topic,
+};
+use milena_cluster::mirror::settings::LinkSettings;
+use milena_cluster::request_limits::MAX_CHANGES;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Uuid;
+use milena_replication::replicas::planted::MirrorBug;
+use milena_replication::system::entropy::new_uuid;
+
+use super::source::sentence;
+
+/// The topics of a source that a link's patterns select.
+pub(super) fn select_topics<'m>(
+    metadata: &'m Metadata,
+    settings: &LinkSettings,
+) -> Result<Vec<&'m Arc<Topic>>, String> {
+    let own = metadata.topics.values().filter(|it| !it.is_internal && !is_internal_topic(&it.name));
+    let mut topics: Vec<&Arc<Topic>> = own.collect();
+    settings.topic_selector()?.retain(&mut topics, |topic| &topic.name)?;
+    Ok(topics)
+}
+
+/// The shape of a source's topic, with at most as many new partitions as one decision creates.
+pub(super) fn shape(mirror_id: Uuid, current_count: usize, topic: &Topic) -> SourceShape {
+    let partitions = topic.partitions.iter().take(current_count + MAX_CHANGES);
+    let is_ignored = MirrorBug::EpochNotRaised.is_planted();
+    let epochs = partitions.map(|it| if is_ignored { -1 } else { it.leader_epoch.0 });
+    SourceShape { topic_id: mirror_id.to_string(), epochs: epochs.collect() }
+}
+
+/// A selected topic with what the source says about it.
+pub(super) struct Candidate<'a> {
+    pub(super) source_cluster_id: &'a str,
+    pub(super) topic: &'a Topic,
+    pub(super) settings: Option<&'a Result<Vec<SourceSetting>, ErrorCode>>,
+    pub(super) linkage: Option<&'a TopicLinkage>,
+}
+
+impl Candidate<'_> {
+    pub(super) fn source(&self) -> SourceTopic {
+        let mirror = self.linkage.and_then(|it| it.mirror.as_ref()).filter(|it| it.is_mirror());
+        let upstream = mirror.into_iter().flat_map(|mirror| {
+            [&mirror.source.cluster_id].into_iter().chain(&mirror.source.upstream)
+        });
+        let id = Some(self.topic.id).filter(|id| *id != Uuid::ZERO);
+        SourceTopic {
+            cluster_id: self.source_cluster_id.to_owned(),
+            name: self.topic.name.to_string(),
+            topic_id: id.map(|id| id.to_string()).unwrap_or_default(),
+            upstream: upstream.take(100).map(sentence).collect(),
+        }
+    }
+
+    /// The settings that its mirror gets, or why they are unknown.
+    pub(super) fn copied_settings(&self, link: &LinkSettings) -> Result<CopiedSettings, String> {
+        match self.settings.unwrap_or(&Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) {
+            Ok(settings) => Ok(CopiedSettings::of(link, settings)),
+            Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
+                Err("the source denies DESCRIBE_CONFIGS on it, so its retention is unknown".into())
+            }
+            Err(code) => Err(format!("the source does not return its settings: {code}")),
+        }
+    }
+
+    /// Plans its mirror in the cluster `cluster_id`, or says why it cannot have one.
+    pub(super) fn plan(
+        &self,
+        link: &LinkSettings,
+        cluster_id: &str,
+        image: &MetadataImage,
+    ) -> Result<NewMirror, String> {
+        let (name, source) = (format!("{}{}", link.prefix, self.topic.name), self.source());
+        if source.upstream.iter().any(|upstream| upstream == cluster_id) {
+            return Err("it is a mirror of this cluster".into());
+        }
+        check_name(&name).map_err(sentence)?;
+        if image.topic(&name).is_some() {
+            return Err(format!(
+                "topic {name} exists here; delete it, exclude it, or give the link a prefix"
+            ));
+        }
+        if self.topic.partitions.iter().any(|it| it.leader_epoch > MAX_SOURCE_EPOCH) {
+            return Err("its leader epoch is about to overflow".into());
+        }
+        let mut overrides = self.copied_settings(link)?.overrides;
+        if link.keeps_history {
+            overrides.extend(RETENTION_SETTINGS.map(|key| (key.to_owned(), "-1".to_owned())));
+        }
+        Ok(NewMirror { name, shape: shape(new_uuid(), 0, self.topic), source, overrides })
+    }
+}

@@ -1,0 +1,241 @@
+//! Checks a source before a link is created or reversed: versions, permissions and formats.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_admin::mirror::report::{CheckRequest, CheckScope, CheckedTopic, SourceCheck};
+use milena_client::ClientError;
+use milena_client::admin::{AclFilter, Admin};
+use milena_client::client::Client;
+use milena_client::metadata::{Metadata, Topic};
+use milena_protocol::acl::AclOperation;
+use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::api::metadata::MetadataRequest;
+use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
+use milena_protocol::partition::TopicPartition;
+use milena_protocol::record::batch::MAGIC_POSITION;
+use tokio::time::timeout;
+
+use super::candidate::{Candidate, select_topics};
+use super::coordinator::read_groups;
+use super::reversal;
+use super::source::{self, EARLIEST, MIN_FETCH_VERSION, sentence};
+use super::state::Mirrors;
+use super::view::LinkView;
+
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the first batches of partitions are read. A partition that is left out stops later if
+/// its format is old.
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Mirrors {
+    /// Connects to a source as a link would, and reports what can be copied. Changes nothing.
+    pub async fn check_source(&self, request: &CheckRequest) -> SourceCheck {
+        let mut check = SourceCheck::default();
+        let checked = timeout(CHECK_TIMEOUT, Box::pin(self.fill_check(request, &mut check))).await;
+        check.error =
+            checked.unwrap_or_else(|_| Err("the source responds too slowly".into())).err();
+        check
+    }
+
+    async fn fill_check(
+        &self,
+        request: &CheckRequest,
+        check: &mut SourceCheck,
+    ) -> Result<(), String> {
+        request.settings.validate()?;
+        let client =
+            self.sources.connect(&request.link, &request.settings).await.map_err(sentence)?;
+        let metadata = client.metadata();
+        check.cluster_id = sentence(metadata.cluster_id.as_deref().unwrap_or_default());
+        check.broker_count = metadata.brokers.len();
+        check.is_milena = source::is_milena(&*client.any().await.map_err(sentence)?);
+        if check.cluster_id.is_empty() {
+            return Err("the source has no cluster id; it must be Apache Kafka 2.8 or later".into());
+        }
+        if check.cluster_id == self.cluster_id {
+            return Err(format!(
+                "{} is this cluster; run the command against the destination, and give the other \
+                 cluster as the source",
+                request.settings.bootstrap
+            ));
+        }
+        let brokers: Vec<_> =
+            metadata.brokers.keys().map(|id| check_broker(&client, *id)).collect();
+        join_all(brokers).await.into_iter().collect::<Result<(), String>>()?;
+        if request.scope != CheckScope::Connection {
+            self.check_topics(&client, request, check).await.map_err(sentence)?;
+            self.check_access(&Admin::new(client), request, check).await;
+        }
+        Ok(())
+    }
+
+    async fn check_topics(
+        &self,
+        client: &Client,
+        request: &CheckRequest,
+        check: &mut SourceCheck,
+    ) -> Result<(), String> {
+        let (connection, image) =
+            (client.any().await.map_err(sentence)?, self.metadata.image_owned());
+        let all = MetadataRequest {
+            topics: None,
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..Default::default()
+        };
+        let response = connection.ask(&all).await.map_err(sentence)?;
+        let metadata = Metadata::default().learn(&response);
+        let topics = select_topics(&metadata, &request.settings)?;
+        let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+        let settings = source::describe_settings(&connection, &names).await.map_err(sentence)?;
+        let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
+        let view = LinkView::of(&image, &request.link);
+        let mut own = BTreeMap::new();
+        for topic in view.iter().flat_map(|view| view.topics.values()) {
+            own.insert(topic.entry.source.name.as_str(), topic);
+        }
+        for topic in &topics {
+            let name = &*topic.name;
+            let (settings, linkage) = (settings.get(name), linkage.get(name));
+            let candidate =
+                Candidate { source_cluster_id: &check.cluster_id, topic, settings, linkage };
+            let copied = candidate.copied_settings(&request.settings);
+            let mut checked = CheckedTopic {
+                mirror: format!("{}{name}", request.settings.prefix),
+                partition_count: topic.partitions.len(),
+                problem: copied.as_ref().err().cloned(),
+                unsupported_settings: copied.unwrap_or_default().unsupported,
+                reversed: None,
+            };
+            let is_reversal = request.scope == CheckScope::Reversal;
+            if let Some((local, reversed)) =
+                reversal::evidence(&self.cluster_id, &candidate, &image).filter(|_| is_reversal)
+            {
+                checked.mirror = local;
+                match checked.problem.take().map_or(reversed, Err) {
+                    Ok(reversed) => checked.reversed = Some(reversed),
+                    Err(why) => checked.problem = Some(why),
+                }
+            } else if let Some(own) =
+                own.get(name).filter(|own| !is_reversal || own.entry.is_mirror())
+            {
+                checked.mirror = own.image.name().to_string();
+            } else {
+                checked.problem = candidate.plan(&request.settings, &self.cluster_id, &image).err();
+            }
+            check.topics.insert(name.to_owned(), checked);
+        }
+        for topic in &response.topics {
+            let allowed = topic.topic_authorized_operations;
+            let is_denied = allowed != i32::MIN && allowed & (1 << AclOperation::Read.code()) == 0;
+            let checked = topic.name.as_deref().and_then(|name| check.topics.get_mut(name));
+            if let Some(checked) = checked.filter(|_| is_denied) {
+                checked.problem.get_or_insert_with(|| "the source denies READ on it".to_owned());
+            }
+        }
+        if topics.iter().any(|topic| topic.id == Uuid::ZERO) {
+            check.warnings.push(
+                "The source has no topic ids, so a recreated topic is recognized only by its \
+                 records. Raise its inter.broker.protocol.version to 2.8."
+                    .to_owned(),
+            );
+        }
+        if request.scope == CheckScope::Reversal {
+            reversal::find_restarts(self, (client, &metadata), check).await?;
+        }
+        // Milena has never stored the old formats.
+        if !check.is_milena {
+            let _ = timeout(FORMAT_TIMEOUT, check_formats(client, &topics, check)).await;
+        }
+        Ok(())
+    }
+
+    async fn check_access(&self, admin: &Admin, request: &CheckRequest, check: &mut SourceCheck) {
+        let mut warn = |what: &str, why: String| {
+            check.warnings.push(format!("{what} cannot be copied: {why}."));
+        };
+        if let Ok(selector) = request.settings.group_selector() {
+            let groups = read_groups(admin, &|ids| selector.retain(ids, |id| id), false).await;
+            if let Some((group, why)) = groups.skipped.first_key_value() {
+                let count = groups.skipped.len();
+                warn(
+                    &sentence(format_args!("The offsets of {count} groups, such as {group},")),
+                    why.clone(),
+                );
+            } else if let Some(why) = groups.failure {
+                warn("Some group offsets", why);
+            }
+        }
+        if request.settings.copies_acls
+            && let Err(error) = admin.describe_acls(&AclFilter::default()).await
+        {
+            warn("ACLs", sentence(error));
+        }
+        if request.settings.copies_quotas
+            && let Err(error) = admin.quotas().await
+        {
+            warn("Quotas", sentence(error));
+        }
+        // Only a user who may describe the source's cluster sees its users.
+        let (users, image) =
+            (admin.users(&[]).await.unwrap_or_default(), self.metadata.image_owned());
+        let missing = users.iter().filter(|(user, _)| image.credentials_of(user).next().is_none());
+        check.users_without_password = missing.map(|(user, _)| sentence(user)).collect();
+    }
+}
+
+async fn check_broker(client: &Client, id: NodeId) -> Result<(), String> {
+    let connection = client.broker(id).await.map_err(|error| {
+        sentence(format_args!("broker {id} of the source, at its advertised address: {error}"))
+    })?;
+    match connection.version_of::<FetchRequest>() {
+        Ok(MIN_FETCH_VERSION..) => Ok(()),
+        _ => Err(format!("broker {id} of the source is too old; upgrade it to Apache Kafka 2.8")),
+    }
+}
+
+/// Reads the first batch of each partition, which has its oldest format. All topics' first
+/// partitions come first.
+async fn check_formats(client: &Client, topics: &[&Arc<Topic>], check: &mut SourceCheck) {
+    for index in 0..topics.iter().map(|topic| topic.partitions.len()).max().unwrap_or(0) {
+        for topic in topics {
+            let checked = check.topics.get_mut(&*topic.name).filter(|it| it.problem.is_none());
+            if let Some(checked) = checked
+                && let Ok(Some(magic @ 0..2)) = first_magic(client, topic, index).await
+            {
+                checked.problem = Some(format!(
+                    "partition {index} has records of format v{magic}; it stops until they have \
+                     expired or are deleted"
+                ));
+            }
+        }
+    }
+}
+
+async fn first_magic(
+    client: &Client,
+    topic: &Topic,
+    index: usize,
+) -> Result<Option<u8>, ClientError> {
+    let Some((partition, Some(leader))) =
+        topic.partitions.get(index).map(|it| (it.index, it.leader))
+    else {
+        return Ok(None);
+    };
+    let (connection, at) =
+        (client.broker(leader).await?, TopicPartition::new(&*topic.name, partition));
+    let starts =
+        source::list_offsets(&connection, &[(at.clone(), LeaderEpoch::NONE)], EARLIEST).await?;
+    let Some(Ok((fetch_offset, _))) = starts.get(&at).copied() else { return Ok(None) };
+    let wanted =
+        FetchPartition { partition, fetch_offset, partition_max_bytes: 1, ..Default::default() };
+    let topics =
+        vec![FetchTopic { topic: at.topic, partitions: vec![wanted], ..Default::default() }];
+    let request = FetchRequest { max_bytes: 1, topics, ..Default::default() };
+    let response = connection.submit(&request, MIN_FETCH_VERSION)?.wait().await?;
+    let records = response.responses.first().and_then(|it| it.partitions.first()?.records.as_ref());
+    Ok(records.and_then(|records| records.0.get(MAGIC_POSITION).copied()))
+}

@@ -1,0 +1,126 @@
+//! Cuts the tails of a reversal, and completes cuts and reversals.
+
+use std::collections::BTreeMap;
+
+use milena_cluster::mirror::commands::{LinkChange, StoppedPartition};
+use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
+use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
+
+use super::super::source::sentence;
+use super::super::view::LinkView;
+use super::groups::{self, CommitOutcome, CommittedOffset};
+use super::offsets::read_local_groups;
+use super::round::{LinkProgress, Round};
+
+#[derive(Debug, Default)]
+pub(super) struct CutKeeper {
+    /// By reversing topic, the first round since which the source has confirmed all its partitions.
+    confirmed_in: BTreeMap<Uuid, u64>,
+}
+
+/// Whether a cut or a reversal is in progress.
+pub(super) fn has_work(view: &LinkView) -> bool {
+    view.topics.values().any(|topic| {
+        let entry = &topic.entry;
+        (entry.reversed_epoch.is_some() && entry.phase.is_copying())
+            || entry.cuts.values().any(|cut| cut.is_pending)
+    })
+}
+
+impl CutKeeper {
+    /// `offsets_round` is the latest round all of whose group offsets are committed.
+    pub(super) async fn step(
+        &mut self,
+        round: Round<'_>,
+        progress: &LinkProgress,
+        offsets_round: Option<u64>,
+    ) -> Result<(), String> {
+        let (mut due, mut applied, mut rewound) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let (before, mut reversed) = (std::mem::take(&mut self.confirmed_in), Vec::new());
+        for (id, topic) in &round.view.topics {
+            let mut is_confirmed = topic.entry.reversed_epoch.is_some();
+            for key in topic.keys() {
+                let reported = progress.get(&key);
+                is_confirmed &=
+                    reported.is_some_and(|it| it.source_epoch.is_some() && it.stop.is_none());
+                let Some(reported) = reported else { continue };
+                match (topic.entry.pending_cut(key.partition.0), &reported.stop) {
+                    (Some(cut), _) if reported.is_cut_applied => {
+                        applied.push(stopped(key, reported, cut.offset));
+                        rewound.insert(
+                            TopicPartition::new(topic.image.name().clone(), key.partition),
+                            Offset(cut.offset),
+                        );
+                    }
+                    // Only this cluster's own records are cut without an operator's command.
+                    (None, Some(StopReason::Diverged { offset }))
+                        if topic
+                            .entry
+                            .reversed_epoch
+                            .is_some_and(|it| reported.last_epoch < it) =>
+                    {
+                        due.push(stopped(key, reported, *offset));
+                    }
+                    _ => {}
+                }
+            }
+            if is_confirmed {
+                let since = before.get(id).copied().unwrap_or(round.number);
+                self.confirmed_in.insert(*id, since);
+                reversed.extend((offsets_round > Some(since)).then(|| id.to_string()));
+            }
+        }
+        if !due.is_empty() {
+            round.submit(LinkChange::Cut(due)).await.map_err(sentence)?;
+        }
+        if !applied.is_empty() {
+            rewind_groups(round, &rewound).await?;
+            round.submit(LinkChange::FinishCuts(applied)).await.map_err(sentence)?;
+        }
+        if !reversed.is_empty() {
+            round.submit(LinkChange::FinishReversals(reversed)).await.map_err(sentence)?;
+        }
+        Ok(())
+    }
+}
+
+fn stopped(key: TopicIdPartition, reported: &PartitionProgress, offset: i64) -> StoppedPartition {
+    StoppedPartition {
+        topic_id: key.topic_id.to_string(),
+        partition: key.partition.0,
+        leader_epoch: reported.leader_epoch,
+        offset,
+        end_offset: reported.log_end_offset,
+    }
+}
+
+/// Sets offsets above a cut back to it, or their groups would skip the records that come there.
+async fn rewind_groups(
+    round: Round<'_>,
+    cuts: &BTreeMap<TopicPartition, Offset>,
+) -> Result<(), String> {
+    for (id, mut group) in read_local_groups(round, &|_| true).await? {
+        group.offsets.retain(|at, committed| {
+            let cut = cuts.get(at).copied().filter(|cut| committed.offset > *cut);
+            let Some(offset) = cut else { return false };
+            *committed =
+                CommittedOffset { offset, leader_epoch: LeaderEpoch::NONE, metadata: None };
+            true
+        });
+        if group.offsets.is_empty() {
+            continue;
+        }
+        match groups::commit(round.local, &id, group.is_share, &group.offsets).await {
+            CommitOutcome::Committed => {}
+            CommitOutcome::Failed(why) => return Err(why),
+            CommitOutcome::HasMembers | CommitOutcome::Rejected(_) => warn!(
+                link = round.view.name,
+                group = id,
+                "a group has read records that a cut has removed, and cannot be set back while it \
+                 has members; stop it and reset its offsets"
+            ),
+        }
+    }
+    Ok(())
+}

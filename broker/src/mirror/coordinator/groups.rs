@@ -1,0 +1,294 @@
+//! Reads and commits the offsets of consumer groups and share groups, in either cluster.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use milena_client::admin::Admin;
+use milena_client::connection::Connection;
+use milena_client::{ClientError, Refused};
+use milena_protocol::api::list_groups::ListGroupsRequest;
+use milena_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+use milena_protocol::partition::TopicPartition;
+
+use super::super::source::sentence;
+
+/// The last versions of OffsetFetch and OffsetCommit that name topics.
+const BY_NAME: i16 = 9;
+/// The first version of OffsetFetch that takes several groups.
+const BATCHED: i16 = 8;
+const GROUPS_PER_REQUEST: usize = 200;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::mirror) struct CommittedOffset {
+    pub(super) offset: Offset,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) metadata: Option<Text>,
+}
+
+pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+
+#[derive(Debug, Default)]
+pub(in crate::mirror) struct ListedGroup {
+    pub(super) is_share: bool,
+    pub(super) has_members: bool,
+    pub(super) offsets: Offsets,
+    /// The topics for which a transaction has pending offsets.
+    pub(super) unstable: Vec<Text>,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::mirror) struct GroupListing {
+    pub(super) groups: BTreeMap<String, ListedGroup>,
+    /// The groups that cannot be read, with the reason.
+    pub(in crate::mirror) skipped: BTreeMap<String, String>,
+    /// Why groups may be missing until a later attempt.
+    pub(in crate::mirror) failure: Option<String>,
+}
+
+/// Keeps the wanted ones among group ids.
+pub(in crate::mirror) type GroupFilter<'a> =
+    dyn Fn(&mut Vec<String>) -> Result<(), String> + Sync + 'a;
+
+/// Reads the groups of all brokers. With `is_stable`, offsets that a transaction is about to
+/// replace are reported as unstable.
+pub(in crate::mirror) async fn read_groups(
+    admin: &Admin,
+    filter: &GroupFilter<'_>,
+    is_stable: bool,
+) -> GroupListing {
+    let mut requests = Vec::new();
+    for id in admin.client().metadata().brokers.keys().copied() {
+        requests.push(async move {
+            let mut listing = GroupListing::default();
+            if let Err(error) = listing.read_broker(admin, id, filter, is_stable).await {
+                listing.failure =
+                    Some(sentence(format_args!("the groups of broker {id}: {error}")));
+            }
+            listing
+        });
+    }
+    let mut all = GroupListing::default();
+    for listing in join_all(requests).await {
+        all.groups.extend(listing.groups);
+        all.skipped.extend(listing.skipped);
+        all.failure = all.failure.or(listing.failure);
+    }
+    all
+}
+
+impl GroupListing {
+    async fn read_broker(
+        &mut self,
+        admin: &Admin,
+        id: NodeId,
+        filter: &GroupFilter<'_>,
+        is_stable: bool,
+    ) -> Result<(), String> {
+        let connection = admin.client().broker(id).await.map_err(sentence)?;
+        let listed = connection.ask(&ListGroupsRequest::default()).await.map_err(sentence)?;
+        Refused::check(listed.error_code, None).map_err(sentence)?;
+        let mut groups = BTreeMap::new();
+        for group in &listed.groups {
+            let is_share = group.group_type.eq_ignore_ascii_case("share");
+            let is_idle = |state: &&str| group.group_state.eq_ignore_ascii_case(state);
+            let has_members = !["empty", "dead", ""].iter().any(is_idle);
+            groups.insert(
+                group.group_id.to_string(),
+                ListedGroup { is_share, has_members, ..Default::default() },
+            );
+        }
+        let mut ids: Vec<String> = groups.keys().cloned().collect();
+        filter(&mut ids)?;
+        self.groups.extend(ids.iter().filter_map(|id| groups.remove_entry(id)));
+        let (shared, consuming): (Vec<_>, Vec<_>) =
+            ids.into_iter().partition(|id| self.groups.get(id).is_some_and(|it| it.is_share));
+        for ids in consuming.chunks(GROUPS_PER_REQUEST) {
+            self.read_offsets(&connection, ids, is_stable).await.map_err(sentence)?;
+        }
+        for id in shared {
+            match admin.share_group_offsets(&id).await {
+                Ok(positions) => {
+                    for ((topic, index), position) in positions {
+                        let at = TopicPartition::new(topic, index);
+                        self.add(
+                            &id,
+                            at,
+                            ErrorCode::NONE,
+                            (position.start, LeaderEpoch::NONE, None),
+                        );
+                    }
+                }
+                Err(error) => {
+                    self.reject(&id, error.code().unwrap_or(ErrorCode::NETWORK_EXCEPTION))
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_offsets(
+        &mut self,
+        connection: &Connection,
+        ids: &[String],
+        require_stable: bool,
+    ) -> Result<(), ClientError> {
+        let version = connection.version_of::<OffsetFetchRequest>()?.min(BY_NAME);
+        let all = OffsetFetchRequest { topics: None, require_stable, ..Default::default() };
+        if version >= BATCHED {
+            let group = |id: &String| OffsetFetchRequestGroup {
+                group_id: id.as_str().into(),
+                topics: None,
+                member_id: None,
+                ..Default::default()
+            };
+            let request = OffsetFetchRequest { groups: ids.iter().map(group).collect(), ..all };
+            for group in connection.submit(&request, version)?.wait().await?.groups {
+                for topic in group.topics {
+                    for it in topic.partitions {
+                        let at = TopicPartition::new(topic.name.clone(), it.partition_index);
+                        let found = (it.committed_offset, it.committed_leader_epoch, it.metadata);
+                        self.add(&group.group_id, at, it.error_code, found);
+                    }
+                }
+                self.reject(&group.group_id, group.error_code);
+            }
+            return Ok(());
+        }
+        let mut pending = Vec::new();
+        for id in ids {
+            let request = OffsetFetchRequest { group_id: id.as_str().into(), ..all.clone() };
+            pending.push((id, connection.submit(&request, version)?));
+        }
+        for (id, response) in pending {
+            let response = response.wait().await?;
+            for topic in response.topics {
+                for it in topic.partitions {
+                    let at = TopicPartition::new(topic.name.clone(), it.partition_index);
+                    self.add(
+                        id,
+                        at,
+                        it.error_code,
+                        (it.committed_offset, it.committed_leader_epoch, it.metadata),
+                    );
+                }
+            }
+            self.reject(id, response.error_code);
+        }
+        Ok(())
+    }
+
+    fn add(
+        &mut self,
+        id: &str,
+        at: TopicPartition,
+        code: ErrorCode,
+        found: (Offset, LeaderEpoch, Option<Text>),
+    ) {
+        let Some(group) = self.groups.get_mut(id) else { return };
+        let (offset, leader_epoch, metadata) = found;
+        match code {
+            ErrorCode::NONE if offset >= Offset::ZERO => {
+                let metadata = metadata.as_ref().map(Text::detach);
+                group.offsets.insert(at, CommittedOffset { offset, leader_epoch, metadata });
+            }
+            ErrorCode::UNSTABLE_OFFSET_COMMIT => group.unstable.push(at.topic),
+            _ => {}
+        }
+    }
+
+    /// Drops a group if `code` is an error.
+    fn reject(&mut self, id: &str, code: ErrorCode) {
+        if code.is_none() || self.groups.remove(id).is_none() {
+            return;
+        }
+        match code {
+            ErrorCode::GROUP_ID_NOT_FOUND => {}
+            ErrorCode::GROUP_AUTHORIZATION_FAILED => {
+                self.skipped.insert(id.to_owned(), "DESCRIBE on the group is denied".to_owned());
+            }
+            _ if code.is_retriable() => {
+                self.failure = Some(format!("a group coordinator returns {code}"))
+            }
+            _ => drop(self.skipped.insert(id.to_owned(), code.to_string())),
+        }
+    }
+}
+
+/// What has become of a group's offsets.
+#[derive(Debug)]
+pub(super) enum CommitOutcome {
+    Committed,
+    HasMembers,
+    /// Another attempt would fail too.
+    Rejected(String),
+    Failed(String),
+}
+
+/// Commits offsets for a group that has no members.
+pub(super) async fn commit(
+    admin: &Admin,
+    id: &str,
+    is_share: bool,
+    offsets: &Offsets,
+) -> CommitOutcome {
+    let committed = match is_share {
+        true => set_share_offsets(admin, id, offsets).await,
+        false => commit_offsets(admin, id, offsets).await,
+    };
+    let Err(error) = committed else { return CommitOutcome::Committed };
+    match error.code() {
+        Some(
+            ErrorCode::UNKNOWN_MEMBER_ID
+            | ErrorCode::NON_EMPTY_GROUP
+            | ErrorCode::REBALANCE_IN_PROGRESS,
+        ) => CommitOutcome::HasMembers,
+        Some(code) if !code.is_retriable() => CommitOutcome::Rejected(code.to_string()),
+        Some(code) => CommitOutcome::Failed(code.to_string()),
+        None => CommitOutcome::Failed("a group coordinator is not available".to_owned()),
+    }
+}
+
+async fn set_share_offsets(admin: &Admin, id: &str, offsets: &Offsets) -> Result<(), ClientError> {
+    let mut starts = BTreeMap::new();
+    starts.extend(offsets.iter().map(|(at, it)| ((at.topic.to_string(), at.partition), it.offset)));
+    let results = admin.set_share_group_offsets(id, &starts).await?;
+    results.into_iter().try_for_each(|(_, result)| result).map_err(|refused| refused.of(id))
+}
+
+async fn commit_offsets(admin: &Admin, id: &str, offsets: &Offsets) -> Result<(), ClientError> {
+    let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
+    for (at, committed) in offsets {
+        let partition = OffsetCommitRequestPartition {
+            partition_index: at.partition,
+            committed_offset: committed.offset,
+            committed_leader_epoch: committed.leader_epoch,
+            committed_metadata: committed.metadata.clone(),
+        };
+        match topics.last_mut().filter(|last| last.name == at.topic) {
+            Some(last) => last.partitions.push(partition),
+            None => topics.push(OffsetCommitRequestTopic {
+                name: at.topic.clone(),
+                partitions: vec![partition],
+                ..Default::default()
+            }),
+        }
+    }
+    let request = OffsetCommitRequest {
+        group_id: id.into(),
+        group_instance_id: None,
+        topics,
+        ..Default::default()
+    };
+    let (_, connection) = admin.client().coordinator(id).await?;
+    let response = connection.submit(&request, BY_NAME)?.wait().await?;
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions
+        .try_for_each(|it| Refused::check(it.error_code, None))
+        .map_err(|refused| refused.of(id))
+}

@@ -1,0 +1,18 @@
+//! The coordinator of a link: everything that is copied or decided for the link as a whole.
+//!
+//! It runs on the live broker with the lowest id, and keeps nothing that its successor needs. It
+//! reaches its own cluster as a client does, and the controller checks each of its steps.
+
+mod access;
+mod cuts;
+mod fence;
+mod groups;
+mod offsets;
+mod promotion;
+mod round;
+mod rounds;
+mod topics;
+mod watch;
+
+pub(super) use groups::read_groups;
+pub(super) use rounds::run;

@@ -1,0 +1,94 @@
+//! What the duties of one round share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_admin::command::{self, Command};
+use milena_admin::mirror::report::MirrorProgressQuery;
+use milena_admin::status;
+use milena_client::ClientError;
+use milena_client::admin::Admin;
+use milena_cluster::mirror::commands::{LinkChange, LinkStep};
+use milena_cluster::mirror::progress::PartitionProgress;
+use milena_protocol::collect::CollectBTree;
+use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
+use tokio::time::{Instant, timeout};
+
+use super::super::state::Mirrors;
+use super::super::view::LinkView;
+
+/// A broker that takes longer counts as having reported nothing.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the leaders of a link's partitions report.
+pub(super) type LinkProgress = BTreeMap<TopicIdPartition, PartitionProgress>;
+
+#[derive(Clone, Copy)]
+pub(super) struct Round<'a> {
+    pub(super) number: u64,
+    pub(super) mirrors: &'a Mirrors,
+    pub(super) view: &'a LinkView,
+    /// A client of this cluster.
+    pub(super) local: &'a Admin,
+}
+
+impl Round<'_> {
+    /// Has the controller commit a change.
+    pub(super) async fn submit(&self, change: LinkChange) -> Result<(), ClientError> {
+        let (link, source_cluster_id) =
+            (self.view.name.clone(), self.view.link.source_cluster_id.clone());
+        let step = Command::LinkStep(LinkStep { link, source_cluster_id, change });
+        command::execute(self.local, &step).await.map(drop)
+    }
+
+    /// Requests the progress of all partitions. Those of an outdated leader are left out.
+    pub(super) async fn progress(&self) -> LinkProgress {
+        let (view, mut requests) = (self.view, Vec::new());
+        let partitions = view.topics.values().flat_map(|topic| topic.image.partitions());
+        let leaders: BTreeSet<NodeId> = partitions.map(|(_, it)| it.leader).collect_btree();
+        for leader in leaders.into_iter().filter(|id| view.image.is_live(*id)) {
+            requests.push(async move {
+                if leader == self.mirrors.node_id {
+                    return Some(self.mirrors.progress(&view.name));
+                }
+                let query = MirrorProgressQuery(&view.name);
+                timeout(PROGRESS_TIMEOUT, status::query(self.local, leader, &query))
+                    .await
+                    .ok()?
+                    .ok()?
+            });
+        }
+        let mut progress = LinkProgress::new();
+        for (topic_id, partitions) in join_all(requests).await.into_iter().flatten().flatten() {
+            let Some(topic_id) = Uuid::parse(&topic_id) else { continue };
+            for reported in partitions {
+                let index = PartitionIndex(reported.partition);
+                let known = view.image.partition(topic_id, index);
+                if known.is_some_and(|known| known.leader_epoch.0 == reported.leader_epoch) {
+                    progress.insert(TopicIdPartition::new(topic_id, index), reported);
+                }
+            }
+        }
+        progress
+    }
+}
+
+/// When a periodic duty was last done.
+#[derive(Debug, Default)]
+pub(super) struct Schedule(Option<Instant>);
+
+impl Schedule {
+    pub(super) fn is_due(&self, interval: Duration) -> bool {
+        self.0.is_none_or(|at| at.elapsed() >= interval)
+    }
+
+    pub(super) fn note_done(&mut self) {
+        self.0 = Some(Instant::now());
+    }
+
+    pub(super) fn make_due(&mut self) {
+        self.0 = None;
+    }
+}

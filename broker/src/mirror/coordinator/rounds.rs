@@ -1,0 +1,286 @@
+//! The coordinator's loop, and the order of a round: fence, group offsets, metadata, end offsets,
+//! and then what the mirrors have reached. The barrier and the promotion depend on that order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_admin::mirror::report::CoordinatorReport;
+use milena_client::admin::Admin;
+use milena_client::client::Topics;
+use milena_client::metadata::Metadata;
+use milena_cluster::mirror::ledger::{LedgerRevision, TopicLinkage};
+use milena_cluster::mirror::settings::LinkSettings;
+use milena_protocol::api::metadata::MetadataRequest;
+use milena_replication::system::clock::WallClock;
+use tokio::time::{Instant, timeout};
+
+use super::super::source::{self, EndReading, sentence};
+use super::super::state::{LinkState, Mirrors};
+use super::super::view::{LinkView, LinkedTopic};
+use super::cuts::{self, CutKeeper};
+use super::groups::read_groups;
+use super::offsets::OffsetCopier;
+use super::promotion::{self, Promoter, SwitchEvidence};
+use super::round::{Round, Schedule};
+use super::topics::TopicKeeper;
+use super::{access, watch};
+
+/// The pause after a round: during a promotion, while offsets or cuts wait, and otherwise.
+const PROMOTING_PAUSE: Duration = Duration::from_millis(10);
+const WAITING_PAUSE: Duration = Duration::from_millis(100);
+const IDLE_PAUSE: Duration = Duration::from_millis(500);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+const ACCESS_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+struct Coordinator {
+    /// A client of this cluster.
+    local: Option<Admin>,
+    /// A client of the source, and the settings that it has connected with.
+    source: Option<(Admin, LinkSettings)>,
+    report: CoordinatorReport,
+    topics: TopicKeeper,
+    offsets: OffsetCopier,
+    cuts: CutKeeper,
+    promoter: Promoter,
+    read_source: Schedule,
+    watched: Schedule,
+    copied_access: Schedule,
+}
+
+/// What a round has read from the source for its promotions.
+struct SourceReading {
+    linkage: BTreeMap<String, TopicLinkage>,
+    ends: EndReading,
+}
+
+/// Runs until it is dropped, or the link is deleted.
+pub(in crate::mirror) async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: String) {
+    let mut coordinator = Coordinator::default();
+    for number in 0.. {
+        let (image, began_at) = (mirrors.metadata.image_owned(), Instant::now());
+        let revision = LedgerRevision::of(&image);
+        let mut pause = IDLE_PAUSE;
+        if let Some(view) = LinkView::of(&image, &name) {
+            let error = Box::pin(coordinator.round(number, &mirrors, &view)).await.err();
+            if let Some(error) = error.as_ref().filter(|_| coordinator.report.error.is_none()) {
+                warn!(
+                    link = name,
+                    error, "the link cannot copy topics and group offsets; retrying"
+                );
+            }
+            coordinator.report.error = error;
+            state.coordination.lock().iter_mut().for_each(|it| it.clone_from(&coordinator.report));
+            pause = coordinator.pause(&view).max(began_at.elapsed().min(IDLE_PAUSE) / 2);
+        }
+        drop(image);
+        let changed = mirrors.metadata.until(|image| !revision.is_current(image));
+        if timeout(pause, changed).await.is_ok() {
+            coordinator.read_source.make_due();
+        }
+    }
+}
+
+impl Coordinator {
+    fn pause(&self, view: &LinkView) -> Duration {
+        if self.report.error.is_some() || self.promoter.has_new(view) {
+            IDLE_PAUSE
+        } else if is_promoting(view) {
+            PROMOTING_PAUSE
+        } else if self.offsets.is_waiting() || cuts::has_work(view) {
+            WAITING_PAUSE
+        } else {
+            IDLE_PAUSE
+        }
+    }
+
+    async fn round(
+        &mut self,
+        number: u64,
+        mirrors: &Mirrors,
+        view: &LinkView,
+    ) -> Result<(), String> {
+        let local = self.local(mirrors, view).await?;
+        let round = Round { number, mirrors, view, local: &local };
+        let mut reading = Ok(None);
+        if is_promoting(view) || self.report.error.is_some() || self.read_source.is_due(IDLE_PAUSE)
+        {
+            self.read_source.note_done();
+            reading = self.read(round).await.inspect_err(|_| self.source = None);
+        }
+        // What follows needs only this cluster.
+        if self.offsets.is_waiting() || cuts::has_work(view) || is_promoting(view) {
+            let progress = round.progress().await;
+            self.offsets.release(round, &progress, &mut self.report).await;
+            let offsets_round = self.offsets.complete_round;
+            self.cuts.step(round, &progress, offsets_round).await?;
+            if let Ok(Some(SourceReading { linkage, ends })) = &reading {
+                let offsets_wait = self.report.offsets_wait.as_deref();
+                let evidence = SwitchEvidence {
+                    linkage,
+                    ends,
+                    progress: &progress,
+                    offsets_round,
+                    offsets_wait,
+                };
+                self.report.promotion_wait = self.promoter.advance(round, evidence).await?;
+            }
+        }
+        match &reading {
+            _ if !is_promoting(view) => self.report.promotion_wait = None,
+            Err(why) => self.report.promotion_wait = Some(format!("the source: {why}")),
+            Ok(_) => {}
+        }
+        reading.map(drop)
+    }
+
+    async fn local(&mut self, mirrors: &Mirrors, view: &LinkView) -> Result<Admin, String> {
+        let is_current = |admin: &Admin| {
+            let live = view.image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id);
+            admin.client().metadata().brokers.keys().copied().eq(live)
+        };
+        let has_failed = self.report.error.is_some() && self.source.is_some();
+        let admin = match self.local.take().filter(is_current).filter(|_| !has_failed) {
+            Some(admin) => admin,
+            None => {
+                let client = mirrors.brokers.client().await;
+                Admin::new(
+                    client.map_err(|error| sentence(format_args!("in this cluster, {error}")))?,
+                )
+            }
+        };
+        Ok(self.local.insert(admin).clone())
+    }
+
+    async fn source(&mut self, round: Round<'_>) -> Result<Admin, String> {
+        let LinkView { name, link, .. } = round.view;
+        if let Some((admin, _)) = self.source.as_ref().filter(|(_, known)| *known == link.settings)
+        {
+            return Ok(admin.clone());
+        }
+        let admin = Admin::new(source::connect(&round.mirrors.sources, name, link).await?);
+        self.source = Some((admin.clone(), link.settings.clone()));
+        self.make_all_due();
+        Ok(admin)
+    }
+
+    fn make_all_due(&mut self) {
+        self.topics.retried.make_due();
+        self.topics.configured.make_due();
+        self.copied_access.make_due();
+    }
+
+    /// Does everything that involves the source. Returns the evidence for promotions, if it is
+    /// complete.
+    async fn read(&mut self, round: Round<'_>) -> Result<Option<SourceReading>, String> {
+        let (view, source) = (round.view, self.source(round).await?);
+        let lifted = promotion::lift_fences(round, &source).await;
+        if lifted == Ok(true) {
+            // The source's brokers may return the ACL of the fence for a moment.
+            self.copied_access.note_done();
+        }
+        if view.link.is_paused {
+            let metadata = source::refresh(source.client(), &view.link, Topics::All).await?;
+            self.watch(round, &source, &metadata).await?;
+            return lifted.map(|_| None);
+        }
+        if self.promoter.has_new(view) {
+            // Before the fence, so that writers do not wait for it.
+            self.make_all_due();
+            let metadata = source::refresh(source.client(), &view.link, Topics::All).await?;
+            self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
+            self.copy_access(round, &source).await;
+        }
+        let fenced = self.promoter.begin(round, &source).await;
+        let (selector, read_at) = (view.link.settings.group_selector()?, WallClock.now());
+        let groups =
+            read_groups(&source, &|ids| selector.retain(ids, |id| id), is_promoting(view)).await;
+        let (linkage, metadata) = survey(view, &source).await?;
+        let has_all_partitions =
+            self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
+        let offsets = self.offsets.select(round, (groups, read_at), &metadata, &mut self.report);
+        let mut ends = EndReading::default();
+        if has_all_partitions && (!offsets.is_empty() || is_promoting(view)) {
+            let is_followed = |topic: &&LinkedTopic| {
+                let phase = &topic.entry.phase;
+                phase.is_copying() || phase.promotion().is_some_and(|it| !it.is_failover)
+            };
+            let topics: Vec<&LinkedTopic> = view.topics.values().filter(is_followed).collect();
+            ends = source::read_ends(source.client(), &metadata, &topics).await;
+        }
+        match (has_all_partitions, offsets.is_empty()) {
+            (true, true) => self.offsets.note_unchanged(offsets, &mut self.report),
+            (true, false) => self.offsets.enqueue(view, offsets, &ends, &mut self.report),
+            (false, _) => {}
+        }
+        self.copy_access(round, &source).await;
+        self.watch(round, &source, &metadata).await?;
+        if let Err(why) = fenced {
+            self.report.promotion_wait = Some(why);
+            return Ok(None);
+        }
+        lifted.map(|_| has_all_partitions.then_some(SourceReading { linkage, ends }))
+    }
+
+    async fn copy_access(&mut self, round: Round<'_>, source: &Admin) {
+        let (link, topics) = (&round.view.link, &round.view.topics);
+        let has_ended = link.is_switched && topics.values().all(|topic| !topic.entry.is_mirror());
+        if has_ended || !self.copied_access.is_due(ACCESS_INTERVAL) {
+            return;
+        }
+        // The ACLs of a topic are copied once its mirror exists.
+        if self.report.has_listed_topics {
+            self.copied_access.note_done();
+        }
+        let mut failure = None;
+        if link.settings.copies_acls {
+            failure = access::copy_acls(round, source).await.err();
+        }
+        if link.settings.copies_quotas {
+            failure = failure.or(access::copy_quotas(round, source).await.err());
+        }
+        self.report.access_error = failure.map(sentence);
+    }
+
+    async fn watch(
+        &mut self,
+        round: Round<'_>,
+        source: &Admin,
+        metadata: &Metadata,
+    ) -> Result<(), String> {
+        let now = WallClock.now();
+        self.report.contacted_at = Some(now.0);
+        if self.watched.is_due(WATCH_INTERVAL) {
+            self.report.source_ends = watch::source_ends(round, source.client(), metadata).await?;
+            watch::note_current(round, now.0).await?;
+            self.watched.note_done();
+        }
+        Ok(())
+    }
+}
+
+fn is_promoting(view: &LinkView) -> bool {
+    view.topics.values().any(|topic| topic.attempt().is_some())
+}
+
+/// Reads the fences of promoting topics, and then the metadata. A fence comes with new leader
+/// epochs, so if one broker has the first, the leaders that it names have applied it.
+async fn survey(
+    view: &LinkView,
+    source: &Admin,
+) -> Result<(BTreeMap<String, TopicLinkage>, Metadata), String> {
+    let promoting = view.topics.values().filter(|topic| topic.attempt().is_some());
+    let names: Vec<&str> = promoting.map(|topic| topic.entry.source.name.as_str()).collect();
+    let connection = source.client().any().await.map_err(sentence)?;
+    let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
+    let all =
+        MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
+    let metadata = Metadata::default().learn(&connection.ask(&all).await.map_err(sentence)?);
+    source::check_cluster(&metadata, &view.link)?;
+    if metadata.brokers != source.client().metadata().brokers {
+        // The groups of this round were read from other brokers.
+        return Err("the source's brokers have changed".to_owned());
+    }
+    Ok((linkage, metadata))
+}

@@ -1,0 +1,248 @@
+//! Creates mirrors, and keeps their partitions, leader epochs and settings in line with the source.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_admin::mirror::report::CoordinatorReport;
+use milena_client::client::{Client, Topics};
+use milena_client::metadata::Metadata;
+use milena_cluster::metadata::image::ConfigResource;
+use milena_cluster::mirror::commands::{LinkChange, NewMirror};
+use milena_cluster::mirror::epochs;
+use milena_cluster::mirror::selection::{self, CopiedSettings};
+use milena_cluster::request_limits::MAX_CHANGES;
+use milena_protocol::ids::LeaderEpoch;
+
+use super::super::candidate::{Candidate, select_topics, shape};
+use super::super::source::{self, sentence};
+use super::super::view::{LinkView, LinkedTopic};
+use super::round::{Round, Schedule};
+
+/// How often settings are compared, and skipped topics are tried again.
+const INTERVAL: Duration = Duration::from_secs(10);
+const CREATED_TOGETHER: usize = 500;
+
+#[derive(Debug, Default)]
+pub(super) struct TopicKeeper {
+    pub(super) retried: Schedule,
+    pub(super) configured: Schedule,
+}
+
+impl TopicKeeper {
+    /// Returns whether the view has every partition that the link should copy.
+    pub(super) async fn sync(
+        &mut self,
+        round: Round<'_>,
+        client: &Client,
+        metadata: &Metadata,
+        report: &mut CoordinatorReport,
+    ) -> Result<bool, String> {
+        let has_all_topics = self.add_mirrors(round, client, metadata, report).await?;
+        let has_all_partitions = align(round, metadata).await?;
+        if self.configured.is_due(INTERVAL) {
+            report.topic_warnings = configure(round, client, metadata).await?;
+            self.configured.note_done();
+        }
+        Ok(has_all_topics && has_all_partitions)
+    }
+
+    async fn add_mirrors(
+        &mut self,
+        round: Round<'_>,
+        client: &Client,
+        metadata: &Metadata,
+        report: &mut CoordinatorReport,
+    ) -> Result<bool, String> {
+        let (view, settings) = (round.view, &round.view.link.settings);
+        let mut topics = select_topics(metadata, settings)?;
+        topics.retain(|topic| !view.taken.contains(&*topic.name));
+        let mut known = std::mem::take(&mut report.skipped_topics);
+        let is_retried = self.retried.is_due(INTERVAL);
+        if is_retried {
+            self.retried.note_done();
+        }
+        report
+            .skipped_topics
+            .extend(topics.iter().filter_map(|topic| known.remove_entry(&*topic.name)));
+        topics.retain(|topic| is_retried || !report.skipped_topics.contains_key(&*topic.name));
+        if view.link.is_switched {
+            let is_promoting = view.topics.values().any(|topic| topic.attempt().is_some());
+            for topic in topics.iter().filter(|_| is_promoting) {
+                let why = || "it appeared after the promotion began".to_owned();
+                report.skipped_topics.entry(topic.name.to_string()).or_insert_with(why);
+            }
+            topics.clear();
+        }
+        let mut mirrors = Vec::new();
+        if !topics.is_empty() {
+            let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+            let connection = client.any().await.map_err(sentence)?;
+            let described =
+                source::describe_settings(&connection, &names).await.map_err(sentence)?;
+            let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
+            for topic in &topics {
+                let (name, source_cluster_id) = (&*topic.name, &view.link.source_cluster_id);
+                let candidate = Candidate {
+                    source_cluster_id,
+                    topic,
+                    settings: described.get(name),
+                    linkage: linkage.get(name),
+                };
+                report.skipped_topics.remove(name);
+                match candidate.plan(settings, &round.mirrors.cluster_id, &view.image) {
+                    Ok(mirror) => mirrors.push(mirror),
+                    // The broker that has described it may not know a new topic yet.
+                    Err(_) if matches!(candidate.settings, Some(Err(code)) if code.is_retriable()) =>
+                    {
+                        return Ok(false);
+                    }
+                    Err(why) => drop(report.skipped_topics.insert(name.to_owned(), why)),
+                }
+            }
+        }
+        let mut is_unchanged = true;
+        for mirrors in batches(mirrors) {
+            is_unchanged &= !create(round, mirrors, &mut report.skipped_topics).await?;
+        }
+        report.has_listed_topics = is_unchanged;
+        Ok(is_unchanged)
+    }
+}
+
+/// Splits mirrors into groups that one decision can create.
+fn batches(mirrors: Vec<NewMirror>) -> Vec<Vec<NewMirror>> {
+    let (mut batches, mut partitions): (Vec<Vec<NewMirror>>, usize) = (Vec::new(), 0);
+    for mirror in mirrors {
+        partitions += mirror.shape.epochs.len();
+        match batches.last_mut() {
+            Some(last) if partitions <= MAX_CHANGES && last.len() < CREATED_TOGETHER => {
+                last.push(mirror)
+            }
+            _ => {
+                partitions = mirror.shape.epochs.len();
+                batches.push(vec![mirror]);
+            }
+        }
+    }
+    batches
+}
+
+/// Returns whether any was created. If the controller rejects them, each is tried alone.
+async fn create(
+    round: Round<'_>,
+    mirrors: Vec<NewMirror>,
+    skipped: &mut BTreeMap<String, String>,
+) -> Result<bool, String> {
+    if mirrors.len() > 1 && round.submit(LinkChange::Add(mirrors.clone())).await.is_ok() {
+        return Ok(true);
+    }
+    let mut has_created = false;
+    for mirror in mirrors {
+        let name = mirror.source.name.clone();
+        match round.submit(LinkChange::Add(vec![mirror])).await {
+            Ok(()) => has_created = true,
+            Err(error) if error.is_retriable() => return Err(sentence(error)),
+            Err(error) => drop(skipped.insert(name, sentence(error))),
+        }
+    }
+    Ok(has_created)
+}
+
+/// Adds partitions and raises leader epochs. Returns whether no mirror lacked a partition.
+async fn align(round: Round<'_>, metadata: &Metadata) -> Result<bool, String> {
+    let (mut shapes, mut has_all) = (Vec::new(), true);
+    for topic in round.view.copying() {
+        let Some(found) = source::find(metadata, &topic.entry.source) else { continue };
+        let count = topic.image.partitions().len();
+        let shape = shape(topic.image.id(), count, found);
+        let mut pairs = topic.image.partitions().zip(&shape.epochs);
+        let is_low = pairs.any(|((_, own), source)| {
+            epochs::raised(own.leader_epoch, LeaderEpoch(*source)).is_some()
+        });
+        has_all &= shape.epochs.len() <= count;
+        shapes.extend((is_low || shape.epochs.len() > count).then_some(shape));
+    }
+    if !shapes.is_empty() {
+        round.submit(LinkChange::Align(shapes)).await.map_err(sentence)?;
+    }
+    Ok(has_all)
+}
+
+/// Copies changed settings. Returns the mirrors whose settings differ, with the reason.
+async fn configure(
+    round: Round<'_>,
+    client: &Client,
+    metadata: &Metadata,
+) -> Result<BTreeMap<String, String>, String> {
+    let (view, mut warnings) = (round.view, BTreeMap::new());
+    let topics: Vec<&LinkedTopic> =
+        view.copying().filter(|it| source::find(metadata, &it.entry.source).is_some()).collect();
+    let names: Vec<&str> = topics.iter().map(|topic| topic.entry.source.name.as_str()).collect();
+    let connection = client.any().await.map_err(sentence)?;
+    let (described, mut due) =
+        (source::describe_settings(&connection, &names).await.map_err(sentence)?, Vec::new());
+    for topic in topics {
+        let name = topic.image.name().to_string();
+        match described.get(&topic.entry.source.name) {
+            Some(Ok(settings)) => {
+                let copied = CopiedSettings::of(&view.link.settings, settings);
+                if !copied.unsupported.is_empty() {
+                    let settings = sentence(copied.unsupported.join(", "));
+                    warnings.insert(
+                        name,
+                        format!("these settings are unknown or invalid here: {settings}"),
+                    );
+                }
+                due.extend(
+                    Some((topic, changes(view, topic, copied))).filter(|it| !it.1.is_empty()),
+                );
+            }
+            Some(Err(code)) => drop(
+                warnings.insert(name, format!("the source does not return its settings: {code}")),
+            ),
+            None => {}
+        }
+    }
+    if due.is_empty() {
+        return Ok(warnings);
+    }
+    // The retention of a topic that was recreated meanwhile must not reach the mirror.
+    let metadata = source::refresh(client, &view.link, Topics::All).await?;
+    due.retain(|(topic, _)| source::find(&metadata, &topic.entry.source).is_some());
+    for (topic, changes) in due {
+        let topic_id = topic.image.id().to_string();
+        match round.submit(LinkChange::Configure { topic_id, changes }).await {
+            Ok(()) => {}
+            Err(error) if error.is_retriable() => return Err(sentence(error)),
+            Err(error) => {
+                let why = sentence(format_args!("its settings cannot be copied: {error}"));
+                warnings.insert(topic.image.name().to_string(), why);
+            }
+        }
+    }
+    Ok(warnings)
+}
+
+/// The overrides to set or remove. One whose value at the source is invalid here stays.
+fn changes(
+    view: &LinkView,
+    topic: &LinkedTopic,
+    copied: CopiedSettings,
+) -> BTreeMap<String, Option<String>> {
+    let current = view.image.config(&ConfigResource::topic(topic.image.name().clone()));
+    let is_unsupported =
+        |key: &str| copied.unsupported.iter().any(|it| it.split('=').next() == Some(key));
+    let mut changes = BTreeMap::new();
+    for key in current.iter().flat_map(|overrides| overrides.keys()) {
+        let is_gone = !copied.overrides.contains_key(key.as_str()) && !is_unsupported(key);
+        if is_gone && selection::is_copied(&view.link.settings, key) {
+            changes.insert(key.to_string(), None);
+        }
+    }
+    for (key, value) in &copied.overrides {
+        if current.and_then(|it| it.get(key.as_str())).is_none_or(|own| own != value.as_str()) {
+            changes.insert(key.clone(), Some(value.clone()));
+        }
+    }
+    changes
+}

@@ -1,0 +1,30 @@
+//! Mirroring: drives the rules of `milena_cluster::mirror` for the links of this cluster.
+//!
+//! | Module | Responsibility |
+//! | --- | --- |
+//! | `driver` | Starts and ends the tasks of links as the metadata changes |
+//! | `fetcher` | Copies the partitions that this broker leads |
+//! | `coordinator` | On one broker: topics, settings, group offsets, ACLs and switches |
+//! | `check`, `reversal` | What can be copied from a source, and what can follow it again |
+//! | `source`, `candidate` | Requests to a source, and which of its topics can be mirrored |
+//! | `commands`, `rejection` | Commands on the controller, and the error for a write |
+//! | `state`, `view`, `report` | What the tasks share, and what operators see of it |
+
+mod candidate;
+mod check;
+mod commands;
+mod coordinator;
+mod driver;
+mod fetcher;
+mod rejection;
+mod report;
+mod reversal;
+mod source;
+mod state;
+mod view;
+
+pub use commands::{apply_step, deleted_topics, execute};
+pub use driver::drive_links;
+pub use rejection::write_rejection;
+pub use report::hide_in_report;
+pub use state::Mirrors;

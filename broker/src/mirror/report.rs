@@ -1,0 +1,95 @@
+//! What this broker reports about links.
+
+use std::collections::BTreeMap;
+
+use milena_admin::mirror::report::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
+use milena_cluster::mirror::ledger;
+use milena_cluster::mirror::progress::PartitionProgress;
+use milena_protocol::ids::PartitionIndex;
+use milena_protocol::partition::TopicIdPartition;
+use milena_replication::security::{AclResource, Visibility};
+use milena_replication::system::clock::WallClock;
+
+use super::state::Mirrors;
+use super::view::{LinkView, LinkedTopic};
+
+impl Mirrors {
+    /// Describes one link, or all if `name` is empty.
+    pub fn report(&self, name: &str) -> NodeMirrors {
+        let image = self.metadata.image_owned();
+        let (now, metadata_offset) = (WallClock.now().0, image.offset().0);
+        let mut report = NodeMirrors { now, metadata_offset, ..NodeMirrors::default() };
+        for (id, fence) in ledger::fences(&image) {
+            report.fences.extend(image.topic_by_id(id).map(|it| (it.name().to_string(), fence)));
+        }
+        for (name, view) in LinkView::all(&image, |other| name.is_empty() || other == name) {
+            let mut progress = self.progress(&name);
+            let mut link = NodeLink { link: view.link, ..NodeLink::default() };
+            if let Some(state) = self.links.lock().get(&name) {
+                (link.copied_bytes, link.copied_records) = state.fetcher.copied();
+                link.fetch_error = state.fetcher.error();
+                link.coordinator.clone_from(&state.coordination.lock());
+            }
+            for topic in view.topics.into_values() {
+                let topic_id = topic.image.id().to_string();
+                let described = NodeTopic {
+                    partitions: progress.remove(&topic_id).unwrap_or_default(),
+                    topic_id,
+                    partition_count: topic.image.partition_count(),
+                    tail_files: self.tail_files(&topic),
+                    entry: topic.entry,
+                };
+                link.topics.insert(topic.image.name().to_string(), described);
+            }
+            report.links.insert(name, link);
+        }
+        report
+    }
+
+    /// The partitions of a link that this broker leads, by topic id.
+    pub fn progress(&self, link: &str) -> BTreeMap<String, Vec<PartitionProgress>> {
+        let state = self.links.lock().get(link).cloned();
+        state.map(|state| state.fetcher.progress()).unwrap_or_default()
+    }
+
+    fn tail_files(&self, topic: &LinkedTopic) -> BTreeMap<i32, Vec<String>> {
+        let mut files = BTreeMap::new();
+        for index in topic.entry.cuts.keys() {
+            let key = TopicIdPartition::new(topic.image.id(), PartitionIndex(*index));
+            let paths =
+                self.replicas.find(key).map(|it| it.quarantined_files()).unwrap_or_default();
+            if !paths.is_empty() {
+                files.insert(*index, paths.iter().map(|it| it.display().to_string()).collect());
+            }
+        }
+        files
+    }
+}
+
+/// Removes the topics and groups that a requester may not describe.
+pub fn hide_in_report(view: &Visibility<'_>, report: &mut NodeMirrors) {
+    view.retain_topics(&mut report.fences);
+    for link in report.links.values_mut() {
+        let count = link.topics.len();
+        view.retain_topics(&mut link.topics);
+        if let Some(coordinator) = &mut link.coordinator {
+            hide_in_coordination(view, coordinator, link.topics.len() < count);
+        }
+    }
+}
+
+fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, hides_topics: bool) {
+    let sees = |group: &String| view.sees(AclResource::Group(group));
+    view.retain_topics(&mut report.skipped_topics);
+    view.retain_topics(&mut report.topic_warnings);
+    view.retain_topics(&mut report.source_ends);
+    report.skipped_groups.retain(|group, _| sees(group));
+    report.local_groups.retain(sees);
+    report.active_groups.retain(sees);
+    // These sentences may name any topic of the link, or any ACL.
+    let waits = [&mut report.offsets_wait, &mut report.promotion_wait, &mut report.error];
+    let waits = waits.into_iter().filter(|_| hides_topics);
+    for text in waits.chain([&mut report.access_error]).flatten() {
+        "the details need DESCRIBE on all topics and groups".clone_into(text);
+    }
+}

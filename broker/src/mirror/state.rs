@@ -1,0 +1,60 @@
+//! What the tasks of all links share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_admin::mirror::report::CoordinatorReport;
+use milena_cluster::configs::{ConfigResolver, StaticValues};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::ids::NodeId;
+use milena_replication::config::Config;
+use milena_replication::metadata::MetadataCache;
+use milena_replication::peers::{BrokerConnector, PeerPurpose, SourceConnector};
+use milena_replication::replicas::ReplicaManager;
+use parking_lot::Mutex;
+
+use super::fetcher::LinkFetcher;
+
+/// This broker's part in the cluster's links.
+pub struct Mirrors {
+    pub(super) node_id: NodeId,
+    pub(super) cluster_id: String,
+    static_values: StaticValues,
+    pub(super) metadata: Arc<MetadataCache>,
+    pub(super) replicas: Arc<ReplicaManager>,
+    pub(super) sources: SourceConnector,
+    pub(super) brokers: BrokerConnector,
+    pub(super) links: Mutex<BTreeMap<String, Arc<LinkState>>>,
+}
+
+/// This broker's part in one link.
+pub(super) struct LinkState {
+    pub(super) fetcher: Arc<LinkFetcher>,
+    /// `None` unless this broker is the link's coordinator.
+    pub(super) coordination: Mutex<Option<CoordinatorReport>>,
+}
+
+impl Mirrors {
+    pub fn new(
+        node_id: NodeId,
+        cluster_id: &str,
+        config: &Config,
+        metadata: &Arc<MetadataCache>,
+        replicas: &Arc<ReplicaManager>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node_id,
+            cluster_id: cluster_id.to_owned(),
+            static_values: config.static_values().clone(),
+            metadata: metadata.clone(),
+            replicas: replicas.clone(),
+            sources: SourceConnector::new(config),
+            brokers: BrokerConnector::new(PeerPurpose::Mirror, config, metadata.clone()),
+            links: Mutex::default(),
+        })
+    }
+
+    pub(super) fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
+        ConfigResolver { node: self.node_id, static_values: &self.static_values, image }
+    }
+}

@@ -1,0 +1,86 @@
+//! A link with its topics, as of one image of the metadata.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_cluster::metadata::image::{MetadataImage, TopicImage};
+use milena_cluster::mirror::ledger::{self, Link, MirrorPhase, MirroredTopic, PromotionAttempt};
+use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
+
+#[derive(Debug)]
+pub(super) struct LinkView {
+    pub(super) name: String,
+    pub(super) link: Link,
+    pub(super) image: Arc<MetadataImage>,
+    /// The topics that exist, by their id in this cluster.
+    pub(super) topics: BTreeMap<Uuid, LinkedTopic>,
+    /// The source's names of those, and of promoted topics that were deleted since.
+    pub(super) taken: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct LinkedTopic {
+    pub(super) image: Arc<TopicImage>,
+    pub(super) entry: MirroredTopic,
+}
+
+impl LinkedTopic {
+    pub(super) fn attempt(&self) -> Option<PromotionAttempt> {
+        let MirrorPhase::Promoting(attempt) = self.entry.phase else { return None };
+        Some(attempt)
+    }
+
+    /// Whether a promotion or a reversal of it is in progress.
+    pub(super) fn is_switching(&self) -> bool {
+        self.attempt().is_some()
+            || (self.entry.reversed_epoch.is_some() && self.entry.phase.is_copying())
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = TopicIdPartition> + use<> {
+        let id = self.image.id();
+        (0..self.image.partition_count())
+            .map(move |it| TopicIdPartition::new(id, PartitionIndex(it)))
+    }
+}
+
+impl LinkView {
+    /// Reads the links that are selected by name.
+    pub(super) fn all(
+        image: &Arc<MetadataImage>,
+        is_selected: impl Fn(&str) -> bool,
+    ) -> BTreeMap<String, Self> {
+        let mut views = BTreeMap::new();
+        for (name, link) in ledger::links(image).into_iter().filter(|(name, _)| is_selected(name)) {
+            let (topics, taken) = Default::default();
+            views.insert(name.clone(), Self { name, link, image: image.clone(), topics, taken });
+        }
+        if views.is_empty() {
+            return views;
+        }
+        for (id, entry) in ledger::topics(image) {
+            let Some(view) = views.get_mut(&entry.link) else { continue };
+            let topic = image.topic_by_id(id).cloned();
+            if topic.is_some() || !entry.is_mirror() {
+                view.taken.insert(entry.source.name.clone());
+            }
+            view.topics.extend(topic.map(|image| (id, LinkedTopic { image, entry })));
+        }
+        views
+    }
+
+    pub(super) fn of(image: &Arc<MetadataImage>, name: &str) -> Option<Self> {
+        Self::all(image, |other| other == name).remove(name)
+    }
+
+    /// The topics whose leaders fetch from the source.
+    pub(super) fn copying(&self) -> impl Iterator<Item = &LinkedTopic> {
+        self.topics.values().filter(|topic| topic.entry.phase.is_copying())
+    }
+
+    /// A partition's name, such as `orders-0`.
+    pub(super) fn partition_name(&self, key: TopicIdPartition) -> String {
+        let topic = self.topics.get(&key.topic_id).map_or("?", |it| it.image.name().as_str());
+        format!("{topic}-{}", key.partition)
+    }
+}

@@ -1,0 +1,62 @@
+//! Removes a mirror's diverged tail from the bucket, before its leader compares its log with it.
+
+use std::sync::Arc;
+
+use milena_cluster::configs::{broker_keys, topic_keys};
+use milena_cluster::tier::Manifest;
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::record::run::Batches;
+use milena_replication::system::clock::WallClock;
+use milena_tier::TierWriter;
+
+use super::error::{TieringError, on_disk};
+use super::remote_log::RemoteLog;
+use super::state::Tiering;
+
+const READ_BYTES: usize = 8 << 20;
+
+/// Applies the partition's pending cut to the manifest, if it has one.
+pub(super) async fn follow_cut(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    writer: &mut TierWriter,
+) -> Result<(), TieringError> {
+    let manifest = Arc::clone(writer.manifest());
+    let last_epoch = manifest.epochs.last().map_or(LeaderEpoch::NONE, |last| last.epoch);
+    let cut = log.partition.pending_cut();
+    let Some(cut) = cut.filter(|cut| cut.applies_to(manifest.end_offset, last_epoch)) else {
+        return Ok(());
+    };
+    if log.partition.is_blank() {
+        keep_on_disk(tiering, log, &manifest, cut.offset).await?;
+    }
+    // The tail may have superseded earlier records, which compaction has removed.
+    let policy = tiering.resolve(|it| it.topic(log.partition.topic(), topic_keys::CLEANUP_POLICY));
+    let is_compacted = policy.compact || manifest.compacted_end > cut.offset;
+    let end = if is_compacted { manifest.log_start } else { cut.offset };
+    let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
+    writer.cut(end, Timestamp(WallClock.now().0.saturating_add(grace_ms))).await?;
+    log.publish(writer.manifest());
+    Ok(())
+}
+
+/// Quarantines the uploaded records from `next` on, which may have left every disk.
+async fn keep_on_disk(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    manifest: &Manifest,
+    next: Offset,
+) -> Result<(), TieringError> {
+    let (mut next, now) = (next.max(manifest.log_start), WallClock.now());
+    while next < manifest.end_offset {
+        let slice = tiering.bucket()?.reader.read(manifest, next, READ_BYTES).await?;
+        let records = slice.map(|slice| slice.records).unwrap_or_default();
+        let mut batches = Batches::new(&records);
+        let end = batches.by_ref().last().map(|batch| batch.next_offset());
+        let Some(end) = end.filter(|end| *end > next) else { break };
+        let (whole, partition) = (records.slice(..batches.position()), Arc::clone(&log.partition));
+        on_disk(move || Ok(partition.quarantine_batches(&whole, now)?)).await?;
+        next = end;
+    }
+    Ok(())
+}
