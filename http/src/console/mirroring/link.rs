@@ -128,7 +128,7 @@ fn stopped(query: &TableQuery, link: &LinkStatus) -> Markup {
         .wide("Cause")
         .wide("Next step")
         .render(|(topic, partition, stop)| {
-            let name = partition_link(&topic.name, partition.partition);
+            let name = html! { span.nowrap { (partition_link(&topic.name, partition.partition)) } };
             vec![name, sentence(&stop.description), sentence(&stop.remedy)]
         })
 }
