@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_client::client::{Client, Topics};
 use milena_client::consumer::Isolation;
 use milena_client::{ClientError, Refused};
+use milena_cluster::metadata::image::MILENA_VERSION;
 use milena_protocol::api::fetch::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
 };
@@ -18,8 +19,8 @@ use tokio::time::{Instant, sleep};
 
 /// The highest version of Fetch that names topics. All supported sources have it.
 const FETCH_VERSION: i16 = 12;
-/// The first fetch is small, because some readers need only a few batches.
-const FIRST_FETCH_BYTES: i32 = 16 << 10;
+/// Sizes the first fetch, because some readers need only a few batches. Later ones grow.
+const GUESSED_RECORD_BYTES: i32 = 1 << 10;
 const MAX_FETCH_BYTES: i32 = 1 << 20;
 const MAX_WAIT_MS: i32 = 200;
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -43,6 +44,7 @@ pub(super) struct BatchReader<'a> {
     end: i64,
     fetch_bytes: i32,
     fetched: VecDeque<SharedBatch>,
+    is_compacted: bool,
 }
 
 impl<'a> BatchReader<'a> {
@@ -52,15 +54,22 @@ impl<'a> BatchReader<'a> {
         partition: i32,
         offsets: std::ops::Range<i64>,
     ) -> Self {
+        let count = i32::try_from(offsets.end.saturating_sub(offsets.start)).unwrap_or(i32::MAX);
         Self {
             client,
             topic,
             partition: PartitionIndex(partition),
             next: offsets.start,
             end: offsets.end,
-            fetch_bytes: FIRST_FETCH_BYTES,
+            fetch_bytes: count.max(1).saturating_mul(GUESSED_RECORD_BYTES).min(MAX_FETCH_BYTES),
             fetched: VecDeque::new(),
+            is_compacted: false,
         }
+    }
+
+    /// A compacted log of Apache Kafka may have no batch between an offset and its end.
+    pub(super) fn compacted(self, is_compacted: bool) -> Self {
+        Self { is_compacted, ..self }
     }
 
     /// The next batch; after [`Self::fill`], `None` means that there are no more.
@@ -86,11 +95,16 @@ impl<'a> BatchReader<'a> {
         while self.fetched.is_empty() && self.next < self.end {
             let offset = self.next;
             let response = self.fetch(Isolation::ReadUncommitted).await?;
+            let covers_end = response.high_watermark.0 >= self.end;
             self.take(response).map_err(|why| self.unreadable(&why))?;
             self.fetch_bytes = self.fetch_bytes.saturating_mul(8).min(MAX_FETCH_BYTES);
             if self.next > offset {
                 stalled_at = None;
                 continue;
+            }
+            if covers_end && self.is_exhaustive().await? {
+                self.next = self.end;
+                break;
             }
             // A quota or a read from the remote tier can leave a response empty.
             let patience = self.client.options().patience;
@@ -100,6 +114,13 @@ impl<'a> BatchReader<'a> {
             sleep(RETRY_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// Whether a response without records proves a gap. Apache Kafka tiers no compacted topic, and
+    /// Milena always returns a last batch.
+    async fn is_exhaustive(&self) -> Result<bool, ClientError> {
+        let connection = self.client.leader(self.topic, self.partition).await?.connection;
+        Ok(self.is_compacted && connection.features().iter().all(|it| it.name != MILENA_VERSION))
     }
 
     fn take(&mut self, response: FetchPartitionResponse) -> Result<(), String> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use milena_client::admin::Admin;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::{FenceMethod, MirrorPhase, MirroredTopic};
+use tokio::time::sleep;
 
 use super::control::{LinkUpdate, select, send};
 use super::merge::MirrorReports;
@@ -17,6 +18,7 @@ use crate::error::OperationError;
 const STALE_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the coordinator to list the topics, or to lift a fence.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_REPORT_PAUSE: Duration = Duration::from_millis(250);
 
 /// Begins the promotion of the named mirrors, or of the whole link, and returns at once. The
 /// result lists the topics that are not promoted yet.
@@ -61,9 +63,8 @@ fn require_copying(status: &LinkStatus) -> Result<(), OperationError> {
     let problem = match status.first_stop() {
         Some(stop) => format!("a promotion would lose records, because {stop}"),
         None if status.state == MirrorState::Disconnected => format!(
-            "a promotion needs the source, which is unreachable: {}. `milena mirror failover {}` \
-             switches without it",
-            status.errors.first().map_or("", String::as_str).escape_debug(),
+            "a promotion needs the source, which is unreachable; `milena mirror status {0}` shows \
+             why, and `milena mirror failover {0}` switches without it",
             status.name
         ),
         None => return Ok(()),
@@ -84,6 +85,7 @@ pub async fn wait(
     let (pace, mut cancelled_since) = (Pace::start(), None::<Pace>);
     loop {
         pace.wait().await;
+        let request = Pace::start();
         let reports = match coordinator_report(admin, link).await {
             Err(OperationError::Client(error)) if error.is_retriable() => {
                 progress("no broker responds");
@@ -115,7 +117,11 @@ pub async fn wait(
         }
         let coordinator = known.coordinator.as_ref().map(|it| it.value);
         let awaited = coordinator.and_then(|it| it.error.as_ref().or(it.promotion_wait.as_ref()));
-        progress(awaited.map_or("waiting for the link's coordinator", String::as_str));
+        progress(
+            awaited.map_or("waiting for the link's coordinator and the source", String::as_str),
+        );
+        // A report on many partitions costs the coordinator time that the promotion needs.
+        sleep((request.elapsed() * 2).min(MAX_REPORT_PAUSE)).await;
     }
 }
 

@@ -234,8 +234,10 @@ async fn opening_markers(
     }
     loop {
         // A response lists the aborted transactions that end in it, with their first offsets.
-        let response =
-            partition.reader(admin, next, i64::MAX).fetch(Isolation::ReadCommitted).await?;
+        let response = partition
+            .reader(admin, next, next + FIRST_WINDOW)
+            .fetch(Isolation::ReadCommitted)
+            .await?;
         let bytes = response.records.map(|records| records.0).unwrap_or_default();
         let aborted = response.aborted_transactions.unwrap_or_default();
         let (mut rest, offset) = (&bytes[..], next);

@@ -109,7 +109,8 @@ pub fn losses(topics: &[MirrorTopicStatus]) -> impl Iterator<Item = String> {
         let bound = if switch.is_lower_bound { "at least " } else { "" };
         match (switch.is_failover, switch.records_only_at_source) {
             (true, _) if switch.is_lower_bound => {
-                Some(format!("{name}: at least {count}, and {}", later_writes(switch.current_at)))
+                let loss = uncertain_loss(switch.records_only_at_source, switch.current_at);
+                Some(format!("{name}: {loss}"))
             }
             (_, 0) => None,
             (true, _) => Some(format!("{name}: {count}")),
@@ -121,9 +122,7 @@ pub fn losses(topics: &[MirrorTopicStatus]) -> impl Iterator<Item = String> {
 /// Says what a failover would lose.
 pub fn failover_loss(lag: &MirrorLag) -> String {
     match (lag.is_lower_bound, lag.records) {
-        (true, count) => {
-            format!("at least {}, and {}", records(count), later_writes(lag.current_at))
-        }
+        (true, count) => uncertain_loss(count, lag.current_at),
         (false, 0) => "only records that are in flight".to_owned(),
         (false, count) => {
             let since = lag.current_at.map(|at| format!(", written since {}", time(at)));
@@ -132,10 +131,14 @@ pub fn failover_loss(lag: &MirrorLag) -> String {
     }
 }
 
-fn later_writes(current_at: Option<i64>) -> String {
-    match current_at {
-        Some(at) => format!("any that the source has taken since {}", time(at)),
-        None => "any others that the source has".to_owned(),
+fn uncertain_loss(known_count: i64, current_at: Option<i64>) -> String {
+    match (known_count, current_at.map(time)) {
+        (0, None) => "an unknown number of records".to_owned(),
+        (0, Some(at)) => format!("any records that the source has taken since {at}"),
+        (count, None) => format!("at least {}", records(count)),
+        (count, Some(at)) => {
+            format!("at least {}: what the source has taken since {at}", records(count))
+        }
     }
 }
 

@@ -54,7 +54,9 @@ fn warn_of_loss(status: &LinkStatus) {
 }
 
 fn write_report(report: &FailoverReport, out: &mut impl Write) -> io::Result<()> {
-    let (name, topics) = (&report.link, counted(report.topics.len(), "topic"));
+    let switches = report.topics.iter().filter_map(|topic| topic.switch);
+    let count = switches.filter(|switch| switch.is_failover || !report.is_changed).count();
+    let (name, topics) = (&report.link, counted(count, "topic"));
     let elapsed = format_duration(Duration::from_millis(report.elapsed_ms));
     match report.is_changed {
         true => writeln!(out, "failed over {topics} of link {name} in {elapsed}")?,

@@ -123,9 +123,9 @@ fn facts(status: &LinkStatus) -> Vec<(&'static str, String)> {
     }
     facts.push(("topics", size));
     if status.topics.iter().any(|topic| topic.switch.is_none()) {
-        let bound = if status.lag.is_lower_bound { "at least " } else { "" };
+        let bound = if status.lag.is_lower_bound { " or more" } else { "" };
         let (count, age) = (records(status.lag.records), seconds(status.lag.seconds));
-        facts.push(("lag", format!("{bound}{count}, {age}")));
+        facts.push(("lag", format!("{count}{bound}, {age}")));
         facts.push(("a failover loses", failover_loss(&status.lag)));
     }
     let age = match offsets.age_seconds {

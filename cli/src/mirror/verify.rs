@@ -26,7 +26,8 @@ const MAX_TOPIC_ROWS: usize = 50;
 pub struct Verify {
     #[command(flatten)]
     selection: TopicSelection,
-    /// Brokers of the source, as this machine reaches them. By default the link's.
+    /// Brokers of the source, as this machine reaches them. By default those in its client
+    /// properties, or else the link's.
     #[arg(long, value_name = "HOST:PORT", value_parser = source_address)]
     from: Option<String>,
     /// A file of client properties for the source. By default the link's, if this machine has it in

@@ -120,8 +120,8 @@ async fn a_failover_names_torn_transactions_and_the_lost_records_can_be_exported
 
     let report = west.json("mirror failover l");
     let torn = &report["aborted_transactions"][0];
-    let commits = [&torn["committed_in"], &torn["possibly_committed_in"]];
-    assert!(torn["aborted_in"] == json!(["a-0"]) && commits.contains(&&json!(["b-0"])), "{report}");
+    let partitions = json!([torn["aborted_in"], torn["committed_in"]]);
+    assert_eq!(partitions, json!([["a-0"], ["b-0"]]), "{report}");
     west.assert_prints("mirror failover l", &["nothing to do", "Torn transactions"]);
 
     east.run(&format!("mirror reverse back --from {}", west.process.address));

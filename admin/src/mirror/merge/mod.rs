@@ -134,7 +134,9 @@ impl<'a> LinkReports<'a> {
         let unreported = CoordinatorReport::default();
         let coordinator = self.coordinator.as_ref().map_or(&unreported, |it| it.value);
         let fetch_errors = self.parts.iter().filter_map(|part| {
-            Some(format!("broker {}: {}", part.broker, part.value.fetch_error.as_ref()?))
+            let error = part.value.fetch_error.as_ref();
+            let error = error.filter(|it| Some(*it) != coordinator.error.as_ref())?;
+            Some(format!("broker {}: {error}", part.broker))
         });
         LinkStatus {
             name: self.name.to_owned(),
