@@ -132,6 +132,13 @@ const SUITES: &[SimulationSuite] = &[
         prefix: "BUCKET",
         seeds: 200,
     },
+    SimulationSuite {
+        name: "mirror",
+        target: "mirror",
+        test: "two_clusters_stay_equal_whatever_their_operator_does",
+        prefix: "MIRROR",
+        seeds: 20,
+    },
 ];
 
 const USAGE: &str = "usage: cargo xtask sim [--seeds N] [--first S] [--suite NAME] [--release] \

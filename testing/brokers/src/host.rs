@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use milena_broker::api::Broker;
 use milena_broker::server::{Node, NodeEnvironment, ThreadingMode};
 use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_protocol::ids::Uuid;
@@ -34,7 +35,8 @@ pub const PORT: u16 = 9092;
 /// The port for ZooKeeper clients.
 pub const ZOOKEEPER_PORT: u16 = 2181;
 const CONTROLLER_PORT: u16 = 9093;
-const CLUSTER_ID: &str = "c2ltdWxhdGlvbi0wMDAwMA";
+/// The id of the cluster that begins at the first host, and that of the other one.
+pub(crate) const CLUSTER_IDS: [&str; 2] = ["c2ltdWxhdGlvbi0wMDAwMA", "c2ltdWxhdGlvbi0wMDAwMQ"];
 /// The smallest possible chunk of the write buffer.
 pub(crate) const CHUNK_BYTES: usize = 4096;
 /// The number of syncs that a drive loses with its cache: those of about a second.
@@ -43,6 +45,8 @@ const CACHED_SYNCS: usize = 40;
 /// What the nodes of a cluster have in common.
 #[derive(Clone, Debug)]
 pub struct ClusterSetup {
+    /// The host of its first node. Node ids begin at 1 in each cluster.
+    pub first_host: usize,
     pub nodes: usize,
     pub seed: u64,
     pub bug: Option<PlantedBug>,
@@ -62,6 +66,7 @@ pub struct ProcessStatus {
     /// The error with which it exited.
     pub error: Option<String>,
     directory: Weak<LogDirectory>,
+    broker: Weak<Broker>,
 }
 
 impl ProcessStatus {
@@ -111,9 +116,9 @@ impl SimulatedHost {
         setup: &ClusterSetup,
         history: &RunHistory,
     ) -> io::Result<Self> {
-        let root = below.join(name(node));
+        let root = below.join(name(setup.first_host + node));
         let disk = FaultDisk::new();
-        format(&disk, &root, node, setup.seed)?;
+        format(&disk, &root, CLUSTER_IDS[usize::from(setup.first_host > 0)], node, setup.seed)?;
         let (starts, may_start) = watch::channel(true);
         let (stops, must_stop) = watch::channel(false);
         let ended = Arc::new(AtomicBool::new(false));
@@ -127,6 +132,7 @@ impl SimulatedHost {
             },
         };
         let (config, status) = (config(node, &root, setup), Rc::default());
+        let node = setup.first_host + node;
         let process = BrokerProcess {
             node,
             machine,
@@ -150,6 +156,11 @@ impl SimulatedHost {
     /// Returns whether the node has a process.
     pub fn is_up(&self) -> bool {
         self.life == HostState::Up
+    }
+
+    /// Returns the broker, while its process runs.
+    pub(crate) fn broker(&self) -> Option<Arc<Broker>> {
+        self.status.borrow().broker.upgrade().filter(|_| self.is_up())
     }
 
     /// Returns the data directory.
@@ -279,6 +290,7 @@ impl BrokerProcess {
                 self.status.replace(ProcessStatus {
                     started_at: turmoil::sim_elapsed().unwrap_or_default(),
                     directory: directory.unwrap_or_default(),
+                    broker: Arc::downgrade(node.broker()),
                     ..ProcessStatus::default()
                 });
                 let ready = |_: &_| {
@@ -330,11 +342,17 @@ async fn wait_until_set(mut flag: watch::Receiver<bool>) {
 }
 
 /// Formats a data directory with fixed ids, so that the node generates no random one.
-pub(crate) fn format(disk: &FaultDisk, root: &Path, node: usize, seed: u64) -> io::Result<()> {
+pub(crate) fn format(
+    disk: &FaultDisk,
+    root: &Path,
+    cluster_id: &str,
+    node: usize,
+    seed: u64,
+) -> io::Result<()> {
     std::fs::create_dir_all(root)?;
     let id = Uuid::from_u128((u128::from(seed) << 64) | 0x8000_0000_0000_0000 | (node as u128 + 1));
     let text =
-        format!("version=1\nnode.id={}\ndirectory.id={id}\ncluster.id={CLUSTER_ID}\n", node + 1);
+        format!("version=1\nnode.id={}\ndirectory.id={id}\ncluster.id={cluster_id}\n", node + 1);
     let file = disk.open(&root.join("meta.properties"), OpenMode::CreateNew)?;
     disk.write_at(&file, text.as_bytes(), 0)?;
     disk.sync_data(&file)?;
@@ -346,9 +364,9 @@ pub(crate) fn format(disk: &FaultDisk, root: &Path, node: usize, seed: u64) -> i
 }
 
 fn config(node: usize, root: &Path, setup: &ClusterSetup) -> Config {
-    let voter = |node| format!("{}@{}:{CONTROLLER_PORT}", node + 1, name(node));
+    let voter = |node| format!("{}@{}:{CONTROLLER_PORT}", node + 1, name(setup.first_host + node));
     let voters: Vec<String> = (0..setup.nodes).map(voter).collect();
-    let host = name(node);
+    let host = name(setup.first_host + node);
     let unclean = setup.bug == Some(PlantedBug::UncleanElections);
     let settings = [
         "process.roles=broker,controller".to_owned(),

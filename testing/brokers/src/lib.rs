@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | [`plan`] | the fault schedule of a seed |
 //! | [`host`] | one node with its disk, starts and crashes |
+//! | `faults` | what each fault does to the hosts and the network |
 //! | [`clients`] | writers, readers and the health watcher |
 //! | `registry_workload` | calls to the schema registry within each node |
 //! | [`layout`], [`progress`] | the topics and clients, and the phase of a run |
@@ -13,8 +14,10 @@
 //! | [`check`] | invariants between the history and the logs |
 //! | [`planted`] | bugs that must be found |
 //! | [`run`] | the simulation driver |
+//! | [`processes`] | a range of seeds, in a process each |
 //! | [`enumeration`] | instead of a seed: every kind of stop, with every kind of damage to every file |
 //! | [`bucket`] | another simulation: a cluster with a bucket, and an operator's actions as faults |
+//! | [`mirror`] | another one: two clusters that mirror each other in turn |
 //!
 //! A run is reproducible only in the binary `simulate-brokers`, which replaces the clock and the
 //! entropy of its process.
@@ -25,12 +28,15 @@ pub mod check;
 pub mod clients;
 mod disk;
 pub mod enumeration;
+mod faults;
 pub mod history;
 pub mod host;
 pub mod layout;
+pub mod mirror;
 mod panics;
 pub mod plan;
 pub mod planted;
+pub mod processes;
 pub mod progress;
 mod registry_workload;
 pub mod run;

@@ -4,7 +4,7 @@
 //! or one in N of them, and prints those that fail.
 //!
 //! `simulate-brokers bucket SEED|FIRST..END [BUG]`: runs the simulation with a bucket, for one seed
-//! or for a range without its end.
+//! or for a range without its end. `mirror` in place of `bucket` runs that of two clusters.
 //!
 //! `mad_turmoil` replaces `getrandom` and `clock_gettime` in this process. The order of hash maps,
 //! tokio's random choices and every `Instant` therefore follow from the seed, in the product and in
@@ -19,7 +19,9 @@ use std::process::ExitCode;
 
 use milena_brokers::bucket::{self, BucketBug};
 use milena_brokers::enumeration::{self, Selection};
+use milena_brokers::mirror;
 use milena_brokers::planted::PlantedBug;
+use milena_brokers::processes::run_range;
 use milena_brokers::run::{self, SimulationOutcome};
 use milena_nemesis::operator::Plan;
 use rand::SeedableRng;
@@ -27,8 +29,8 @@ use rand::rngs::StdRng;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
-const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]], or bucket \
-                     SEED|FIRST..END [BUG]";
+const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]], or \
+                     bucket|mirror SEED|FIRST..END [BUG]";
 const STACK_BYTES: usize = 16 << 20;
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
@@ -46,6 +48,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     match arguments.next().ok_or(USAGE)?.as_str() {
         "enumerate" => enumerate(arguments, directory.path()),
         "bucket" => run_bucket(arguments, directory.path()),
+        "mirror" => run_mirror(arguments, directory.path()),
         seed => run_seed(seed.parse().map_err(|_| USAGE)?, arguments.next(), directory.path()),
     }
 }
@@ -75,14 +78,37 @@ fn run_bucket(
     let seeds = arguments.next().ok_or(USAGE)?;
     let find_bug = |name: String| BucketBug::ALL.into_iter().find(|bug| bug.name() == name);
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    let number = |text: &str| text.parse().map_err(|_| USAGE);
-    if let Some((first, end)) = seeds.split_once("..") {
-        let has_passed = bucket::run_range(number(first)?..number(end)?, bug)?;
-        return Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE });
-    }
-    let seed = number(&seeds)?;
-    let plan = Plan::new(seed, std::env::var("BUCKET_ACTIONS").ok().as_deref())?;
-    Ok(print_outcome(with_seed(seed, || bucket::simulate(plan, bug, directory))?))
+    run_seeds(("bucket", &seeds), bug.map(BucketBug::name), |seed| {
+        let plan = Plan::new(seed, std::env::var("BUCKET_ACTIONS").ok().as_deref())?;
+        Ok(with_seed(seed, || bucket::simulate(plan, bug, directory))?)
+    })
+}
+
+fn run_mirror(
+    mut arguments: impl Iterator<Item = String>,
+    directory: &Path,
+) -> Result<ExitCode, Box<dyn Error>> {
+    let seeds = arguments.next().ok_or(USAGE)?;
+    let find_bug = |name: String| mirror::BUGS.into_iter().find(|bug| bug.name == name);
+    let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
+    run_seeds(("mirror", &seeds), bug.map(|bug| bug.name), |seed| {
+        let plan = mirror::Plan::new(seed, std::env::var("MIRROR_ACTIONS").ok().as_deref())?;
+        Ok(with_seed(seed, || mirror::simulate(plan, bug, directory))?)
+    })
+}
+
+/// Simulates one seed in this process, or a range of them in others.
+fn run_seeds(
+    (suite, seeds): (&str, &str),
+    bug: Option<&str>,
+    simulate: impl FnOnce(u64) -> Result<SimulationOutcome, Box<dyn Error>>,
+) -> Result<ExitCode, Box<dyn Error>> {
+    let number = |text: &str| text.parse::<u64>().map_err(|_| USAGE);
+    let Some((first, end)) = seeds.split_once("..") else {
+        return Ok(print_outcome(simulate(number(seeds)?)?));
+    };
+    let has_passed = run_range(suite, number(first)?..number(end)?, bug)?;
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn print_outcome(outcome: SimulationOutcome) -> ExitCode {

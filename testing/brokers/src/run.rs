@@ -1,18 +1,17 @@
 //! Runs the simulation of one seed.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use milena_client::group::GroupProtocol;
-use milena_client::tcp;
 use milena_storage::WriteOptions;
-use milena_storage::disk::{FaultDisk, InjectedFault as DiskFault};
+use milena_storage::disk::FaultDisk;
 use turmoil::{Builder, Sim};
 
 use crate::check::{self, InvariantViolation};
 use crate::clients;
+use crate::faults::FaultInjector;
 use crate::history::{ClientObservations, RunHistory};
 use crate::host::{CHUNK_BYTES, ClusterSetup, ProcessExit, SimulatedHost, ZOOKEEPER_PORT, name};
 use crate::layout::{COPIERS, READERS, WRITERS, ZNODE_WRITERS};
@@ -60,7 +59,7 @@ pub fn simulate(
     let mut world = ClusterSimulation::new(&mut sim, directory, (seed, plan), bug, &history)?;
     let ended = world.run(&mut sim)?;
     let elapsed = sim.elapsed();
-    let hosts = world.hosts.iter();
+    let hosts = world.faults.hosts.iter();
     let roots: Vec<_> = hosts.map(|host| (host.root().to_owned(), host.disk.clone())).collect();
     drop((sim, world));
     let mut seen = history.into_observations();
@@ -94,7 +93,11 @@ fn check_run(
 
 /// Adds the checksum of every segment below `path` to the transcript, so that two runs are equal
 /// only if they stored the same bytes, metadata and internal topics included.
-fn note_segments(base: &Path, path: &Path, transcript: &mut Vec<String>) -> std::io::Result<()> {
+pub(crate) fn note_segments(
+    base: &Path,
+    path: &Path,
+    transcript: &mut Vec<String>,
+) -> std::io::Result<()> {
     if path.is_dir() {
         let entries = std::fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
         for entry in entries.collect::<Result<BTreeSet<_>, _>>()? {
@@ -130,7 +133,7 @@ fn setup(seed: u64, bug: Option<PlantedBug>, progress: &RunProgress) -> ClusterS
         ]);
     }
     let registry_progress = plan::has_registry(seed).then(|| progress.clone());
-    ClusterSetup { nodes: NODES, seed, bug, writes, settings, registry_progress }
+    ClusterSetup { first_host: 0, nodes: NODES, seed, bug, writes, settings, registry_progress }
 }
 
 /// Starts each client on its own host and returns the host names.
@@ -195,20 +198,16 @@ impl ClientHosts<'_, '_> {
 
 /// The nodes, clients and fault schedule of a run.
 struct ClusterSimulation {
-    hosts: Vec<SimulatedHost>,
+    faults: FaultInjector,
     plan: Vec<ScheduledFault>,
     next_fault: usize,
     progress: RunProgress,
     history: RunHistory,
     /// When the cluster started serving.
     began_at: Option<Duration>,
-    /// The clients' host names.
-    clients: Vec<String>,
     /// The node that last lost data, or may still do so, and when it restarted. No other node may
     /// lose data until it is back in sync.
     lossy_node: Option<(usize, Option<Duration>)>,
-    /// The links that drop traffic, as pairs of sender and receiver.
-    dropping: Vec<(IpAddr, IpAddr)>,
 }
 
 impl ClusterSimulation {
@@ -225,17 +224,15 @@ impl ClusterSimulation {
         let hosts = hosts.collect::<Result<_, _>>()?;
         let clients = start_clients(sim, seed, bug, &progress, history);
         let history = history.clone();
-        let dropping = Vec::new();
+        let faults = FaultInjector::new(hosts, clients);
         Ok(Self {
-            hosts,
+            faults,
             plan,
             next_fault: 0,
             progress,
             history,
             began_at: None,
-            clients,
             lossy_node: None,
-            dropping,
         })
     }
 
@@ -257,7 +254,7 @@ impl ClusterSimulation {
 
     /// Takes down the hosts whose process has exited or whose disk has crashed.
     fn handle_exits(&mut self, sim: &mut Sim<'_>) -> std::io::Result<()> {
-        for (node, host) in self.hosts.iter_mut().enumerate() {
+        for (node, host) in self.faults.hosts.iter_mut().enumerate() {
             match host.take_exit() {
                 Some(ProcessExit::Itself) => {
                     self.history.note(Some(sim.elapsed()), format_args!("{} ended", name(node)));
@@ -318,115 +315,21 @@ impl ClusterSimulation {
         Fault::Kill(node)
     }
 
-    fn start(&mut self, sim: &mut Sim<'_>, node: usize, mount: Mount) -> std::io::Result<()> {
-        // Disarm a disk fault that has not fired yet, so that nothing more is lost.
-        self.hosts[node].disk.clear_fault();
-        self.hosts[node].start(sim, mount)?;
-        if let Some((loser, back_at @ None)) = &mut self.lossy_node
+    fn inflict(&mut self, sim: &mut Sim<'_>, fault: Fault) -> std::io::Result<()> {
+        if let (Fault::Start(node, _), Some((loser, back_at @ None))) =
+            (fault, &mut self.lossy_node)
             && *loser == node
         {
             *back_at = Some(sim.elapsed());
         }
-        Ok(())
-    }
-
-    fn inflict(&mut self, sim: &mut Sim<'_>, fault: Fault) -> std::io::Result<()> {
-        match fault {
-            Fault::Kill(node) => self.hosts[node].kill(sim),
-            Fault::Stop(node) => self.hosts[node].stop(),
-            Fault::CutPower(node, how) => self.hosts[node].cut_power(sim, how)?,
-            Fault::Blackout => {
-                self.hosts.iter_mut().try_for_each(|host| host.cut_power(sim, PowerCut::Tears))?;
-            }
-            Fault::Start(node, mount) => self.start(sim, node, mount)?,
-            Fault::Hold(one, other) => sim.hold(name(one), name(other)),
-            Fault::Release(one, other) => sim.release(name(one), name(other)),
-            Fault::Isolate(node) => self.others(node).for_each(|other| sim.hold(name(node), other)),
-            Fault::Rejoin(node) => {
-                self.others(node).for_each(|other| sim.release(name(node), other));
-            }
-            Fault::Drop(one, other) => {
-                self.cut(sim, one, other);
-                self.cut(sim, other, one);
-                sim.partition(name(one), name(other));
-            }
-            Fault::DropOneWay(from, to) => {
-                self.cut(sim, from, to);
-                sim.partition_oneway(name(from), name(to));
-            }
-            Fault::Repair(one, other) => self.repair(sim, one, other),
-            Fault::Slow(one, other, millis) => {
-                sim.set_link_max_message_latency(
-                    name(one),
-                    name(other),
-                    Duration::from_millis(millis),
-                );
-            }
-            Fault::Fill(node) => self.hosts[node].disk.limit_space(Some(0)),
-            Fault::Empty(node) => self.hosts[node].disk.limit_space(None),
-            Fault::FailStep(node, step) => {
-                let fault = DiskFault::Error(rustix::io::Errno::IO);
-                self.hosts[node].disk.fail_in(step, fault);
-            }
-            Fault::FailSync(node, step) => {
-                self.hosts[node].disk.fail_in(step, DiskFault::FailedSync);
-            }
-            Fault::TearStep(node, step) => {
-                self.hosts[node].disk.fail_in(step, DiskFault::Torn);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the host names of all clients and all other nodes.
-    fn others(&self, node: usize) -> impl Iterator<Item = String> {
-        let nodes = (0..NODES).filter(move |other| *other != node).map(name);
-        nodes.chain(self.clients.clone())
-    }
-
-    fn cut(&mut self, sim: &Sim<'_>, from: usize, to: usize) {
-        let way = (sim.lookup(name(from)), sim.lookup(name(to)));
-        self.dropping.push(way);
-        tcp::cut(way.1);
-    }
-
-    fn repair(&mut self, sim: &Sim<'_>, one: usize, other: usize) {
-        sim.repair(name(one), name(other));
-        let (one, other) = (sim.lookup(name(one)), sim.lookup(name(other)));
-        self.dropping.retain(|way| {
-            let is_over = *way == (one, other) || *way == (other, one);
-            if is_over {
-                tcp::reconnect(way.1);
-            }
-            !is_over
-        });
+        self.faults.inflict(sim, fault)
     }
 
     /// Repairs all faults. No more are injected after this.
     fn heal(&mut self, sim: &mut Sim<'_>) -> std::io::Result<()> {
-        for one in 0..NODES {
-            for other in self.others(one) {
-                sim.release(name(one), other);
-            }
-            for other in (0..NODES).filter(|other| *other != one) {
-                self.repair(sim, one, other);
-            }
-        }
-        for host in &mut self.hosts {
-            host.disk.limit_space(None);
-            host.disk.clear_fault();
-            host.start(sim, Mount::Same)?;
-        }
+        self.faults.heal(sim)?;
         self.history.note(Some(sim.elapsed()), "no more faults");
         self.progress.advance_to(RunPhase::Healing);
         Ok(())
-    }
-}
-
-impl Drop for ClusterSimulation {
-    fn drop(&mut self) {
-        for (_, to) in self.dropping.drain(..) {
-            tcp::reconnect(to);
-        }
     }
 }

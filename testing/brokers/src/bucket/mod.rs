@@ -6,7 +6,7 @@
 //! | `bugs` | bugs that must be found, each with actions that reveal it |
 //! | `store` | the bucket and its faults |
 //! | `machine`, `site` | one node, and all that the operator works with |
-//! | `run` | runs one seed, or a range of them |
+//! | `run` | runs one seed |
 
 mod bugs;
 mod machine;
@@ -15,4 +15,4 @@ mod site;
 mod store;
 
 pub use bugs::BucketBug;
-pub use run::{run_range, simulate};
+pub use run::simulate;

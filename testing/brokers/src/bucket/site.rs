@@ -21,7 +21,7 @@ use super::machine::{Installation, Machine};
 use super::store::{Bucket, elapsed};
 use crate::disk::SimulatedDisk;
 use crate::history::RunHistory;
-use crate::host::{self, PORT};
+use crate::host::{self, CLUSTER_IDS, PORT};
 
 const COPY_HOST: &str = "copy";
 /// Each node's store is replaced with the simulated one.
@@ -99,7 +99,7 @@ impl Site for SimulatedSite {
 
     fn start_new(&mut self, node: usize) -> Result<(), Failure> {
         let (root, disk) = (self.next_root(node), FaultDisk::new());
-        host::format(&disk, &root, node, self.directories)?;
+        host::format(&disk, &root, CLUSTER_IDS[0], node, self.directories)?;
         disk.cache_syncs(0);
         self.install(node, &root, disk)?;
         if node == 0 {

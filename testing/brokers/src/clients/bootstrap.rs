@@ -1,5 +1,6 @@
 //! Connects a client to the simulated cluster.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use milena_client::ClientError;
@@ -12,11 +13,11 @@ use crate::plan::NODES;
 use crate::progress::REST;
 
 pub(crate) fn options() -> ClientOptions {
-    options_for(NODES)
+    options_for(0..NODES)
 }
 
-pub(crate) fn options_for(nodes: usize) -> ClientOptions {
-    let brokers: Vec<String> = (0..nodes).map(|node| format!("{}:{PORT}", name(node))).collect();
+pub(crate) fn options_for(hosts: Range<usize>) -> ClientOptions {
+    let brokers: Vec<String> = hosts.map(|host| format!("{}:{PORT}", name(host))).collect();
     let mut options = ClientOptions::new(&brokers.join(","));
     options.patience = Duration::from_secs(10);
     options.connection.connect_timeout = Duration::from_secs(2);

@@ -55,27 +55,34 @@ pub async fn copy(
 ) -> turmoil::Result {
     progress.wait_for(RunPhase::Faulty).await;
     let client = connect().await;
-    let mut copier = Copier { copier, protocol, progress, history, transactions: 0 };
-    while let Err(error) = copier.run(&client).await {
+    let mut copier = Copier::new(copier, history);
+    while let Err(error) = copier.run(&client, protocol, &progress).await {
         let number = copier.copier;
         copier.history.note(None, format_args!("copier {number} begins anew: {error}"));
         sleep(REST).await;
     }
-    copier.progress.copier_is_done();
+    progress.copier_is_done();
     Ok(())
 }
 
-struct Copier {
+pub(crate) struct Copier {
     copier: usize,
-    protocol: GroupProtocol,
-    progress: RunProgress,
     history: RunHistory,
     /// The number of transactions started.
     transactions: u64,
 }
 
 impl Copier {
-    async fn run(&mut self, client: &Client) -> Result<(), ClientError> {
+    pub(crate) fn new(copier: usize, history: RunHistory) -> Self {
+        Self { copier, history, transactions: 0 }
+    }
+
+    async fn run(
+        &mut self,
+        client: &Client,
+        protocol: GroupProtocol,
+        progress: &RunProgress,
+    ) -> Result<(), ClientError> {
         let producer = Producer::new(
             client.clone(),
             ProducerOptions {
@@ -88,7 +95,7 @@ impl Copier {
         );
         producer.init_transactions().await?;
         let options = GroupOptions {
-            protocol: self.protocol,
+            protocol,
             session_timeout: SESSION,
             heartbeat_interval: SESSION / 5,
             max_poll_interval: SESSION * 2,
@@ -107,7 +114,7 @@ impl Copier {
         let mut idle_polls = 0;
         while idle_polls < MAX_IDLE_POLLS {
             sleep(PACE).await;
-            let is_calm = self.progress.phase() == RunPhase::Recovered;
+            let is_calm = progress.phase() == RunPhase::Recovered;
             match group.poll(POLL).await? {
                 GroupEvent::Records(records) => {
                     idle_polls = 0;
@@ -123,7 +130,7 @@ impl Copier {
     }
 
     /// Copies records in one transaction, or aborts it and seeks back to consume them again.
-    async fn copy_batch(
+    pub(crate) async fn copy_batch(
         &mut self,
         producer: &Producer,
         group: &mut GroupConsumer,

@@ -105,7 +105,10 @@ pub async fn monitor_isr(seed: u64, node: usize, progress: RunProgress) -> turmo
 
 /// Enables tracking of eligible leader replicas, on which the power-loss guarantee depends, and
 /// fast writes.
-async fn set_features(admin: &Admin, bug: Option<PlantedBug>) -> Result<(), ClientError> {
+pub(crate) async fn set_features(
+    admin: &Admin,
+    bug: Option<PlantedBug>,
+) -> Result<(), ClientError> {
     let level = i16::from(bug != Some(PlantedBug::NobodyIsEligible));
     let update = UpdateFeaturesUpdate {
         feature: "eligible.leader.replicas.version".into(),

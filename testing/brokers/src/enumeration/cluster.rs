@@ -251,6 +251,7 @@ fn setup(scenario: Scenario, partitions: usize) -> ClusterSetup {
         format!("transaction.max.timeout.ms={DAY_MS}"),
     ];
     ClusterSetup {
+        first_host: 0,
         nodes,
         seed: 0,
         bug: None,

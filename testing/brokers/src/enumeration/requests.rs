@@ -104,7 +104,7 @@ type ByTopic<T> = BTreeMap<Uuid, (&'static str, Vec<T>)>;
 
 impl Session {
     pub(super) async fn open(nodes: usize) -> Result<Self, RunError> {
-        let client = retry(async || Ok(Client::connect(options_for(nodes)).await?)).await?;
+        let client = retry(async || Ok(Client::connect(options_for(0..nodes)).await?)).await?;
         let session = Self { admin: Admin::new(client), nodes };
         session.refresh().await;
         Ok(session)

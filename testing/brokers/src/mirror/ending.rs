@@ -1,0 +1,142 @@
+//! What must hold once the faults have ended. The first two functions say what is missing yet.
+//!
+//! | Invariant | What holds |
+//! | --- | --- |
+//! | V7 | Without a failover, every order is there once, and has exactly one copy |
+//! | V8 | Both clusters have the same batches, and quarantined files have all that cuts removed |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+use milena_cluster::mirror::ledger::MirrorPhase;
+use milena_protocol::record::run::Batches;
+
+use super::batches::{Outcomes, SeenBatch};
+use super::observer::{Observer, TOPICS};
+use super::offsets::{GROUPS, first_unprocessed};
+use super::site::Site;
+use crate::history::RecordId;
+use crate::layout::{COPIES, PARTITIONS, TOPIC};
+
+/// Whether all topics of the secondary mirror those of the primary.
+pub(super) fn is_mirroring(site: &Site) -> Result<(), String> {
+    let observer = site.observer.borrow();
+    for topic in TOPICS {
+        let source = observer.topic(observer.primary, topic).map(|source| source.id());
+        let entry = observer.entry(1 - observer.primary, topic);
+        if !entry.is_some_and(|entry| {
+            entry.phase == MirrorPhase::Mirroring
+                && entry.reversed_epoch.is_none()
+                && Some(entry.source.id()) == source
+        }) {
+            return Err(format!("{topic} is not mirrored: {entry:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Whether all records are processed, and all replicas and offsets are equal.
+pub(super) fn has_converged(site: &Site) -> Result<(), String> {
+    is_mirroring(site)?;
+    let (observer, workload) = (site.observer.borrow(), site.workload.borrow());
+    let primary = observer.primary;
+    for partition in 0..PARTITIONS {
+        TOPICS.iter().try_for_each(|topic| replicas_are_equal(&observer, topic, partition))?;
+        for group in GROUPS {
+            let skipped = first_unprocessed(site, primary, group, partition);
+            if let Some(offset) = skipped.filter(|_| !observer.may_skip) {
+                return Err(format!("{group} have not processed {TOPIC}-{partition} at {offset}"));
+            }
+            let offset = |cluster: usize| workload.offsets[cluster].get(&(group, partition));
+            let (source, copy) = (offset(primary), offset(1 - primary));
+            if source.is_none() || copy < source {
+                return Err(format!("{group} are at {source:?} in {partition}, copied: {copy:?}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn replicas_are_equal(observer: &Observer, topic: &str, partition: i32) -> Result<(), String> {
+    let histories = [0, 1].map(|cluster| observer.history(cluster, topic, partition));
+    let start = histories.iter().flatten().map(|history| history.start).max().unwrap_or(0);
+    let mut expected: Option<&[Rc<SeenBatch>]> = None;
+    for cluster in [observer.primary, 1 - observer.primary] {
+        let key = observer.key(cluster, topic, partition).ok_or("a topic is missing")?;
+        let image = observer.topic(cluster, topic).and_then(|it| it.partition(key.partition));
+        let name = histories[cluster].map_or("", |history| &history.name);
+        for node in image.iter().flat_map(|image| &image.replicas) {
+            let log = observer.replicas.get(&(key, node.0 as usize - 1));
+            let log = log.filter(|log| log.committed == log.batches.len());
+            let log = log.ok_or_else(|| format!("{name} is not all committed on node {node}"))?;
+            let kept = &log.batches[log.batches.partition_point(|batch| batch.end <= start)..];
+            if *expected.get_or_insert(kept) != kept {
+                return Err(format!("{name} on node {node} differs from the primary"));
+            }
+            if let Some(open) = Outcomes::of(kept).first_open().next() {
+                return Err(format!("{open} is undecided in {name}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks the orders and their copies in the primary.
+pub(super) fn check_records(site: &Site) -> Result<(), String> {
+    let (observer, workload) = (site.observer.borrow(), site.workload.borrow());
+    let mut found: BTreeSet<RecordId> = BTreeSet::new();
+    for partition in 0..PARTITIONS {
+        let [orders, copies] = [TOPIC, COPIES].map(|topic| {
+            let history = observer.history(observer.primary, topic, partition);
+            let log = history.into_iter().flat_map(|history| history.log.values());
+            Outcomes::of(log).committed.into_values().collect::<Vec<RecordId>>()
+        });
+        if let Some(order) = orders.iter().find(|order| !found.insert(**order)) {
+            return Err(format!("V7: the order {} is there twice", order.value()));
+        }
+        if orders != copies && !observer.has_failed_over {
+            let at = orders.iter().zip(&copies).take_while(|(order, copy)| order == copy).count();
+            let (order, copy) = (orders.get(at), copies.get(at));
+            return Err(format!("V7: partition {partition} has the copy {copy:?} for {order:?}"));
+        }
+    }
+    if observer.has_failed_over {
+        // A failover also aborts transactions whose marker it lacks.
+        let all =
+            observer.histories.values().flat_map(|it| it.dropped.iter().chain(it.log.values()));
+        found.extend(all.flat_map(|batch| &batch.records).map(|(_, id)| *id));
+    }
+    match workload.acknowledged.iter().find(|order| !found.contains(order)) {
+        Some(order) => Err(format!("V7: the order {} is acknowledged and lost", order.value())),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the nodes' directories keep every batch that a cut has removed.
+pub(super) fn check_quarantine(observer: &Observer, below: &Path) -> Result<(), String> {
+    let mut kept = BTreeMap::new();
+    read_quarantined(below, &mut kept).map_err(|error| error.to_string())?;
+    for history in observer.histories.values().filter(|it| !it.is_deleted && !it.is_lossy) {
+        let mut dropped = history.dropped.iter().filter(|batch| batch.end > history.start);
+        if let Some(batch) = dropped.find(|it| kept.get(&(it.base, it.crc)) != Some(&it.epoch)) {
+            return Err(format!("V8: {} has not kept {batch}", history.name));
+        }
+    }
+    Ok(())
+}
+
+fn read_quarantined(path: &Path, epochs: &mut BTreeMap<(i64, u32), i32>) -> io::Result<()> {
+    let name = path.to_string_lossy();
+    if path.is_dir() {
+        for entry in std::fs::read_dir(path)? {
+            read_quarantined(&entry?.path(), epochs)?;
+        }
+    } else if name.ends_with(".quarantined") && !name.ends_with(".unconfirmed.quarantined") {
+        for batch in Batches::new(&std::fs::read(path)?) {
+            epochs.insert((batch.base_offset().0, batch.compute_crc()), batch.leader_epoch().0);
+        }
+    }
+    Ok(())
+}

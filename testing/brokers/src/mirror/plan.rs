@@ -1,0 +1,126 @@
+//! The clusters and the actions of a seed.
+
+use std::fmt;
+
+use milena_seeds::Rng;
+
+const ACTION_COUNT: usize = 14;
+/// The number of nodes in the two clusters, by seed.
+const SIZES: [[usize; 2]; 5] = [[1, 1], [3, 3], [3, 1], [1, 3], [3, 3]];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Wait,
+    Kill,
+    Stop,
+    /// A node loses power, if its cluster has all replicas in sync. Otherwise it is killed.
+    CutPower,
+    /// A node exchanges no message for a while, and then gets all of them.
+    Freeze,
+    /// Two nodes of one cluster, or of both, lose contact.
+    Partition,
+    /// The clusters lose contact.
+    Sever,
+    /// All nodes of the primary are killed.
+    Outage,
+    /// A node is killed at one of the next changes of a ledger.
+    Ambush,
+    ElectPreferred,
+    /// The primary loses records that are mirrored already.
+    ElectUnclean,
+    /// The primary deletes records that are not mirrored yet.
+    Overtake,
+    /// The primary deletes a topic and creates it again.
+    Recreate,
+    /// The link gets less bandwidth than it needs.
+    Throttle,
+    Pause,
+    Resume,
+    /// The operator applies the remedies of stopped partitions.
+    Repair,
+    Promote,
+    /// A promotion is cancelled right after it has begun.
+    Cancel,
+    Failover,
+    /// A failover after which applications write to both clusters.
+    Split,
+    Reverse,
+    /// An earlier command is sent again.
+    Repeat,
+    /// Commands and records go to the wrong cluster.
+    Misdirect,
+}
+
+/// Each action with its name and its frequency.
+const ACTIONS: [(Action, &str, usize); 24] = [
+    (Action::Wait, "wait", 1),
+    (Action::Kill, "kill", 4),
+    (Action::Stop, "stop", 1),
+    (Action::CutPower, "cut-power", 2),
+    (Action::Freeze, "freeze", 3),
+    (Action::Partition, "partition", 2),
+    (Action::Sever, "sever", 3),
+    (Action::Outage, "outage", 1),
+    (Action::Ambush, "ambush", 5),
+    (Action::ElectPreferred, "elect", 1),
+    (Action::ElectUnclean, "unclean", 2),
+    (Action::Overtake, "overtake", 1),
+    (Action::Recreate, "recreate", 1),
+    (Action::Throttle, "throttle", 1),
+    (Action::Pause, "pause", 1),
+    (Action::Resume, "resume", 2),
+    (Action::Repair, "repair", 2),
+    (Action::Promote, "promote", 4),
+    (Action::Cancel, "cancel", 1),
+    (Action::Failover, "failover", 2),
+    (Action::Split, "split", 2),
+    (Action::Reverse, "reverse", 3),
+    (Action::Repeat, "repeat", 2),
+    (Action::Misdirect, "misdirect", 1),
+];
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(ACTIONS.iter().find(|it| it.0 == *self).map_or("", |it| it.1))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub(super) seed: u64,
+    /// The number of nodes in each cluster.
+    pub(super) sizes: [usize; 2],
+    pub(super) actions: Vec<Action>,
+}
+
+impl Plan {
+    /// Derives a plan from a seed, or takes its actions from a list of names with commas.
+    ///
+    /// # Errors
+    /// If an action is unknown.
+    pub fn new(seed: u64, actions: Option<&str>) -> Result<Self, String> {
+        let actions = match actions {
+            Some(names) => names.split(',').map(parse).collect::<Result<_, _>>()?,
+            None => draw(&mut Rng::new(seed)),
+        };
+        Ok(Self { seed, sizes: SIZES[(seed % SIZES.len() as u64) as usize], actions })
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<String> = self.actions.iter().map(Action::to_string).collect();
+        write!(f, "{:?} nodes, MIRROR_ACTIONS={}", self.sizes, names.join(","))
+    }
+}
+
+fn parse(name: &str) -> Result<Action, String> {
+    let found = ACTIONS.iter().find(|it| it.1 == name);
+    found.map(|it| it.0).ok_or_else(|| format!("no such action: {name}"))
+}
+
+fn draw(rng: &mut Rng) -> Vec<Action> {
+    let repeated = |(action, _, frequency)| std::iter::repeat_n(action, frequency);
+    let pool: Vec<Action> = ACTIONS.into_iter().flat_map(repeated).collect();
+    (0..ACTION_COUNT).map(|_| pool[rng.index(pool.len())]).collect()
+}
