@@ -27,6 +27,8 @@ const PARALLEL_READS: usize = 16;
 /// How long running mirrors may take to reach the source's ends.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a partition is compared again because its first records were deleted meanwhile.
+const MAX_RESTARTS: usize = 5;
 
 /// The result for a partition. A whole has the last result that a part has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -250,6 +252,35 @@ async fn verify_partition(
     admin: &Admin,
     source: &Admin,
     topic: &MirrorTopicStatus,
+    mut planned: VerifiedPartition,
+    is_compacted: bool,
+) -> VerifiedPartition {
+    for _ in 0..MAX_RESTARTS {
+        let verified = compare_offsets(admin, source, topic, planned.clone(), is_compacted).await;
+        if planned.problem.is_some() || verified.result != VerifyResult::Unreadable {
+            return verified;
+        }
+        let start = log_start(admin, &topic.name, planned.partition).await;
+        let source_start = log_start(source, &topic.source_name, planned.partition).await;
+        let has_moved = start > planned.start || source_start > planned.source_start;
+        if !has_moved || start.is_none() || source_start.is_none() {
+            return verified;
+        }
+        (planned.start, planned.source_start) = (start, source_start);
+    }
+    compare_offsets(admin, source, topic, planned, is_compacted).await
+}
+
+/// The log start offset of a partition.
+async fn log_start(admin: &Admin, topic: &str, partition: i32) -> Option<i64> {
+    let starts = offsets(admin, topic, OffsetSpec::Earliest).await.ok()?;
+    starts.get(usize::try_from(partition).ok()?).copied()
+}
+
+async fn compare_offsets(
+    admin: &Admin,
+    source: &Admin,
+    topic: &MirrorTopicStatus,
     mut verified: VerifiedPartition,
     is_compacted: bool,
 ) -> VerifiedPartition {
@@ -260,7 +291,10 @@ async fn verify_partition(
         return verified;
     };
     let partition = verified.partition;
-    let there = |range| BatchReader::new(source.client(), &topic.source_name, partition, range);
+    let there = |range| {
+        BatchReader::new(source.client(), &topic.source_name, partition, range)
+            .compacted(is_compacted)
+    };
     let common = source_start.max(start)..source_end.min(end);
     let here = BatchReader::new(admin.client(), &topic.name, partition, common.clone());
     let mut comparison = Comparison::new(is_compacted);
