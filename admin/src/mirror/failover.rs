@@ -81,7 +81,12 @@ pub async fn fail_over(
             counted(closed.opening + closed.leaderless, "partition")
         ));
     }
-    report.topics = known.status(topics).topics;
+    let status = known.status(topics);
+    if status.hidden_topics > 0 {
+        let hidden = counted(status.hidden_topics, "topic");
+        report.warnings.push(format!("This report leaves out {hidden} that you may not describe."));
+    }
+    report.topics = status.topics;
     let (transactions, warning) = find_aborted(admin, &copied_partitions(&known, topics)).await;
     report.aborted_transactions = transactions;
     report.warnings.extend(warning);

@@ -43,6 +43,8 @@ pub struct NodeLink {
     pub link: Link,
     /// All topics of the link, by their name in this cluster.
     pub topics: BTreeMap<String, NodeTopic>,
+    /// The number of those that are left out, because the requester may not describe them.
+    pub hidden_topics: usize,
     /// What this broker has copied since it started.
     pub copied_bytes: u64,
     pub copied_records: u64,

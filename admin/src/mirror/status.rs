@@ -92,6 +92,8 @@ pub struct LinkStatus {
     pub stopped_partitions: usize,
     /// The partitions for which no leader has reported.
     pub unknown_partitions: usize,
+    /// The topics that the requester may not describe. No other field includes them.
+    pub hidden_topics: usize,
     /// What the brokers have copied since they started.
     pub copied_bytes: u64,
     pub copied_records: u64,
@@ -114,7 +116,8 @@ pub struct LinkStatus {
 pub struct MirrorLag {
     /// The number of offsets, which includes transaction markers and compacted records.
     pub records: i64,
-    /// Whether the source may have more, because it is unreachable or a leader has not reported.
+    /// Whether the source may have more, because it is unreachable, a leader has not reported or
+    /// topics are hidden.
     pub is_lower_bound: bool,
     /// The time since `current_at`, or 0 if the mirrors have caught up and are in contact.
     pub seconds: Option<f64>,

@@ -72,8 +72,9 @@ pub fn hide_in_report(view: &Visibility<'_>, report: &mut NodeMirrors) {
     for link in report.links.values_mut() {
         let count = link.topics.len();
         view.retain_topics(&mut link.topics);
+        link.hidden_topics = count - link.topics.len();
         if let Some(coordinator) = &mut link.coordinator {
-            hide_in_coordination(view, coordinator, link.topics.len() < count);
+            hide_in_coordination(view, coordinator, link.hidden_topics > 0);
         }
     }
 }

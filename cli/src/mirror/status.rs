@@ -122,6 +122,10 @@ fn facts(status: &LinkStatus) -> Vec<(&'static str, String)> {
         }
     }
     facts.push(("topics", size));
+    if status.hidden_topics > 0 {
+        let hidden = counted(status.hidden_topics, "topic");
+        facts.push(("not counted", format!("{hidden} that you may not describe")));
+    }
     if status.topics.iter().any(|topic| topic.switch.is_none()) {
         let bound = if status.lag.is_lower_bound { " or more" } else { "" };
         let (count, age) = (records(status.lag.records), seconds(status.lag.seconds));

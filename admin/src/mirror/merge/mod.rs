@@ -138,6 +138,9 @@ impl<'a> LinkReports<'a> {
             let error = error.filter(|it| Some(*it) != coordinator.error.as_ref())?;
             Some(format!("broker {}: {error}", part.broker))
         });
+        let hidden_topics = if names.is_empty() { self.ledger.value.hidden_topics } else { 0 };
+        let hidden_lag = MirrorLag { is_lower_bound: true, ..MirrorLag::default() };
+        let hidden_lag = (hidden_topics > 0).then_some(hidden_lag);
         LinkStatus {
             name: self.name.to_owned(),
             state: self.state(&topics),
@@ -148,10 +151,11 @@ impl<'a> LinkReports<'a> {
             coordinator: self.coordinator.as_ref().map(|it| it.broker.0),
             contacted_at: coordinator.contacted_at,
             errors: coordinator.error.iter().cloned().chain(fetch_errors).collect(),
-            lag: sum(topics.iter().map(|topic| topic.lag)),
+            lag: sum(topics.iter().map(|topic| topic.lag).chain(hidden_lag)),
             partition_count: partitions().count(),
             stopped_partitions: partitions().filter(|it| it.stop.is_some()).count(),
             unknown_partitions: partitions().filter(|it| it.leader.is_none()).count(),
+            hidden_topics,
             copied_bytes: self.parts.iter().map(|part| part.value.copied_bytes).sum(),
             copied_records: self.parts.iter().map(|part| part.value.copied_records).sum(),
             group_offsets: self.coordinator.as_ref().map(group_offsets).unwrap_or_default(),
@@ -205,7 +209,8 @@ impl<'a> LinkReports<'a> {
             partitions.push(status);
         }
         let switch = topic.entry.phase.promotion().map(|promotion| {
-            let seen: i64 = partitions.iter().filter_map(|it| it.records_only_at_source).sum();
+            let seen = partitions.iter().filter_map(|it| it.records_only_at_source);
+            let seen = seen.fold(0, i64::saturating_add);
             let recorded = promotion.lag.unwrap_or_default();
             TopicSwitch {
                 at: promotion.at,
@@ -262,9 +267,10 @@ impl<'a> LinkReports<'a> {
             return MirrorPartitionStatus { state: MirrorState::Unknown, lag, ..status };
         };
         let is_cut = entry.pending_cut(partition).is_some();
-        // A reversal removes diverged tails by itself.
+        // A reversal removes this cluster's own diverged tails by itself, and no others.
         let is_expected = |reason: &&StopReason| {
-            matches!(reason, StopReason::Diverged { .. }) && entry.reversed_epoch.is_some()
+            matches!(reason, StopReason::Diverged { .. })
+                && entry.reversed_epoch.is_some_and(|epoch| leader.value.last_epoch < epoch)
         };
         let stop = leader.value.stop.as_ref().filter(|it| !is_cut && !is_expected(it));
         status.stop = stop.map(|reason| PartitionStop {

@@ -67,6 +67,14 @@ fn a_partition_without_a_report_is_not_healthy() {
 }
 
 #[test]
+fn hidden_topics_make_the_lag_a_lower_bound() {
+    let links = [("l".to_owned(), NodeLink { hidden_topics: 2, ..NodeLink::default() })].into();
+    let reports = vec![(NodeId(1), NodeMirrors { links, ..NodeMirrors::default() })];
+    let status = MirrorReports { reports, failures: Vec::new() }.overview().links.remove(0);
+    assert_eq!((status.hidden_topics, status.lag.is_lower_bound), (2, true));
+}
+
+#[test]
 fn a_paused_partition_lags_behind_the_coordinators_ends() {
     let partitions = [progress(0, 1, 5, 5), progress(1, 1, 5, 5)];
     let status = merged(&MirrorPhase::Paused, coordinator([9, 5], 0), &[&partitions]);

@@ -61,6 +61,11 @@ fn alerts(link: &LinkStatus) -> Markup {
         @if let Some(wait) = &link.promotion_wait {
             (alert(Tone::Info, "The promotion is waiting", &paragraph(&format!("It waits for {wait}"))))
         }
+        @if link.hidden_topics > 0 {
+            @let hidden = count(link.hidden_topics, "topic");
+            @let text = format!("The figures leave out {hidden} that you may not describe");
+            (alert(Tone::Info, "Some topics are hidden", &paragraph(&text)))
+        }
         @if let Some(error) = &link.access_error {
             (alert(Tone::Warning, "ACLs or quotas are not copied", &paragraph(error)))
         }
