@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use milena_client::metadata::{Metadata, Topic};
+use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::topic_names::check_name;
 use milena_cluster::mirror::commands::{NewMirror, SourceShape};
@@ -19,6 +20,7 @@ use milena_replication::replicas::planted::MirrorBug;
 use milena_replication::system::entropy::new_uuid;
 
 use super::source::sentence;
+use super::state::Mirrors;
 
 /// The topics of a source that a link's patterns select.
 pub(super) fn select_topics<'m>(
@@ -73,18 +75,26 @@ impl Candidate<'_> {
         }
     }
 
-    /// Plans its mirror in the cluster `cluster_id`, or says why it cannot have one.
+    /// Plans its mirror in this cluster, or says why it cannot have one.
     pub(super) fn plan(
         &self,
         link: &LinkSettings,
-        cluster_id: &str,
+        mirrors: &Mirrors,
         image: &MetadataImage,
     ) -> Result<NewMirror, String> {
         let (name, source) = (format!("{}{}", link.prefix, self.topic.name), self.source());
-        if source.upstream.iter().any(|upstream| upstream == cluster_id) {
+        if source.upstream.contains(&mirrors.cluster_id) {
             return Err("it is a mirror of this cluster".into());
         }
         check_name(&name).map_err(sentence)?;
+        let written = [broker_keys::MILENA_AUDIT_TOPIC, broker_keys::MILENA_CLIENT_METRICS_TOPIC];
+        let written = written.map(|key| mirrors.resolver(image).broker(key));
+        if is_internal_topic(&name) || written.iter().flatten().any(|own| *own == name) {
+            return Err(format!(
+                "the name {name} is reserved for this cluster's own records; exclude it, or give \
+                 the link another prefix"
+            ));
+        }
         if image.topic(&name).is_some() {
             return Err(format!(
                 "topic {name} exists here; delete it, exclude it, or give the link a prefix"

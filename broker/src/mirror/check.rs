@@ -124,7 +124,7 @@ impl Mirrors {
             {
                 checked.mirror = own.image.name().to_string();
             } else {
-                checked.problem = candidate.plan(&request.settings, &self.cluster_id, &image).err();
+                checked.problem = candidate.plan(&request.settings, self, &image).err();
             }
             check.topics.insert(name.to_owned(), checked);
         }

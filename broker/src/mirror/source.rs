@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_client::client::{Client, Topics};
@@ -32,6 +33,9 @@ use super::view::LinkedTopic;
 pub(super) const MIN_FETCH_VERSION: i16 = 12;
 pub(super) const EARLIEST: Timestamp = Timestamp(-2);
 pub(super) const LATEST: Timestamp = Timestamp(-1);
+/// A broker of Apache Kafka 2.8 responds while it replays its metadata. For this long, its topics
+/// may be missing and its settings outdated.
+pub(super) const STARTUP_GRACE: Duration = Duration::from_secs(15);
 /// The source of a setting that its topic overrides.
 const TOPIC_OVERRIDE: i8 = 1;
 const DESCRIBED_TOGETHER: usize = 500;
@@ -144,7 +148,7 @@ pub(super) async fn describe_linkage(
     Ok(described)
 }
 
-/// Looks up one kind of offset, with its leader epoch, for partitions that a broker leads in these epochs.
+/// Looks up one kind of offset and its epoch, for partitions that a broker leads in these epochs.
 pub(super) async fn list_offsets(
     connection: &Connection,
     partitions: &[(TopicPartition, LeaderEpoch)],

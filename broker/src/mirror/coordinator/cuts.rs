@@ -101,9 +101,11 @@ async fn rewind_groups(
     cuts: &BTreeMap<TopicPartition, Offset>,
 ) -> Result<(), String> {
     for (id, mut group) in read_local_groups(round, &|_| true).await? {
+        let is_share = group.is_share;
         group.offsets.retain(|at, committed| {
-            let cut = cuts.get(at).copied().filter(|cut| committed.offset > *cut);
-            let Some(offset) = cut else { return false };
+            // A share group may have acknowledged records above its start, and forgets them too.
+            let cut = cuts.get(at).filter(|cut| is_share || committed.offset > **cut);
+            let Some(offset) = cut.map(|cut| committed.offset.min(*cut)) else { return false };
             *committed =
                 CommittedOffset { offset, leader_epoch: LeaderEpoch::NONE, metadata: None };
             true

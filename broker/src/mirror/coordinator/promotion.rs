@@ -7,11 +7,15 @@ use milena_cluster::mirror::barrier::SourceEnds;
 use milena_cluster::mirror::commands::LinkChange;
 use milena_cluster::mirror::ledger::{PromotionAttempt, TopicLinkage};
 use milena_cluster::mirror::promotion::{PromotionRound, PromotionVerdict, PromotionWatch};
+use milena_cluster::time::MonotonicTime;
 
 use super::super::source::{EndReading, sentence};
 use super::super::view::{LinkView, LinkedTopic};
 use super::fence;
 use super::round::{LinkProgress, Round};
+
+/// The most offsets without records at the end of a source's log. A promotion fills them.
+const MAX_FINAL_GAP: i64 = 1 << 42;
 
 /// Topics by the id of an attempt.
 type Attempts<'a> = BTreeMap<i64, (PromotionAttempt, Vec<&'a LinkedTopic>)>;
@@ -41,6 +45,8 @@ pub(super) struct SwitchEvidence<'a> {
     /// Read before the leader epochs of the ends, from the same broker.
     pub(super) linkage: &'a BTreeMap<String, TopicLinkage>,
     pub(super) ends: &'a EndReading,
+    /// When the ends were read. What the round does later shows no rest at the source.
+    pub(super) ends_read_at: MonotonicTime,
     pub(super) progress: &'a LinkProgress,
     pub(super) offsets_round: Option<u64>,
     pub(super) offsets_wait: Option<&'a str>,
@@ -128,6 +134,11 @@ impl FencedPromotion {
                     ));
                 };
                 let progress = evidence.progress.get(&key);
+                if progress.is_some_and(|it| {
+                    it.gap_end.is_some() && end.offset - it.log_end_offset > MAX_FINAL_GAP
+                }) {
+                    return Err(format!("a plausible end of {}", view.partition_name(key)));
+                }
                 if awaited.is_none()
                     && !progress.is_some_and(|it| it.has_reached(end.offset, end.leader_epoch))
                 {
@@ -149,7 +160,7 @@ impl FencedPromotion {
         }
         let verdict = self.watch.step(PromotionRound {
             number: round.number,
-            now: round.mirrors.replicas.shared().clock().now(),
+            now: evidence.ends_read_at,
             ends,
             is_reached: awaited.is_none(),
             is_read_only: self.expects_read_only,

@@ -11,11 +11,12 @@ use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
 use milena_cluster::mirror::ledger::{LedgerRevision, TopicLinkage};
 use milena_cluster::mirror::settings::LinkSettings;
+use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_replication::system::clock::WallClock;
 use tokio::time::{Instant, timeout};
 
-use super::super::source::{self, EndReading, sentence};
+use super::super::source::{self, EndReading, STARTUP_GRACE, sentence};
 use super::super::state::{LinkState, Mirrors};
 use super::super::view::{LinkView, LinkedTopic};
 use super::cuts::{self, CutKeeper};
@@ -39,6 +40,10 @@ struct Coordinator {
     local: Option<Admin>,
     /// A client of the source, and the settings that it has connected with.
     source: Option<(Admin, LinkSettings)>,
+    /// Whether the last attempt to connect to the source has failed.
+    was_unreachable: bool,
+    /// Until then the source may be starting.
+    starts_until: Option<Instant>,
     report: CoordinatorReport,
     topics: TopicKeeper,
     offsets: OffsetCopier,
@@ -53,6 +58,7 @@ struct Coordinator {
 struct SourceReading {
     linkage: BTreeMap<String, TopicLinkage>,
     ends: EndReading,
+    ends_read_at: MonotonicTime,
 }
 
 /// Runs until it is dropped, or the link is deleted.
@@ -115,11 +121,12 @@ impl Coordinator {
             self.offsets.release(round, &progress, &mut self.report).await;
             let offsets_round = self.offsets.complete_round;
             self.cuts.step(round, &progress, offsets_round).await?;
-            if let Ok(Some(SourceReading { linkage, ends })) = &reading {
+            if let Ok(Some(SourceReading { linkage, ends, ends_read_at })) = &reading {
                 let offsets_wait = self.report.offsets_wait.as_deref();
                 let evidence = SwitchEvidence {
                     linkage,
                     ends,
+                    ends_read_at: *ends_read_at,
                     progress: &progress,
                     offsets_round,
                     offsets_wait,
@@ -159,10 +166,28 @@ impl Coordinator {
         {
             return Ok(admin.clone());
         }
-        let admin = Admin::new(source::connect(&round.mirrors.sources, name, link).await?);
+        let connected = source::connect(&round.mirrors.sources, name, link).await;
+        let was_unreachable = std::mem::replace(&mut self.was_unreachable, connected.is_err());
+        let admin = Admin::new(connected?);
+        let is_milena = source::is_milena(&*admin.client().any().await.map_err(sentence)?);
+        self.starts_until = (!is_milena).then(|| Instant::now() + STARTUP_GRACE);
         self.source = Some((admin.clone(), link.settings.clone()));
         self.make_all_due();
+        if was_unreachable && !is_milena {
+            // An outdated retention would delete records here.
+            self.topics.configured.note_done();
+            self.copied_access.note_done();
+        }
         Ok(admin)
+    }
+
+    /// Finds a mirror that the source may have yet to list. Group offsets must not pass it by.
+    fn unlisted<'v>(&self, view: &'v LinkView, metadata: &Metadata) -> Option<&'v LinkedTopic> {
+        self.starts_until.filter(|until| Instant::now() < *until)?;
+        view.copying().find(|topic| {
+            let found = metadata.topic(&topic.entry.source.name);
+            found.is_none_or(|it| it.partitions.len() < topic.image.partitions().len())
+        })
     }
 
     fn make_all_due(&mut self) {
@@ -197,6 +222,11 @@ impl Coordinator {
         let groups =
             read_groups(&source, &|ids| selector.retain(ids, |id| id), is_promoting(view)).await;
         let (linkage, metadata) = survey(view, &source).await?;
+        if let Some(topic) = self.unlisted(view, &metadata) {
+            self.report.offsets_wait = Some(format!("the source to list {}", topic.image.name()));
+            self.watch(round, &source, &metadata).await?;
+            return lifted.map(|_| None);
+        }
         let has_all_partitions =
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
         let offsets = self.offsets.select(round, (groups, read_at), &metadata, &mut self.report);
@@ -209,6 +239,7 @@ impl Coordinator {
             let topics: Vec<&LinkedTopic> = view.topics.values().filter(is_followed).collect();
             ends = source::read_ends(source.client(), &metadata, &topics).await;
         }
+        let ends_read_at = round.mirrors.replicas.shared().clock().now();
         match (has_all_partitions, offsets.is_empty()) {
             (true, true) => self.offsets.note_unchanged(offsets, &mut self.report),
             (true, false) => self.offsets.enqueue(view, offsets, &ends, &mut self.report),
@@ -220,16 +251,20 @@ impl Coordinator {
             self.report.promotion_wait = Some(why);
             return Ok(None);
         }
-        lifted.map(|_| has_all_partitions.then_some(SourceReading { linkage, ends }))
+        lifted.map(|_| has_all_partitions.then_some(SourceReading { linkage, ends, ends_read_at }))
     }
 
     async fn copy_access(&mut self, round: Round<'_>, source: &Admin) {
         let (link, topics) = (&round.view.link, &round.view.topics);
         let has_ended = link.is_switched && topics.values().all(|topic| !topic.entry.is_mirror());
+        // The ACLs of a topic are copied as soon as its mirror exists: they may deny what others
+        // allow.
+        if !self.report.has_listed_topics {
+            self.copied_access.make_due();
+        }
         if has_ended || !self.copied_access.is_due(ACCESS_INTERVAL) {
             return;
         }
-        // The ACLs of a topic are copied once its mirror exists.
         if self.report.has_listed_topics {
             self.copied_access.note_done();
         }

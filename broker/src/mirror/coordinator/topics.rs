@@ -9,7 +9,7 @@ use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::mirror::commands::{LinkChange, NewMirror};
 use milena_cluster::mirror::epochs;
-use milena_cluster::mirror::selection::{self, CopiedSettings};
+use milena_cluster::mirror::selection::{self, CopiedSettings, SourceSetting};
 use milena_cluster::request_limits::MAX_CHANGES;
 use milena_protocol::ids::LeaderEpoch;
 
@@ -89,7 +89,7 @@ impl TopicKeeper {
                     linkage: linkage.get(name),
                 };
                 report.skipped_topics.remove(name);
-                match candidate.plan(settings, &round.mirrors.cluster_id, &view.image) {
+                match candidate.plan(settings, round.mirrors, &view.image) {
                     Ok(mirror) => mirrors.push(mirror),
                     // The broker that has described it may not know a new topic yet.
                     Err(_) if matches!(candidate.settings, Some(Err(code)) if code.is_retriable()) =>
@@ -162,10 +162,19 @@ async fn align(round: Round<'_>, metadata: &Metadata) -> Result<bool, String> {
         has_all &= shape.epochs.len() <= count;
         shapes.extend((is_low || shape.epochs.len() > count).then_some(shape));
     }
-    if !shapes.is_empty() {
-        round.submit(LinkChange::Align(shapes)).await.map_err(sentence)?;
+    if shapes.len() > 1 && round.submit(LinkChange::Align(shapes.clone())).await.is_ok() {
+        return Ok(has_all);
     }
-    Ok(has_all)
+    // A topic that cannot grow must not keep the others waiting for their epochs.
+    let mut rejection = None;
+    for shape in shapes {
+        match round.submit(LinkChange::Align(vec![shape])).await {
+            Ok(()) => {}
+            Err(error) if error.is_retriable() => return Err(sentence(error)),
+            Err(error) => rejection = Some(sentence(error)),
+        }
+    }
+    rejection.map_or(Ok(has_all), Err)
 }
 
 /// Copies changed settings. Returns the mirrors whose settings differ, with the reason.
@@ -194,7 +203,8 @@ async fn configure(
                     );
                 }
                 due.extend(
-                    Some((topic, changes(view, topic, copied))).filter(|it| !it.1.is_empty()),
+                    Some((topic, changes(view, topic, settings, copied)))
+                        .filter(|it| !it.1.is_empty()),
                 );
             }
             Some(Err(code)) => drop(
@@ -223,10 +233,12 @@ async fn configure(
     Ok(warnings)
 }
 
-/// The overrides to set or remove. One whose value at the source is invalid here stays.
+/// The overrides to set or remove. One stays if its value at the source is invalid here, or the
+/// source does not return it: the default here might delete records that the source keeps.
 fn changes(
     view: &LinkView,
     topic: &LinkedTopic,
+    described: &[SourceSetting],
     copied: CopiedSettings,
 ) -> BTreeMap<String, Option<String>> {
     let current = view.image.config(&ConfigResource::topic(topic.image.name().clone()));
@@ -234,7 +246,9 @@ fn changes(
         |key: &str| copied.unsupported.iter().any(|it| it.split('=').next() == Some(key));
     let mut changes = BTreeMap::new();
     for key in current.iter().flat_map(|overrides| overrides.keys()) {
-        let is_gone = !copied.overrides.contains_key(key.as_str()) && !is_unsupported(key);
+        let is_gone = !copied.overrides.contains_key(key.as_str())
+            && !is_unsupported(key)
+            && described.iter().any(|it| it.key == key.as_str());
         if is_gone && selection::is_copied(&view.link.settings, key) {
             changes.insert(key.to_string(), None);
         }

@@ -11,7 +11,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::planted::MirrorBug;
-use parking_lot::Mutex;
+use milena_replication::system::blocking::run_blocking_in_place;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::freshness::Freshness;
@@ -22,6 +23,10 @@ const STOPPED_PAUSE: Duration = Duration::from_secs(2);
 const FIRST_COPY_MS: i64 = 60_000;
 /// How far a leader may be ahead of its in-sync replicas, which must not fall out of the ISR.
 const MAX_UNCOMMITTED_BYTES: usize = 32 << 20;
+/// A thread that waits longer for a state hands its other tasks to another thread.
+const USUAL_WAIT: Duration = Duration::from_millis(20);
+/// A report leaves out a partition whose state is locked for this long.
+const STUCK_AFTER: Duration = Duration::from_secs(1);
 
 /// What the metadata says about a mirrored topic.
 #[derive(Debug)]
@@ -54,7 +59,21 @@ pub(super) struct Route {
 
 pub(super) struct PartitionCopy {
     pub(super) partition: Arc<Partition>,
-    pub(super) state: Mutex<CopyState>,
+    pub(super) state: CopyLock,
+}
+
+/// A lane holds it while it appends, so a disk that hangs must not block the runtime through it.
+pub(super) struct CopyLock(Mutex<CopyState>);
+
+impl CopyLock {
+    pub(super) fn lock(&self) -> MutexGuard<'_, CopyState> {
+        self.0.try_lock_for(USUAL_WAIT).unwrap_or_else(|| run_blocking_in_place(|| self.0.lock()))
+    }
+
+    fn lock_unless_stuck(&self) -> Option<MutexGuard<'_, CopyState>> {
+        let soon = self.0.try_lock_for(USUAL_WAIT);
+        soon.or_else(|| run_blocking_in_place(|| self.0.try_lock_for(STUCK_AFTER)))
+    }
 }
 
 pub(super) struct CopyState {
@@ -70,6 +89,8 @@ pub(super) struct CopyState {
     pub(super) machine: Option<PartitionMirror>,
     pub(super) stop: Option<StopReason>,
     pub(super) rests_until: Option<Instant>,
+    /// Since when the source's metadata lacks the partition.
+    pub(super) missing_since: Option<Instant>,
     /// Whether it is fetched alone, because a shared response cannot show what is wrong.
     pub(super) is_isolated: bool,
     /// The log end at the last sweep of its lane.
@@ -93,6 +114,7 @@ impl PartitionCopy {
             machine: None,
             stop: None,
             rests_until: None,
+            missing_since: None,
             is_isolated: false,
             swept_end: None,
             source_start: None,
@@ -101,7 +123,7 @@ impl PartitionCopy {
             freshness: Freshness::default(),
             uncommitted: (Offset::ZERO, 0),
         };
-        Self { partition, state: Mutex::new(state) }
+        Self { partition, state: CopyLock(Mutex::new(state)) }
     }
 
     /// Applies new metadata. Returns whether the router has to look at the partition.
@@ -118,7 +140,7 @@ impl PartitionCopy {
     }
 
     pub(super) fn progress(&self) -> Option<PartitionProgress> {
-        let mut state = self.state.lock();
+        let mut state = self.state.lock_unless_stuck()?;
         let progress = self.partition.mirror_progress()?;
         // What the machine knows may be of a log that has been cut since.
         if progress.leader_epoch != state.plan.leader_epoch.0 || !state.topic.is_mirror {

@@ -46,6 +46,8 @@ const COSTLY_PARTITIONS: usize = 256;
 const ALONE_PER_TURN: usize = 32;
 /// How often idle partitions are visited, and one at a gap is fetched.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// Before 3.8, Apache Kafka gives a read from its remote tier only the fetch's own wait.
+const REMOTE_WAIT_MS: i32 = 2000;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// The router's end of a lane.
@@ -78,6 +80,8 @@ pub(super) struct Lane {
     inbox: Arc<LaneInbox>,
     session: LaneSession,
     channel: Option<Channel>,
+    /// Whether a turn has succeeded since the last failure.
+    has_worked: bool,
     parsed: ParsedBatches,
     response_bytes: usize,
     swept_at: Instant,
@@ -85,9 +89,9 @@ pub(super) struct Lane {
 
 impl Lane {
     pub(super) fn new(link: Arc<LinkFetcher>, leader: NodeId, inbox: Arc<LaneInbox>) -> Self {
-        let (session, channel, parsed) = Default::default();
+        let (session, channel, has_worked, parsed) = Default::default();
         let (response_bytes, swept_at) = (FIRST_RESPONSE_BYTES, Instant::now());
-        Self { link, leader, inbox, session, channel, parsed, response_bytes, swept_at }
+        Self { link, leader, inbox, session, channel, has_worked, parsed, response_bytes, swept_at }
     }
 
     /// Runs until it is dropped.
@@ -142,6 +146,7 @@ impl Lane {
         self.locate(&channel, &ranges).await?;
         self.fetch_alone(&channel, alone.into_iter().take(ALONE_PER_TURN).collect()).await?;
         self.link.set_error(Some(self.leader), None);
+        self.has_worked = true;
         if !is_full {
             sleep_until(began_at + MIN_INTERVAL).await;
         }
@@ -221,8 +226,7 @@ impl Lane {
         if !response.error_code.is_none() {
             sleep(RECONNECT_PAUSE).await;
         } else if response.throttle_time_ms > 0 {
-            let throttle = Duration::from_millis(response.throttle_time_ms.unsigned_abs().into());
-            sleep(throttle.min(FETCH_TIMEOUT)).await;
+            await_quota(&response).await;
         } else {
             self.inbox.contact.store(now.0, Ordering::Relaxed);
         }
@@ -262,6 +266,8 @@ impl Lane {
                 break;
             }
             let mut request = FetchRequest { max_bytes: PROBE_BYTES, ..Default::default() };
+            // With a minimum of 0 bytes, no other read waits.
+            request.max_wait_ms = if channel.is_milena { 0 } else { REMOTE_WAIT_MS };
             assignment.add_to(&mut request.topics, wanted);
             let response = match channel.fetch(&request).await {
                 Err(ClientError::Garbled { why, .. }) => {
@@ -273,6 +279,10 @@ impl Lane {
                 response => response?,
             };
             self.link.spend(size_of_response(&response).0);
+            if response.throttle_time_ms > 0 && response.responses.is_empty() {
+                await_quota(&response).await;
+                break;
+            }
             let is_replaced = !channel.replaced_topics(&response, &self.session).await?.is_empty();
             let found = response.responses.first().and_then(|topic| topic.partitions.first());
             let found =
@@ -281,9 +291,11 @@ impl Lane {
                 let Some(found) = found else {
                     return step.take_error(ErrorCode::UNKNOWN_TOPIC_ID);
                 };
+                let local_settings = &step.link.link().settings.local_settings;
                 // A read from a remote tier may return nothing in time. Apache Kafka tiers no
                 // compacted topic, and Milena always returns a last batch.
                 let is_exhaustive = step.state.topic.tombstone_ms.is_some()
+                    && local_settings.iter().all(|key| key != "cleanup.policy")
                     && !channel.is_milena
                     && response.throttle_time_ms == 0;
                 let mode = if is_exhaustive { FetchMode::Exhaustive } else { FetchMode::Alone };
@@ -307,8 +319,9 @@ impl Lane {
         if matches!(error, ClientError::TimedOut { .. }) {
             self.response_bytes = MIN_RESPONSE_BYTES;
         }
-        // An expiring SASL session closes the connection too.
-        let is_closed = matches!(error, ClientError::Closed);
+        // An expiring SASL session closes the connection too, but not twice in a row.
+        let has_worked = std::mem::take(&mut self.has_worked);
+        let is_closed = has_worked && matches!(error, ClientError::Closed);
         if !is_closed {
             self.link.set_error(Some(self.leader), Some(sentence(error)));
         }
@@ -357,6 +370,11 @@ impl Channel {
         });
         Ok(names)
     }
+}
+
+async fn await_quota(response: &FetchResponse) {
+    let throttle = Duration::from_millis(response.throttle_time_ms.unsigned_abs().into());
+    sleep(throttle.min(FETCH_TIMEOUT)).await;
 }
 
 /// Runs a step on a partition, unless the lane has lost it.

@@ -22,7 +22,7 @@ use milena_replication::system::blocking;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::super::source;
+use super::super::source::{self, STARTUP_GRACE, sentence};
 use super::copy::{PartitionCopy, Route, TopicPlan};
 use super::lane::{Lane, LaneInbox};
 use super::link::LinkFetcher;
@@ -95,11 +95,14 @@ impl Router {
         // Only metadata from after a partition's error may send it back to a lane.
         let read_at = Instant::now();
         let metadata = source::refresh(&client, link, Topics::Named(&names)).await?;
+        let is_milena = source::is_milena(&*client.any().await.map_err(sentence)?);
+        let grace = if is_milena { Duration::ZERO } else { STARTUP_GRACE };
         let copies = read_tips(copies).await;
         let (mut next_at, mut leaders) = (read_at + REFRESH_INTERVAL, BTreeSet::new());
         for (number, copy) in copies.iter().enumerate() {
             let (mut state, partition) = (copy.state.lock(), &copy.partition);
             let found = find_route(&metadata, &state.topic, partition.index());
+            let found = defer_deletion(found, &mut state.missing_since, read_at, grace);
             leaders.extend(found.iter().flatten().map(|route| route.leader));
             let is_due = state.rests_until.is_none_or(|until| until <= read_at);
             let has_replicas = partition.has_enough_replicas();
@@ -184,6 +187,18 @@ fn find_route(
     Ok(leader.map(|leader| Route { leader, epoch: partition.leader_epoch, topic_id: topic.id }))
 }
 
+/// Takes a missing partition for one without a leader, until it has been missing for `grace`.
+fn defer_deletion(
+    found: Result<Option<Route>, StopReason>,
+    missing_since: &mut Option<Instant>,
+    now: Instant,
+    grace: Duration,
+) -> Result<Option<Route>, StopReason> {
+    let is_missing = found == Err(StopReason::SourceDeleted);
+    *missing_since = missing_since.or(Some(now)).filter(|_| is_missing);
+    if missing_since.is_some_and(|since| now < since + grace) { Ok(None) } else { found }
+}
+
 /// Starts the machines of new partitions, on a thread that may wait for the disk.
 async fn read_tips(copies: Vec<Arc<PartitionCopy>>) -> Vec<Arc<PartitionCopy>> {
     if copies.iter().all(|copy| copy.state.lock().machine.is_some()) {
@@ -232,4 +247,22 @@ fn trimmed_start(copy: &PartitionCopy) -> Option<Offset> {
     let start =
         state.source_start.filter(|_| state.is_confirmed() && copy.partition.is_mirror())?;
     Some(start.min(offsets.high_watermark)).filter(|start| *start > offsets.log_start_offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_that_is_starting_has_not_deleted_its_topics() {
+        let (start, mut since) = (Instant::now(), None);
+        let mut is_stopped = |found: Result<Option<Route>, StopReason>, graces: u32| {
+            let now = start + graces * STARTUP_GRACE;
+            defer_deletion(found, &mut since, now, STARTUP_GRACE).is_err()
+        };
+        assert!(!is_stopped(Err(StopReason::SourceDeleted), 0));
+        assert!(!is_stopped(Ok(None), 1));
+        assert!(!is_stopped(Err(StopReason::SourceDeleted), 2), "it has started again");
+        assert!(is_stopped(Err(StopReason::SourceDeleted), 3));
+    }
 }
