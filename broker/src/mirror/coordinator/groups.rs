@@ -25,7 +25,7 @@ const BATCHED: i16 = 8;
 const GROUPS_PER_REQUEST: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::mirror) struct CommittedOffset {
+pub struct CommittedOffset {
     pub(super) offset: Offset,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) metadata: Option<Text>,
@@ -34,7 +34,7 @@ pub(in crate::mirror) struct CommittedOffset {
 pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
 #[derive(Debug, Default)]
-pub(in crate::mirror) struct ListedGroup {
+pub struct ListedGroup {
     pub(super) is_share: bool,
     pub(super) has_members: bool,
     pub(super) offsets: Offsets,
@@ -43,25 +43,20 @@ pub(in crate::mirror) struct ListedGroup {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::mirror) struct GroupListing {
+pub struct GroupListing {
     pub(super) groups: BTreeMap<String, ListedGroup>,
     /// The groups that cannot be read, with the reason.
-    pub(in crate::mirror) skipped: BTreeMap<String, String>,
+    pub skipped: BTreeMap<String, String>,
     /// Why groups may be missing until a later attempt.
-    pub(in crate::mirror) failure: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// Keeps the wanted ones among group ids.
-pub(in crate::mirror) type GroupFilter<'a> =
-    dyn Fn(&mut Vec<String>) -> Result<(), String> + Sync + 'a;
+pub type GroupFilter<'a> = dyn Fn(&mut Vec<String>) -> Result<(), String> + Sync + 'a;
 
 /// Reads the groups of all brokers. With `is_stable`, offsets that a transaction is about to
 /// replace are reported as unstable.
-pub(in crate::mirror) async fn read_groups(
-    admin: &Admin,
-    filter: &GroupFilter<'_>,
-    is_stable: bool,
-) -> GroupListing {
+pub async fn read_groups(admin: &Admin, filter: &GroupFilter<'_>, is_stable: bool) -> GroupListing {
     let mut requests = Vec::new();
     for id in admin.client().metadata().brokers.keys().copied() {
         requests.push(async move {

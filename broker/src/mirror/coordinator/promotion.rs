@@ -72,7 +72,8 @@ impl Promoter {
         self.fenced.retain(|id, _| attempts.contains_key(id));
         for (id, (attempt, topics)) in attempts {
             if !self.fenced.contains_key(&id) {
-                let expects_read_only = fence::fence(round, source, attempt, &topics).await.map_err(|why| {
+                let fenced = fence::fence(round, source, attempt, &topics).await;
+                let expects_read_only = fenced.map_err(|why| {
                     format!(
                         "a fence at the source, which fails: {why}. Stop the producers and promote \
                          with --fence none instead"

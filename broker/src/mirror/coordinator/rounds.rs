@@ -62,7 +62,7 @@ struct SourceReading {
 }
 
 /// Runs until it is dropped, or the link is deleted.
-pub(in crate::mirror) async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: String) {
+pub async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: String) {
     let mut coordinator = Coordinator::default();
     for number in 0.. {
         let (image, began_at) = (mirrors.metadata.image_owned(), Instant::now());

@@ -89,13 +89,11 @@ impl TopicKeeper {
                     linkage: linkage.get(name),
                 };
                 report.skipped_topics.remove(name);
+                // The broker that has described it may not know a new topic yet.
+                let is_early = matches!(candidate.settings, Some(Err(code)) if code.is_retriable());
                 match candidate.plan(settings, round.mirrors, &view.image) {
                     Ok(mirror) => mirrors.push(mirror),
-                    // The broker that has described it may not know a new topic yet.
-                    Err(_) if matches!(candidate.settings, Some(Err(code)) if code.is_retriable()) =>
-                    {
-                        return Ok(false);
-                    }
+                    Err(_) if is_early => return Ok(false),
                     Err(why) => drop(report.skipped_topics.insert(name.to_owned(), why)),
                 }
             }

@@ -25,7 +25,7 @@ type Copies = BTreeMap<TopicIdPartition, Arc<PartitionCopy>>;
 /// How much of an unused rate can be spent at once.
 const BURST: Duration = Duration::from_millis(100);
 
-pub(in crate::mirror) struct LinkFetcher {
+pub struct LinkFetcher {
     pub(super) name: String,
     link: Mutex<Arc<Link>>,
     copies: Mutex<Arc<Copies>>,
@@ -51,7 +51,7 @@ struct Allowance {
 }
 
 impl LinkFetcher {
-    pub(in crate::mirror) fn new(view: &LinkView) -> Self {
+    pub fn new(view: &LinkView) -> Self {
         Self {
             name: view.name.clone(),
             link: Mutex::new(Arc::new(view.link.clone())),
@@ -79,12 +79,7 @@ impl LinkFetcher {
     }
 
     /// Takes the link's partitions that this broker leads, and drops the others.
-    pub(in crate::mirror) fn apply(
-        &self,
-        view: &LinkView,
-        replicas: &ReplicaManager,
-        resolver: &ConfigResolver<'_>,
-    ) {
+    pub fn apply(&self, view: &LinkView, replicas: &ReplicaManager, resolver: &ConfigResolver<'_>) {
         let (before, mut copies) = (self.copies(), Copies::new());
         let mut is_changed = *self.link() != view.link;
         let (mut own, mut total) = (0_u32, 0_u32);
@@ -136,7 +131,7 @@ impl LinkFetcher {
     }
 
     /// The partitions that this broker leads, by topic id.
-    pub(in crate::mirror) fn progress(&self) -> BTreeMap<String, Vec<PartitionProgress>> {
+    pub fn progress(&self) -> BTreeMap<String, Vec<PartitionProgress>> {
         let (copies, mut by_topic) = (self.copies(), BTreeMap::new());
         let copies: Vec<_> = copies.iter().collect();
         for topic in copies.chunk_by(|left, right| left.0.topic_id == right.0.topic_id) {
@@ -147,7 +142,7 @@ impl LinkFetcher {
     }
 
     /// The bytes and records that this broker has copied.
-    pub(in crate::mirror) fn copied(&self) -> (u64, u64) {
+    pub fn copied(&self) -> (u64, u64) {
         (self.copied_bytes.load(Ordering::Relaxed), self.copied_records.load(Ordering::Relaxed))
     }
 
@@ -156,7 +151,7 @@ impl LinkFetcher {
         self.copied_records.fetch_add(records, Ordering::Relaxed);
     }
 
-    pub(in crate::mirror) fn error(&self) -> Option<String> {
+    pub fn error(&self) -> Option<String> {
         self.errors.lock().values().next().cloned()
     }
 

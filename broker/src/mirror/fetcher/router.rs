@@ -40,7 +40,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 const TRIM_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until it is dropped, and with it the lanes.
-pub(in crate::mirror) async fn run(link: Arc<LinkFetcher>, sources: SourceConnector) {
+pub async fn run(link: Arc<LinkFetcher>, sources: SourceConnector) {
     let (lanes, tasks, connected) = Default::default();
     let router = Router { link: link.clone(), sources, lanes, tasks, connected };
     futures_util::future::join(router.run(), follow_log_starts(link)).await;
@@ -233,7 +233,7 @@ async fn follow_log_starts(link: Arc<LinkFetcher>) {
             for copy in due {
                 let Some(start) = trimmed_start(&copy) else { continue };
                 if let Err(error) = copy.partition.raise_log_start(start) {
-                    debug!(partition = %copy.partition, %error, "cannot follow the source's log start");
+                    debug!(partition = %copy.partition, %error, "cannot raise the log start");
                 }
             }
         });

@@ -2,8 +2,9 @@
 
 use milena_admin::balance::BalanceCommand;
 use milena_admin::command::{CaCommand, Command, RestoreTopic, SkipDamaged};
-use milena_broker::access::AclOperation::{Alter, Create, Delete};
+use milena_broker::access::AclOperation::{Alter, ClusterAction, Create, Delete};
 use milena_broker::access::AclResourceType::{Cluster, Topic};
+use milena_cluster::mirror::commands::{LinkChange, LinkStep, MirrorCommand};
 
 use super::{CLUSTER, Case, TOPIC};
 
@@ -14,12 +15,23 @@ pub fn cases() -> Vec<Case> {
     };
     let skip =
         |topic| Command::SkipDamaged(SkipDamaged { broker: 1, topic, partition: 0, offsets: 0..1 });
+    let pause = |link| Command::Mirror(MirrorCommand::Pause { link, topics: Vec::new() });
+    let step = |link| {
+        let change = LinkChange::Add(Vec::new());
+        Command::LinkStep(LinkStep { link, source_cluster_id: String::new(), change })
+    };
     vec![
         case(|_| Command::Balance(BalanceCommand::CancelDrain { broker: 9 }))
             .when("for the balancer")
             .needs(&[(Alter, Cluster)], "error_code", CLUSTER),
         case(|_| Command::Ca(CaCommand::Revoke { node_id: 9 })).when("for the CA").needs(
             &[(Alter, Cluster)],
+            "error_code",
+            CLUSTER,
+        ),
+        case(pause).when("for links").needs(&[(Alter, Cluster)], "error_code", CLUSTER),
+        case(step).when("for a link's coordinator").needs(
+            &[(ClusterAction, Cluster)],
             "error_code",
             CLUSTER,
         ),

@@ -59,7 +59,8 @@ fn alerts(link: &LinkStatus) -> Markup {
             (alert(tone, "The link cannot read its source", &errors))
         }
         @if let Some(wait) = &link.promotion_wait {
-            (alert(Tone::Info, "The promotion is waiting", &paragraph(&format!("It waits for {wait}"))))
+            @let reason = paragraph(&format!("It waits for {wait}"));
+            (alert(Tone::Info, "The promotion is waiting", &reason))
         }
         @if link.hidden_topics > 0 {
             @let hidden = count(link.hidden_topics, "topic");
