@@ -61,6 +61,11 @@ fn a_seed_replays_exactly() {
     }
 }
 
+#[test]
+fn a_link_that_is_reversed_again_copies_a_topic_that_was_recreated_meanwhile() {
+    assert_eq!(violation(&mut example(0, "promote,recreate,promote")), None);
+}
+
 /// The same seed must pass without the bug, so that the violation is the bug's.
 #[test]
 fn each_planted_bug_violates_its_invariant() {

@@ -1,6 +1,6 @@
 //! The commands that change which cluster takes a topic's writes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
@@ -81,6 +81,9 @@ impl<'a> LedgerEdit<'a> {
         link: &str,
         topics: &[ReversedTopic],
     ) -> Result<bool, ControllerError> {
+        if ledger::link(self.image, link).is_some_and(|known| known.is_switched) {
+            self.detach_promoted(link, topics);
+        }
         for reversed in topics {
             let topic = self.topic_by_id(&reversed.topic_id)?;
             let (name, known) = (topic.name(), ledger::topic(self.image, topic.id()));
@@ -122,6 +125,20 @@ impl<'a> LedgerEdit<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// Takes the promoted topics that are not reversed out of a link that mirrors again. Otherwise
+    /// it would neither copy the source's topics of those names nor report them as skipped.
+    fn detach_promoted(&mut self, link: &str, reversed: &[ReversedTopic]) {
+        let reversed: BTreeSet<Uuid> =
+            reversed.iter().filter_map(|it| Uuid::parse(&it.topic_id)).collect_btree();
+        for (id, entry) in ledger::topics(self.image) {
+            let is_cut = entry.cuts.values().any(|cut| cut.is_pending);
+            if entry.link == link && !entry.is_mirror() && !is_cut && !reversed.contains(&id) {
+                let detached = MirroredTopic { link: String::new(), ..entry };
+                self.records.push(ledger::topic_record(id, Some(&detached)));
+            }
+        }
     }
 
     pub(super) fn fence(

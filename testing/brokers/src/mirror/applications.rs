@@ -121,8 +121,11 @@ impl Applications {
         while self.is_wanted(Application::Writer(topic)) {
             self.write(topic, partition).await?;
             self.count_success(topic);
-            // One partition stays empty, so that only the topic id shows a recreation.
-            if topic != EVENTS || self.site.has_recreated_events.get() {
+            // One partition stays empty until its source is the wrong one to copy from: no last
+            // batch or leader epoch shows that.
+            let is_wrong_source =
+                self.site.has_recreated_events.get() || self.site.primary() != self.cluster;
+            if topic != EVENTS || is_wrong_source {
                 partition = (partition + 1) % PARTITIONS;
             }
             sleep(PACE).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-use milena_protocol::ids::{Offset, ProducerId};
+use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId};
 use milena_protocol::record::Batch;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
@@ -20,6 +20,8 @@ pub(super) struct SeenBatch {
     pub(super) epoch: i32,
     pub(super) crc: u32,
     pub(super) producer: ProducerId,
+    /// Whether it is a marker that clears the state of its producer.
+    pub(super) is_clearing: bool,
     pub(super) kind: RecordKind,
     /// With their offsets. A marker has none.
     pub(super) records: Vec<(i64, RecordId)>,
@@ -41,6 +43,7 @@ impl SeenBatch {
             epoch: batch.leader_epoch().0,
             crc: batch.crc(),
             producer: batch.producer_id(),
+            is_clearing: batch.producer_epoch() == ProducerEpoch::NONE,
             kind: kind(batch, key),
             records,
         }

@@ -10,7 +10,7 @@ use milena_admin::mirror::report::{
 use milena_admin::status::query;
 use milena_client::admin::{Admin, NewTopic};
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
-use milena_cluster::mirror::ledger::FenceMethod;
+use milena_cluster::mirror::ledger::{FenceMethod, ReadOnlyFence};
 use milena_cluster::mirror::progress::StopReason;
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_protocol::ids::NodeId;
@@ -27,6 +27,13 @@ use crate::progress::REST;
 const LINKS: [&str; 2] = ["from-b", "from-a"];
 /// How long a command is retried, and how long its effect is awaited.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(6);
+/// Two epochs for each are more than a mirror is ahead of its source.
+const FOREIGN_FENCES: usize = 52;
+
+/// The fence of a cluster that does not exist.
+fn foreign_fence() -> ReadOnlyFence {
+    ReadOnlyFence { cluster_id: "foreign".to_owned(), ..ReadOnlyFence::default() }
+}
 
 pub(super) fn link(cluster: usize) -> String {
     LINKS[cluster].to_owned()
@@ -49,6 +56,10 @@ impl Commands {
     pub(super) async fn send(&mut self, cluster: usize, command: MirrorCommand) -> bool {
         self.sent.push((cluster, command.clone()));
         self.site.note(format_args!("{} gets {command:?}", CLUSTER_NAMES[cluster]));
+        self.execute(cluster, command).await
+    }
+
+    async fn execute(&self, cluster: usize, command: MirrorCommand) -> bool {
         let (command, deadline) = (Command::Mirror(command), now() + COMMAND_TIMEOUT);
         loop {
             match execute(&self.admins[cluster], &command).await {
@@ -156,6 +167,25 @@ impl Commands {
         let source_cluster_id = check.cluster_id;
         self.send(cluster, MirrorCommand::Reverse { link, settings, source_cluster_id, topics })
             .await;
+    }
+
+    /// Fences and releases the primary's orders many times, which is faster than elections.
+    pub(super) async fn raise_epochs(&self) {
+        let cluster = self.site.primary();
+        let id = self.site.observer.borrow().topic(cluster, TOPIC).map(|it| it.id().to_string());
+        let topic_ids = id.into_iter().collect();
+        let fence = MirrorCommand::Fence { topic_ids, fence: foreign_fence() };
+        for _ in 0..FOREIGN_FENCES {
+            let is_fenced = self.execute(cluster, fence.clone()).await;
+            if !self.release_foreign_fence().await || !is_fenced {
+                return;
+            }
+        }
+    }
+
+    pub(super) async fn release_foreign_fence(&self) -> bool {
+        let release = MirrorCommand::Release { topics: Vec::new(), only: Some(foreign_fence()) };
+        self.execute(self.site.primary(), release).await
     }
 
     /// With three nodes, it has two replicas, so that a quorum remains for an unclean election.

@@ -5,7 +5,7 @@
 //! | V7 | Without a failover, every order is there once, and has exactly one copy |
 //! | V8 | Both clusters have the same batches, and quarantined files have all that cuts removed |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -116,26 +116,26 @@ pub(super) fn check_records(site: &Site) -> Result<(), String> {
 
 /// Checks that the nodes' directories keep every batch that a cut has removed.
 pub(super) fn check_quarantine(observer: &Observer, below: &Path) -> Result<(), String> {
-    let mut kept = BTreeMap::new();
+    let mut kept = BTreeSet::new();
     read_quarantined(below, &mut kept).map_err(|error| error.to_string())?;
     for history in observer.histories.values().filter(|it| !it.is_deleted && !it.is_lossy) {
         let mut dropped = history.dropped.iter().filter(|batch| batch.end > history.start);
-        if let Some(batch) = dropped.find(|it| kept.get(&(it.base, it.crc)) != Some(&it.epoch)) {
+        if let Some(batch) = dropped.find(|it| !kept.contains(&(it.base, it.crc, it.epoch))) {
             return Err(format!("V8: {} has not kept {batch}", history.name));
         }
     }
     Ok(())
 }
 
-fn read_quarantined(path: &Path, epochs: &mut BTreeMap<(i64, u32), i32>) -> io::Result<()> {
+fn read_quarantined(path: &Path, kept: &mut BTreeSet<(i64, u32, i32)>) -> io::Result<()> {
     let name = path.to_string_lossy();
     if path.is_dir() {
         for entry in std::fs::read_dir(path)? {
-            read_quarantined(&entry?.path(), epochs)?;
+            read_quarantined(&entry?.path(), kept)?;
         }
     } else if name.ends_with(".quarantined") && !name.ends_with(".unconfirmed.quarantined") {
         for batch in Batches::new(&std::fs::read(path)?) {
-            epochs.insert((batch.base_offset().0, batch.compute_crc()), batch.leader_epoch().0);
+            kept.insert((batch.base_offset().0, batch.compute_crc(), batch.leader_epoch().0));
         }
     }
     Ok(())

@@ -103,6 +103,7 @@ impl Operator {
                 let _ =
                     commands.admins[rng.index(2)].elect_leaders(Election::Preferred, None).await;
             }
+            Action::RaiseEpochs => commands.raise_epochs().await,
             Action::ElectUnclean => mishaps.elect_unclean(commands).await,
             Action::Overtake => mishaps.overtake(commands).await,
             Action::Recreate => mishaps.recreate(commands).await,
@@ -155,6 +156,7 @@ impl Operator {
     }
 
     async fn recover(&mut self) -> Result<(), String> {
+        self.commands.release_foreign_fence().await;
         self.commands.reverse().await;
         self.commands.limit_rate(None).await;
         self.commands.resume(self.site.secondary()).await;

@@ -200,8 +200,11 @@ impl PartitionHistory {
         }
         let (Some(epochs), Some(_)) = (self.own_epochs.last(), self.source) else { return Ok(()) };
         let kept = || self.log.values().filter(|it| it.end > self.start);
-        let last = kept().rfind(|it| it.producer == batch.producer);
-        if let Some(last) = last.filter(|last| !self.is_own_epoch(last.epoch)) {
+        // The other cluster's failover may have aborted a transaction of this very producer.
+        let last =
+            kept().rfind(|it| it.producer == batch.producer && (it.is_clearing || !it.is_marker()));
+        if let Some(last) = last.filter(|last| !last.is_clearing && !self.is_own_epoch(last.epoch))
+        {
             return Err(format!("V6: in {name}, {batch} meets the mirrored state of {last}"));
         }
         let previous = kept().rfind(|it| !it.is_marker());

@@ -26,6 +26,8 @@ pub(super) enum Action {
     /// A node is killed at one of the next changes of a ledger.
     Ambush,
     ElectPreferred,
+    /// The leader epochs of the primary overtake those of its mirror.
+    RaiseEpochs,
     /// The primary loses records that are mirrored already.
     ElectUnclean,
     /// The primary deletes records that are not mirrored yet.
@@ -52,7 +54,7 @@ pub(super) enum Action {
 }
 
 /// Each action with its name and its frequency.
-const ACTIONS: [(Action, &str, usize); 24] = [
+const ACTIONS: [(Action, &str, usize); 25] = [
     (Action::Wait, "wait", 1),
     (Action::Kill, "kill", 4),
     (Action::Stop, "stop", 1),
@@ -63,6 +65,7 @@ const ACTIONS: [(Action, &str, usize); 24] = [
     (Action::Outage, "outage", 1),
     (Action::Ambush, "ambush", 5),
     (Action::ElectPreferred, "elect", 1),
+    (Action::RaiseEpochs, "raise-epochs", 1),
     (Action::ElectUnclean, "unclean", 2),
     (Action::Overtake, "overtake", 1),
     (Action::Recreate, "recreate", 1),
