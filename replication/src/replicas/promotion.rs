@@ -48,8 +48,9 @@ fn markers(
     duties: PromotionDuties,
 ) -> impl Iterator<Item = (ProducerId, ProducerEpoch, i32)> + use<> {
     let ActiveProducer { producer_id, producer_epoch, coordinator_epoch, .. } = *producer;
-    let is_open = producer.transaction_start_offset.is_some_and(|start| start < switch)
-        && !MirrorBug::NoAbort.is_planted();
+    let is_open = producer.transaction_start_offset.is_some_and(|start| start < switch);
+    // The marker that clears a producer's state would abort its transaction too.
+    let is_ignored = is_open && MirrorBug::NoAbort.is_planted();
     // The next epoch keeps the producer from committing the rest of its transaction.
     let fencing = ProducerEpoch(producer_epoch.0.saturating_add(1));
     let abort = is_open.then_some((producer_id, fencing, coordinator_epoch.max(0)));
@@ -57,7 +58,8 @@ fn markers(
     let may_collide = producer_id < duties.earlier_ids_end
         && producer_epoch != ProducerEpoch::NONE
         && !MirrorBug::IdsFromZero.is_planted();
-    abort.into_iter().chain(may_collide.then_some((producer_id, ProducerEpoch::NONE, -1)))
+    let clearing = may_collide.then_some((producer_id, ProducerEpoch::NONE, -1));
+    abort.into_iter().chain(clearing).filter(move |_| !is_ignored)
 }
 
 /// Whether a producer has written since the promotion. Batches that cannot be read count as that.

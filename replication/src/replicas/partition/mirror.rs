@@ -128,7 +128,12 @@ impl Partition {
             let header = BatchHeader::of(&Batch::parse(&slice.records).ok()?.0);
             slice.ensure_intact().ok().map(|()| header)
         });
-        LogTip { end_offset: end.end_offset, last_epoch: end.last_epoch, last_batch }
+        let last_epoch = match MirrorBug::AppendsAfterPromotion.is_planted() {
+            // The epoch of the promotion would show the source that the logs differ.
+            true => last_batch.map_or(LeaderEpoch::NONE, |last| last.leader_epoch),
+            false => end.last_epoch,
+        };
+        LogTip { end_offset: end.end_offset, last_epoch, last_batch }
     }
 
     /// Whether a transaction in the log has no marker.
