@@ -105,6 +105,11 @@ impl TierLink {
         Some(LeaderEpoch(self.awaited_epoch.load(Ordering::Acquire))).filter(|epoch| epoch.0 >= 0)
     }
 
+    /// Whether the comparison with the bucket has begun in this epoch, and has not ended.
+    pub(super) fn is_awaiting(&self, epoch: LeaderEpoch) -> bool {
+        self.awaited_epoch() == Some(epoch) && !self.is_cleared(epoch)
+    }
+
     pub(super) fn set_awaited_epoch(&self, epoch: Option<LeaderEpoch>) {
         self.awaited_epoch.store(epoch.unwrap_or(LeaderEpoch::NONE).0, Ordering::Release);
     }

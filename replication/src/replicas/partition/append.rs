@@ -8,7 +8,9 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
-use milena_storage::{AppendContext, AppendError, AppendOrigin, ContentCheck, single_batch};
+use milena_storage::{
+    ActiveProducer, AppendContext, AppendError, AppendOrigin, ContentCheck, Log, single_batch,
+};
 
 use super::super::partition_waiters::PartitionWaiters;
 use super::super::transaction_gate::TransactionalWrite;
@@ -176,7 +178,13 @@ impl Partition {
         }
         let is_read_only = match state.write_access() {
             Some(WriteAccess::Mirror) => return Err(READ_ONLY.into()),
-            Some(WriteAccess::ReadOnly) => !matches!(appender, Appender::TransactionEnd { .. }),
+            Some(WriteAccess::ReadOnly) => match appender {
+                Appender::TransactionEnd { producer, .. } => {
+                    require_open_transaction(&state.log, producer.id)?;
+                    false
+                }
+                _ => true,
+            },
             Some(WriteAccess::Open) | None => false,
         };
         leader.check_append(acks)?;
@@ -228,4 +236,17 @@ impl Partition {
         let records = (appended.last_offset.0 - appended.base_offset.0 + 1).unsigned_abs();
         Ok(AppendReceipt { appended, records, acknowledgement })
     }
+}
+
+/// Rejects a marker that ends nothing in a read-only log. Otherwise a producer that keeps trying
+/// would keep the log growing, and its promotion from ending.
+fn require_open_transaction(log: &Log, producer: ProducerId) -> Result<(), ErrorCode> {
+    let is_open =
+        |it: &ActiveProducer| it.producer_id == producer && it.transaction_start_offset.is_some();
+    if log.first_open_transaction_offset().is_some() && log.producers().iter().any(is_open) {
+        return Ok(());
+    }
+    // The coordinator must try again until an earlier attempt's marker is committed.
+    let is_committed = log.high_watermark() >= log.log_end_offset();
+    Err(if is_committed { READ_ONLY } else { ErrorCode::NOT_ENOUGH_REPLICAS })
 }

@@ -43,6 +43,8 @@ impl ReplicaManager {
         let min_isr = resolver.topic(hosted.topic(), topic_keys::MIN_INSYNC_REPLICAS);
         let (key, own) = (hosted.key(), hosted.own_log(min_isr));
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
+        // A log that a cut has emptied is copied from its source, so it needs no absent replica.
+        let unclean = unclean || (hosted.is_mirror() && hosted.pending_cut().is_some());
         let now = self.shared.clock().now();
         let mut is_after_power_loss = false;
         let awaits_bucket = hosted.is_unchecked_against_bucket(image, partition.leader_epoch);

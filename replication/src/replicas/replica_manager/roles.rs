@@ -195,7 +195,9 @@ impl ReplicaManager {
         let standing = standing.flatten();
         let awaits_bucket = match &incomplete {
             // It leads only after the comparison with the bucket.
-            Some(action) => *action == IncompleteAction::Lead,
+            Some(IncompleteAction::Lead) => true,
+            // A comparison that has begun ends the wait of its epoch, so it has to take effect.
+            Some(_) => hosted.tier().is_awaiting(epoch),
             None => standing.as_ref().is_some_and(|it| Self::must_await_bucket(hosted, image, it)),
         };
         hosted.tier().set_awaited_epoch(awaits_bucket.then_some(epoch));
