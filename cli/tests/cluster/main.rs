@@ -9,6 +9,7 @@ mod frozen;
 mod health;
 mod internal_topics;
 mod join;
+mod mirror;
 mod roles;
 mod schema_registry;
 mod three_nodes;

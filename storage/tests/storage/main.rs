@@ -22,6 +22,7 @@ mod holes;
 mod identity;
 mod log;
 mod mapping_faults;
+mod mirrored;
 mod model;
 mod producers;
 mod recovery;

@@ -1,0 +1,11 @@
+//! Links between real clusters, on good and on bad days.
+
+mod access;
+mod bad_responses;
+mod copying;
+mod failover;
+mod fixture;
+mod link;
+mod reversal;
+mod source_changes;
+mod tiered;

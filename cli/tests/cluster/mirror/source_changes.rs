@@ -1,0 +1,88 @@
+//! A source that loses or removes records. None of it deletes the mirror's.
+
+use milena_cluster::mirror::progress::StopReason;
+use milena_harness::command::CommandLine;
+use milena_harness::process::broker::{delete_records, list, until};
+use milena_harness::process::cluster::{Cluster, FindBy};
+
+use super::fixture::{
+    COMPACTED, SETTINGS, has, log, mirrored, quarantined, start, texts, until_equal, write,
+    write_until,
+};
+use super::link::{Link, from};
+
+#[test]
+fn an_unclean_election_stops_the_mirror_until_its_tail_is_quarantined() {
+    let mut source = Cluster::split(1, 2, FindBy::Voters, &SETTINGS);
+    source.until_live(&[2, 3]);
+    let unclean = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
+    source.create("t", 1, 2, &unclean);
+    write(&source, "t", "a=1");
+    let destination = start(1, &[]);
+    let link = Link::create(&destination, from(&source));
+    let leader = source.leader("t").id;
+    let follower = 5 - leader;
+    source.node(follower).stop();
+    write(&source, "t", "lost=1");
+    link.until_copied("t", 2);
+    source.node(leader).stop();
+    source.node(follower).start();
+    assert_eq!([write(&source, "t", "b=1"), write(&source, "t", "c=1")], [1, 2]);
+
+    assert_eq!(link.until_stopped("t", "diverged"), StopReason::Diverged { offset: 1 });
+    assert_eq!(texts(&log(&destination, "t")), ["a=1", "lost=1"]);
+    link.truncate("t");
+    until_equal(&source, &destination, "t");
+    assert_eq!(texts(&quarantined(&destination.nodes[0])), ["lost=1"]);
+}
+
+#[test]
+fn a_recreated_source_is_copied_only_once_its_mirror_is_deleted() {
+    let (source, destination, link) = mirrored(&[]);
+    source.run("topic delete t");
+    link.until_stopped("t", "source_deleted");
+    source.create("t", 1, 1, &[]);
+    write(&source, "t", "new=1");
+    write(&source, "t", "new=2");
+    link.until_stopped("t", "source_recreated");
+    assert_eq!(texts(&log(&destination, "t")), ["a=1"]);
+    destination.run("topic delete t");
+    link.until_copied("t", 2);
+    until_equal(&source, &destination, "t");
+}
+
+#[test]
+fn a_source_that_overtakes_the_mirror_stops_it_until_the_gap_is_accepted() {
+    let (source, destination, link) = mirrored(&[]);
+    link.pause("t");
+    for text in ["missed=1", "missed=2", "b=1"] {
+        write(&source, "t", text);
+    }
+    assert!(delete_records(&mut source.connect(), "t", 3).error_code.is_none());
+    link.resume();
+    let gap = StopReason::Gap { from: 1, end: 3, has_open_transaction: false };
+    assert_eq!(link.until_stopped("t", "gap"), gap);
+    assert_eq!(texts(&log(&destination, "t")), ["a=1"]);
+    link.skip("t");
+    link.until_copied("t", 4);
+    until("the log start follows", || list(&mut destination.connect(), "t", -2, 11).offset.0 == 3);
+    until_equal(&source, &destination, "t");
+}
+
+#[test]
+fn tombstones_that_expire_during_a_pause_stop_the_mirror_until_that_is_accepted() {
+    let (source, destination, link) =
+        mirrored(&[&COMPACTED[..], &[("delete.retention.ms", "300")]].concat());
+    link.pause("t");
+    write(&source, "t", "a");
+    write_until(&source, "the tombstone is removed", || !has(&log(&source, "t"), "a"));
+    link.resume();
+    link.until_stopped("t", "missed_tombstones");
+    assert_eq!(texts(&log(&destination, "t")), ["a=1"]);
+    // The backlog must be copied within this time of the skip.
+    for cluster in [&source, &destination] {
+        cluster.run("topic alter t --set delete.retention.ms=60000");
+    }
+    link.skip("t");
+    link.until_copied("t", write(&source, "t", "b=1") + 1);
+}
