@@ -5,9 +5,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use milena_admin::mirror::report::{CheckScope, NodeTopic};
+use milena_admin::mirror::report::{CheckScope, NodeLink, NodeTopic};
 use milena_client::admin::NewTopic;
 use milena_client::consumer::Isolation;
 use milena_client::group::CommittedOffset;
@@ -101,7 +101,11 @@ impl Lane {
         let (source, mirror) = (&self.source.session, &self.mirror.session);
         let (old, new) = (source.reports().await, mirror.reports().await);
         let (name, step, epoch) = (&source.name, self.step, self.epoch);
-        format!("{name}, epoch {epoch}, {step}: {failure}\nsource: {old:?}\nmirror: {new:?}").into()
+        let [old, new] = [old, new].map(|reports| match reports {
+            Ok(reports) => Vec::from_iter(reports.iter().map(describe)).join("\n"),
+            Err(failure) => failure.to_string(),
+        });
+        format!("{name}, epoch {epoch}, {step}: {failure}\nsource:\n{old}\nmirror:\n{new}").into()
     }
 
     pub(super) async fn cycle(
@@ -125,10 +129,10 @@ impl Lane {
         let old_logs = self.read_source(&old_operations).await?;
         let old_position =
             if is_failover { None } else { Some(position_in(&self.source.session).await?) };
-        let reversed_at = self.reverse().await?;
+        self.reverse().await?;
         self.let_clients_work().await;
         let new_operations = new.finish(Ending::Settled).await?;
-        let new_logs = self.await_equal_logs(reversed_at).await?;
+        let new_logs = self.await_equal_logs().await?;
 
         self.step = "checking";
         let operations = old_operations.iter().chain(&new_operations);
@@ -189,11 +193,9 @@ impl Lane {
         .await
     }
 
-    /// Returns a time before the command, in milliseconds since 1970.
-    async fn reverse(&mut self) -> Result<i64, Failure> {
+    async fn reverse(&mut self) -> Result<(), Failure> {
         self.step = "reversing";
         let (old, new) = (&self.source.session, &self.mirror.session);
-        let began = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as i64;
         let command = retry(TIMEOUT, async || {
             let check = old.check(new, CheckScope::Reversal).await?;
             let reversed = check.topics.values().find_map(|it| it.reversed.clone());
@@ -205,17 +207,17 @@ impl Lane {
                 source_cluster_id: check.cluster_id,
             })
         });
-        old.command(command.await?).await?;
-        Ok(began)
+        old.command(command.await?).await
     }
 
     /// Waits until the reversal has ended, and no transaction is open on either side.
-    async fn await_equal_logs(&mut self, reversed_at: i64) -> Result<[PartitionLog; 2], Failure> {
+    async fn await_equal_logs(&mut self) -> Result<[PartitionLog; 2], Failure> {
         self.step = "waiting for equal logs";
         let (old, new) = (&self.source.session, &self.mirror.session);
         retry(TIMEOUT, async || {
             let mut topics = topics_in(old).await?;
-            topics.retain(|it| it.entry.created_at >= reversed_at);
+            // A broker that lags reports an earlier reversal.
+            topics.retain(|it| it.partitions.iter().any(|led| led.leader_epoch > self.epoch.0));
             if !topics.iter().any(|it| it.entry.reversed_epoch.is_none()) {
                 return Err("the reversal does not end".into());
             }
@@ -272,6 +274,11 @@ impl Lane {
             None => Ok(()),
         }
     }
+}
+
+fn describe(report: &NodeLink) -> String {
+    let topic = report.topics.values().next().map(|it| (&it.entry, &it.partitions));
+    format!("  {topic:?}, {:?}, {:?}", report.fetch_error, report.coordinator)
 }
 
 async fn position_in(session: &Session) -> Result<CommittedOffset, Failure> {
