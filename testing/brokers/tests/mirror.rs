@@ -62,6 +62,14 @@ fn a_seed_replays_exactly() {
 }
 
 #[test]
+fn a_mirror_follows_an_unclean_election_once_it_is_truncated() {
+    let seeds = (0..EXAMPLE_SEEDS).map(|round| round * SIZE_PERIOD + 2);
+    let mut transcripts = seeds.map(|seed| transcript(&mut example(seed, "unclean")));
+    let truncated = transcripts.find(|it| it.contains("b gets Truncate")).expect("none diverges");
+    assert!(truncated.ends_with(" ms: -\n"), "{truncated}");
+}
+
+#[test]
 fn a_link_that_is_reversed_again_copies_a_topic_that_was_recreated_meanwhile() {
     assert_eq!(violation(&mut example(0, "promote,recreate,promote")), None);
 }

@@ -139,11 +139,13 @@ impl Applications {
         let mut count = 0_u64;
         while self.is_wanted(Application::Transactions) {
             count += 1;
+            // A gap can be skipped only between transactions.
+            let has_event = count % 3 == 1;
             producer.begin_transaction()?;
             let (first, second, _) = tokio::try_join!(
                 self.send(&producer, TOPIC, 0),
                 self.send(&producer, TOPIC, 1),
-                self.send(&producer, EVENTS, 0),
+                self.send(&producer, if has_event { EVENTS } else { LOCAL }, 0),
             )?;
             sleep(OPEN_TIME).await;
             if !self.site.is_active(self.cluster) {

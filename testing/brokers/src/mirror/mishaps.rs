@@ -33,6 +33,10 @@ impl Mishaps {
         hosts.start + self.rng.index(hosts.len())
     }
 
+    fn cluster_of(&self, host: usize) -> usize {
+        usize::from(self.site.hosts(1).contains(&host))
+    }
+
     fn inflict(&self, duration: Duration, fault: Fault, repair: Fault) {
         self.site.inflict(AT_ONCE, fault);
         self.site.inflict(duration, repair);
@@ -41,12 +45,15 @@ impl Mishaps {
     /// Takes a node down with a kill or a stop.
     pub(super) fn restart(&mut self, fault: fn(usize) -> Fault) {
         let (host, duration) = (self.host(), self.duration());
-        self.inflict(duration, fault(host), Fault::Start(host, Mount::Same));
+        // A single node can commit a batch and exit within one tick, unseen by the observer.
+        let is_single = self.site.plan.sizes[self.cluster_of(host)] == 1;
+        let fault = if is_single { Fault::Kill(host) } else { fault(host) };
+        self.inflict(duration, fault, Fault::Start(host, Mount::Same));
     }
 
     pub(super) fn cut_power(&mut self) {
         let (host, duration) = (self.host(), self.duration());
-        let cluster = usize::from(self.site.hosts(1).contains(&host));
+        let cluster = self.cluster_of(host);
         let is_survived = self.site.plan.sizes[cluster] > 1
             && self.site.is_serving.get()[cluster]
             && self.site.observer.borrow().is_in_sync(cluster);
@@ -99,7 +106,7 @@ impl Mishaps {
         self.site.ambush.set(Some(Ambush { change, is_in_same_cluster, node, downtime }));
     }
 
-    /// Elects a replica of `events` that was down while the mirror copied from the other one.
+    /// Elects a replica of `events` that was frozen while the mirror copied from the other one.
     pub(super) async fn elect_unclean(&self, commands: &Commands) {
         let (site, cluster, index) = (&self.site, self.site.primary(), PartitionIndex(0));
         let state = || site.observer.borrow().topic(cluster, EVENTS)?.partition(index).cloned();
@@ -114,21 +121,26 @@ impl Mishaps {
             let history = key.and_then(|key| observer.histories.get_mut(&key));
             history.into_iter().for_each(|history| history.is_lossy = true);
         }
-        site.inflict(AT_ONCE, Fault::Kill(host(stale)));
-        let deadline = now() + Duration::from_secs(10);
+        // After a restart, it would hand the partition back to a longer log.
+        site.inflict(AT_ONCE, Fault::Isolate(host(stale)));
+        let deadline = now() + Duration::from_secs(16);
         while state().is_some_and(|it| it.isr.contains(&stale)) && now() < deadline {
             sleep(REST).await;
         }
-        sleep(WRITING_TIME).await;
+        let end = |cluster| site.observer.borrow().history(cluster, EVENTS, 0).map(|it| it.end());
+        let (stale_end, mirrored_by) = (end(cluster), now() + WRITING_TIME * 4);
+        while end(1 - cluster) <= stale_end && now() < mirrored_by {
+            sleep(REST).await;
+        }
         site.inflict(AT_ONCE, Fault::Kill(host(leader)));
-        site.inflict(AT_ONCE, Fault::Start(host(stale), Mount::Same));
+        site.inflict(AT_ONCE, Fault::Rejoin(host(stale)));
         let partitions = [(EVENTS.to_owned(), index)];
         while state().is_some_and(|it| it.leader != stale) && now() < deadline {
             sleep(REST).await;
             let _ =
                 commands.admins[cluster].elect_leaders(Election::Unclean, Some(&partitions)).await;
         }
-        site.inflict(AT_ONCE, Fault::Start(host(leader), Mount::Same));
+        site.inflict(WRITING_TIME, Fault::Start(host(leader), Mount::Same));
     }
 
     /// Deletes the primary's `events` up to their end, mostly while their mirror is paused.

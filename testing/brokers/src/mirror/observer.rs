@@ -193,6 +193,11 @@ impl Observer {
     ) -> Result<(), String> {
         let Some(mut history) = self.histories.remove(&key) else { return Ok(()) };
         let source = history.source.map(|id| TopicIdPartition::new(id, key.partition));
+        if !self.histories.values().any(|other| other.has_committed(batch))
+            && let Some(source) = source.and_then(|key| self.histories.get_mut(&key))
+        {
+            source.add_unseen(batch);
+        }
         let result =
             history.commit(batch, leadership, source.and_then(|it| self.histories.get(&it)));
         self.histories.insert(key, history);

@@ -40,8 +40,8 @@ pub(super) struct PartitionHistory {
     accepted_gaps: BTreeSet<i64>,
     /// The highest log start offset of any replica.
     pub(super) start: i64,
-    /// Its end when its mirror was promoted, until it is promoted itself.
-    sealed_at: Option<i64>,
+    /// From the promotion of its mirror until its own.
+    is_sealed: bool,
     /// Whether an unclean election may have lost committed batches.
     pub(super) is_lossy: bool,
     pub(super) is_deleted: bool,
@@ -62,6 +62,13 @@ impl PartitionHistory {
 
     pub(super) fn has_committed(&self, batch: &SeenBatch) -> bool {
         self.ever.get(&(batch.base, batch.crc)) == Some(&batch.epoch)
+    }
+
+    /// Notes a batch that it has committed in the tick of its deletion, when it was unreadable.
+    pub(super) fn add_unseen(&mut self, batch: &SeenBatch) {
+        if self.is_deleted && batch.base >= self.end() && self.is_own_epoch(batch.epoch) {
+            self.ever.insert((batch.base, batch.crc), batch.epoch);
+        }
     }
 
     fn has(&self, batch: &SeenBatch) -> bool {
@@ -93,11 +100,8 @@ impl PartitionHistory {
             self.cut = self.cut.map(|cut| TailCut { is_pending: false, ..cut });
         }
         let Some(promotion) = promotion.filter(|_| !was_writable) else { return Ok(()) };
-        self.sealed_at = None;
-        match (promotion.ends.get(index as usize), source) {
-            (Some(end), Some(source)) => self.take_over(*end, source),
-            _ => Ok(()),
-        }
+        self.is_sealed = false;
+        source.filter(|_| !promotion.is_failover).map_or(Ok(()), |source| self.take_over(source))
     }
 
     fn apply_cut(&mut self, cut: TailCut, source: Option<&Self>) -> Result<(), String> {
@@ -116,9 +120,9 @@ impl PartitionHistory {
         Ok(())
     }
 
-    fn take_over(&self, end: i64, source: &mut Self) -> Result<(), String> {
+    fn take_over(&self, source: &mut Self) -> Result<(), String> {
         let name = &self.name;
-        source.sealed_at = Some(end);
+        source.is_sealed = true;
         if source.is_lossy || self.is_lossy {
             return Ok(());
         }
@@ -142,7 +146,9 @@ impl PartitionHistory {
     ) -> Result<(), String> {
         let is_new = !self.has_committed(batch);
         let is_cut = self.cut.is_some_and(|cut| {
-            batch.end > cut.offset && (cut.is_pending || leader_epoch < cut.leader_epoch)
+            // After a failover, a leader writes while the cut is pending.
+            let is_in_tail = batch.end > cut.offset && batch.epoch < cut.leader_epoch;
+            is_in_tail && (cut.is_pending || leader_epoch < cut.leader_epoch)
         });
         // An outdated replica can have what the partition has lost since.
         let is_current = is_leading && leader_epoch == self.leader_epoch;
@@ -195,7 +201,7 @@ impl PartitionHistory {
         if source.is_some_and(|source| source.ever.contains_key(&(batch.base, batch.crc))) {
             return Err(format!("V3: {name} is writable, and has copied {batch}"));
         }
-        if self.sealed_at.is_some() && !self.is_lossy {
+        if self.is_sealed && !self.is_lossy {
             return Err(format!("V7: {name} takes {batch} after its mirror's promotion"));
         }
         let (Some(epochs), Some(_)) = (self.own_epochs.last(), self.source) else { return Ok(()) };
