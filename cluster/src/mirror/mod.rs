@@ -14,12 +14,13 @@
 //! | [`progress`] | What a leader reports, and why it stops |
 //! | [`barrier`] | When a group's offsets may be copied |
 //! | [`promotion`] | When a planned switch may complete |
-//! | [`selection`] | Which topics, groups and topic settings are copied |
+//! | [`selection`], [`name_selector`] | Which topics, groups and topic settings are copied |
 
 pub mod barrier;
 pub mod commands;
 pub mod epochs;
 pub mod ledger;
+pub mod name_selector;
 pub mod partition;
 pub mod progress;
 pub mod promotion;

@@ -1,10 +1,9 @@
-//! Which topics, groups and topic settings a link copies.
+//! Which topics and topic settings can be copied.
 
 use std::collections::BTreeMap;
 
 use super::settings::LinkSettings;
 use crate::configs;
-use crate::pattern::{Alphabet, NamePattern, StepBudget};
 
 /// The settings that decide which records a topic keeps and accepts. They are copied even where
 /// the source inherits them, because the defaults here may differ.
@@ -29,61 +28,6 @@ const NEVER_COPIED: [&str; 7] = [
 ];
 /// The settings that a link with [`LinkSettings::keeps_history`] leaves to the operator.
 pub const RETENTION_SETTINGS: [&str; 2] = ["retention.bytes", "retention.ms"];
-const MAX_PATTERNS: usize = 1000;
-
-/// Selects names by regular expressions.
-#[derive(Clone, Debug)]
-pub struct NameSelector {
-    included: Vec<NamePattern>,
-    excluded: Vec<NamePattern>,
-}
-
-impl NameSelector {
-    /// Compiles the expressions, each of which must match a whole name.
-    ///
-    /// # Errors
-    /// A sentence that names an invalid one.
-    pub fn new(included: &[String], excluded: &[String]) -> Result<Self, String> {
-        if included.len() + excluded.len() > MAX_PATTERNS {
-            return Err(format!("At most {MAX_PATTERNS} patterns are allowed."));
-        }
-        let mut budget = StepBudget::for_all_names();
-        let mut compile = |expressions: &[String]| {
-            let compile = |expression: &String| {
-                NamePattern::compile(expression, Alphabet::Unicode, &mut budget).map_err(|error| {
-                    format!(
-                        "{expression:?} is not a valid regular expression, such as 'orders.*': \
-                         {error}."
-                    )
-                })
-            };
-            expressions.iter().map(compile).collect::<Result<Vec<_>, _>>()
-        };
-        Ok(Self { included: compile(included)?, excluded: compile(excluded)? })
-    }
-
-    /// Keeps the selected items.
-    ///
-    /// # Errors
-    /// If matching exceeds its budget. The items are unchanged then.
-    pub fn retain<T>(&self, items: &mut Vec<T>, name: impl Fn(&T) -> &str) -> Result<(), String> {
-        let mut is_selected = vec![false; items.len()];
-        for (patterns, selects) in [(&self.included, true), (&self.excluded, false)] {
-            for pattern in patterns {
-                let mut matcher = pattern.matcher(StepBudget::for_all_names());
-                for (item, is_selected) in items.iter().zip(&mut is_selected) {
-                    let is_match = matcher.is_match(name(item));
-                    if is_match.map_err(|error| format!("A pattern cannot be used: {error}."))? {
-                        *is_selected = selects;
-                    }
-                }
-            }
-        }
-        let mut is_selected = is_selected.into_iter();
-        items.retain(|_| is_selected.next() == Some(true));
-        Ok(())
-    }
-}
 
 /// Whether a topic holds a cluster's own state, which means nothing in another cluster.
 pub fn is_internal_topic(name: &str) -> bool {
@@ -143,14 +87,6 @@ mod tests {
             is_override: *is_override,
         };
         CopiedSettings::of(link, &source.iter().map(setting).collect::<Vec<_>>())
-    }
-
-    #[test]
-    fn an_exclusion_wins_and_patterns_match_whole_names() {
-        let selector = NameSelector::new(&["orders.*".into()], &[".*-tmp".into()]).unwrap();
-        let mut names = vec!["orders", "orders-tmp", "old-orders", "orders-é"];
-        selector.retain(&mut names, |name| name).unwrap();
-        assert_eq!(names, ["orders", "orders-é"]);
     }
 
     /// A shorter default here would delete records that the source keeps.

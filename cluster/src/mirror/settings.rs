@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::selection::NameSelector;
+use super::name_selector::NameSelector;
 use crate::configs;
 use crate::metadata::topic_names::is_valid_name;
 

@@ -79,7 +79,10 @@ impl SavedMetadata {
 
     /// The level of `milena.version` that a restored cluster needs.
     pub fn required_level(&self) -> i16 {
-        let is_mirroring = |record: &MetadataRecord| matches!(record, MetadataRecord::Config(it) if ledger::owns(it));
+        let is_mirroring = |record: &MetadataRecord| match record {
+            MetadataRecord::Config(config) => ledger::owns(config),
+            _ => false,
+        };
         if self.records.iter().any(is_mirroring) { MIRROR_LEVEL } else { OWN_FORMATS_LEVEL }
     }
 
