@@ -24,9 +24,9 @@ const fn bug(
 pub const BUGS: [PlantedMirrorBug; 7] = [
     bug("epoch-not-raised", MirrorBug::EpochNotRaised, "raise-epochs", "V4"),
     bug("begins-epoch", MirrorBug::BeginsEpoch, "repair", "liveness"),
-    bug("no-barrier", MirrorBug::NoBarrier, "throttle", "V5"),
+    bug("no-barrier", MirrorBug::NoBarrier, "throttle,wait", "V5"),
     bug("no-abort", MirrorBug::NoAbort, "wait,failover", "V6"),
     bug("ids-from-zero", MirrorBug::IdsFromZero, "promote", "V6"),
     bug("appends-after-promotion", MirrorBug::AppendsAfterPromotion, "split,wait", "V3"),
-    bug("topic-id-ignored", MirrorBug::TopicIdIgnored, "recreate", "V1"),
+    bug("topic-id-ignored", MirrorBug::TopicIdIgnored, "recreate,wait", "V1"),
 ];
