@@ -230,8 +230,10 @@ impl Commands {
                     let topic_id = topic.topic_id.clone();
                     vec![StoppedPartition { topic_id, partition, leader_epoch, offset, end_offset }]
                 };
+                // A reversal cuts this cluster's own records by itself.
+                let is_own_tail = topic.entry.reversed_epoch > Some(progress.last_epoch);
                 let command = match stop {
-                    StopReason::Diverged { .. } if topic.entry.reversed_epoch.is_some() => continue,
+                    StopReason::Diverged { .. } if is_own_tail => continue,
                     StopReason::Diverged { offset } => {
                         MirrorCommand::Truncate { link, partitions: at(*offset) }
                     }
