@@ -26,9 +26,9 @@ pub(super) enum Fault {
     Cut,
 }
 
-const WEIGHTED: [Fault; 8] = {
+const WEIGHTED: [Fault; 12] = {
     use Fault::{Cut, Kill, KillAll, Pause};
-    [Kill, Kill, Kill, KillAll, Pause, Pause, Cut, Cut]
+    [Kill, Kill, Kill, Kill, Kill, KillAll, Pause, Pause, Pause, Cut, Cut, Cut]
 };
 
 /// The faults so far.
@@ -59,13 +59,15 @@ pub(super) async fn inject(
 ) -> Result<Infallible, Failure> {
     let began = Instant::now();
     loop {
-        sleep(Duration::from_millis(rng.within(500, 2_500))).await;
+        sleep(Duration::from_millis(rng.within(1_000, 4_000))).await;
         for node in regions.iter_mut().flat_map(|region| &mut region.nodes) {
             node.running()?;
         }
         let fault = WEIGHTED[rng.index(WEIGHTED.len())];
         let (side, index) = (rng.index(2), rng.index(NODES));
-        let duration = Duration::from_millis(rng.within(300, 4_000));
+        // Only a long fault outlasts the timeouts, and short ones leave time for more cycles.
+        let longest_ms = if rng.one_in(4) { 4_000 } else { 1_200 };
+        let duration = Duration::from_millis(rng.within(100, longest_ms));
         let (at, id) = (began.elapsed().as_millis(), index + 1);
         println!("{at:>7} {fault:?} for {duration:?}: cluster {side}, node {id}");
         *log.counts.borrow_mut().entry(fault).or_default() += 1;

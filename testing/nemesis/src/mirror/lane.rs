@@ -26,6 +26,8 @@ use crate::operator::{Failure, retry};
 
 /// The share of planned switches, in per mille.
 const PROMOTIONS: u64 = 150;
+/// The number of failovers between two lines of progress.
+const PROGRESS_INTERVAL: u64 = 50;
 
 /// A lane's view of one cluster.
 pub(super) struct Side {
@@ -148,6 +150,9 @@ impl Lane {
         tally.hit_cycles += u64::from(faults.has_hit_since(began));
         tally.hit_switches += u64::from(is_switch_hit);
         tally.acknowledged_records += acknowledged;
+        if is_failover && tally.failovers.is_multiple_of(PROGRESS_INTERVAL) {
+            println!("{} failovers have passed", tally.failovers);
+        }
         std::mem::swap(&mut self.source, &mut self.mirror);
         Ok(())
     }

@@ -25,6 +25,8 @@ use crate::operator::{Failure, retry, succeeded};
 
 /// The time within which every step must succeed. A fault ends much earlier.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
+/// Longer than a broker may take to check a source.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
 #[derive(Clone)]
 pub(super) struct Session {
@@ -76,9 +78,12 @@ impl Session {
     ) -> Result<SourceCheck, Failure> {
         let (link, settings) = (self.name.to_string(), source.as_source.clone());
         let query = SourceCheckQuery::new(&CheckRequest { link, settings, scope });
-        let known = self.admin.client().refresh(Topics::None, false).await?;
+        let mut options = self.admin.client().options().clone();
+        options.connection.request_timeout = CHECK_TIMEOUT;
+        let admin = Admin::new(Client::unconnected(options));
+        let known = admin.client().refresh(Topics::None, false).await?;
         let node = *known.brokers.keys().next_back().ok_or("no broker serves")?;
-        let check = status::query(&self.admin, node, &query).await?.ok_or("no check")?;
+        let check = status::query(&admin, node, &query).await?.ok_or("no check")?;
         check.error.clone().map_or(Ok(check), |error| Err(error.into()))
     }
 

@@ -12,8 +12,9 @@ use milena_client::group::{CommittedOffset, GroupMetadata};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::PartitionIndex;
 use milena_seeds::Rng;
+use tokio::sync::Notify;
 use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::invariants::{INPUT, OUTPUT};
 use super::session::{Session, TIMEOUT};
@@ -27,6 +28,8 @@ use crate::operator::{Failure, retry};
 /// How long a client tries one step. It outlasts most faults, so that batches are sent again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest pause within a transaction.
+const OPEN_LIMIT: Duration = Duration::from_secs(1);
 const MAX_INPUTS_PER_TRANSACTION: usize = 20;
 
 /// How the last transaction is left.
@@ -56,6 +59,7 @@ struct Clients {
     /// The operations of these clients only.
     recorder: HistoryRecorder,
     ending: Cell<Option<Ending>>,
+    stopped: Notify,
 }
 
 impl Workload {
@@ -65,6 +69,7 @@ impl Workload {
             history: Rc::clone(history),
             recorder: HistoryRecorder::default(),
             ending: Cell::new(None),
+            stopped: Notify::new(),
         });
         let (shared, rngs) = (Rc::clone(&clients), (rng.fork(), rng.fork()));
         let run = async move { tokio::join!(shared.produce(rngs.0), shared.copy(rngs.1)).1 };
@@ -74,6 +79,7 @@ impl Workload {
     /// Stops the clients, and returns their operations.
     pub(super) async fn finish(self, ending: Ending) -> Result<Vec<ClientOperation>, Failure> {
         self.clients.ending.set(Some(ending));
+        self.clients.stopped.notify_waiters();
         self.task.await??;
         let mut operations = self.clients.recorder.take();
         // The processes of a lane's workloads must differ.
@@ -89,11 +95,16 @@ async fn bounded<T>(step: impl Future<Output = Result<T, Failure>>) -> Result<T,
     timeout(STEP_TIMEOUT, step).await?
 }
 
-async fn idle(rng: &mut Rng) {
-    sleep(Duration::from_millis(rng.within(10, 150))).await;
-}
-
 impl Clients {
+    /// Pauses for longer the older the clients are, so that a slow cycle adds little load.
+    async fn idle(&self, rng: &mut Rng) {
+        let stopped = self.stopped.notified();
+        if self.is_running() {
+            let longest_ms = 200 + self.recorder.now().0 / 2_000_000;
+            let _ = timeout(Duration::from_millis(rng.within(10, longest_ms)), stopped).await;
+        }
+    }
+
     fn is_running(&self) -> bool {
         self.ending.get().is_none()
     }
@@ -132,7 +143,7 @@ impl Clients {
                     Err(_) => outcome = OperationOutcome::Info,
                 }
                 recorder.complete(invoked, outcome, ClientAction::Send(record));
-                idle(&mut rng).await;
+                self.idle(&mut rng).await;
             }
         }
     }
@@ -149,9 +160,10 @@ impl Clients {
                 let (mut recorder, mut has_failed) = (self.recorder.client_recorder(), false);
                 while self.is_running() && !has_failed {
                     has_failed = self.transact(&producer, &mut recorder, &mut rng).await.is_err();
+                    self.idle(&mut rng).await;
                 }
             }
-            idle(&mut rng).await;
+            self.idle(&mut rng).await;
         }
         if self.ending.get() == Some(Ending::Settled) {
             retry(TIMEOUT, async || self.init_transactions().await).await?;
@@ -169,7 +181,7 @@ impl Clients {
         let mut outcome = OperationOutcome::Fail;
         let transact = async {
             self.write_transaction(producer, &mut records).await?;
-            idle(rng).await;
+            let _ = timeout(OPEN_LIMIT, self.idle(rng)).await;
             if self.ending.get() == Some(Ending::Abandoned) {
                 return Ok(());
             }
