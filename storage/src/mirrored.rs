@@ -42,6 +42,11 @@ impl Log {
         Ok(())
     }
 
+    /// Whether it has unreadable records that are neither repaired nor skipped yet.
+    pub fn is_damaged(&self) -> bool {
+        self.state.is_damaged()
+    }
+
     /// Whether the records below `offset` would be incomplete without the later ones: compaction
     /// may have removed keys that those superseded, or the disk starts after it.
     pub fn depends_on_tail(&self, offset: Offset) -> bool {

@@ -291,6 +291,11 @@ pub fn is_available(image: &MetadataImage) -> bool {
     image.milena_version() >= MIRROR_LEVEL
 }
 
+/// Whether the cluster has links or fences, which earlier releases would ignore.
+pub fn restricts_writes(image: &MetadataImage) -> bool {
+    has_links(image) || FENCES.stored(image).is_some()
+}
+
 pub fn has_links(image: &MetadataImage) -> bool {
     LINKS.stored(image).is_some()
 }

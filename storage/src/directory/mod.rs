@@ -47,6 +47,7 @@ use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::failure::StorageFailure;
+use crate::environment::file_witness::add_mirror_guard;
 use crate::environment::marks::LogMark;
 use crate::environment::write_options::WriteOptions;
 use crate::error::{OpenDirectoryError, StorageError};
@@ -430,6 +431,16 @@ impl LogDirectory {
     pub fn set_fast_writes(&self, is_allowed: bool) {
         self.registry.environment.write_buffer.set_allowed(is_allowed);
         self.registry.environment.sync_journal.set_allowed(is_allowed);
+    }
+
+    /// Makes releases without mirroring reject the directory from now on. Blocks.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub fn guard_mirrors(&self) -> Result<(), StorageError> {
+        let environment = &self.registry.environment;
+        let guarded = add_mirror_guard(&*environment.disk, &environment.root);
+        environment.check_io("write meta.properties", guarded)
     }
 
     /// Forbids the write buffer and the sync journal, and returns once all records are in their

@@ -7,7 +7,7 @@
 //! Earlier releases and Apache Kafka would serve the segments without the newest records. So while
 //! there is a witness, `meta.properties` ends with a version that they reject. While there are
 //! undelivered records it has another such line before that, which the releases that replay both
-//! files reject too.
+//! files reject too. A third line, before both, stays once the cluster has had links or fences.
 
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -32,6 +32,9 @@ const UNDELIVERED_GUARD: &str = "\n# Files named *.undelivered hold records that
                                  These lines are removed\n# with the last of them: see \
                                  docs/operate/durability.md.\n\
                                  version=milena-undelivered-records\n";
+const MIRROR_GUARD_START: &str = "\n# Mirroring";
+const MIRROR_GUARD: &str = "\n# Mirroring is in use. An earlier release would accept writes to \
+                            mirrors and to\n# read-only topics.\nversion=milena-mirroring\n";
 
 /// The name of a witness. Patterns such as `write-buffer*` must not match it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +86,9 @@ impl FileWitness {
 /// Returns the text of `meta.properties` as this release reads it.
 pub(crate) fn without_guard(meta: &str) -> &str {
     let meta = before_fast_writes_guard(meta);
-    meta.split_once(UNDELIVERED_GUARD_START).map_or(meta, |(before, _)| before)
+    [UNDELIVERED_GUARD_START, MIRROR_GUARD_START]
+        .iter()
+        .fold(meta, |meta, start| meta.split_once(start).map_or(meta, |(before, _)| before))
 }
 
 /// Whether `meta.properties` says that a write buffer or sync journal is in use.
@@ -93,7 +98,9 @@ pub(crate) fn has_fast_writes_guard(root: &Path) -> bool {
 
 /// Whether a version in `meta.properties` is that of a guard.
 pub(crate) fn is_guard_version(version: &str) -> bool {
-    [GUARD, UNDELIVERED_GUARD].iter().any(|it| it.ends_with(&format!("\nversion={version}\n")))
+    [GUARD, UNDELIVERED_GUARD, MIRROR_GUARD]
+        .iter()
+        .any(|it| it.ends_with(&format!("\nversion={version}\n")))
 }
 
 fn before_fast_writes_guard(meta: &str) -> &str {
@@ -105,12 +112,26 @@ pub(crate) fn update_guards(disk: &dyn Disk, root: &Path, has_undelivered: bool)
     let (path, _lock) = (root.join(META), lock(root)?);
     let old = std::fs::read_to_string(&path)?;
     let has_witness = FileWitness::BUFFER.exists(root) || FileWitness::JOURNAL.exists(root);
-    let guards = [(has_undelivered, UNDELIVERED_GUARD), (has_witness, GUARD)];
+    let has_mirrors = old.contains(MIRROR_GUARD_START);
+    let guards =
+        [(has_mirrors, MIRROR_GUARD), (has_undelivered, UNDELIVERED_GUARD), (has_witness, GUARD)];
     let mut new = without_guard(&old).to_owned();
     new.extend(guards.into_iter().filter_map(|(is_needed, guard)| is_needed.then_some(guard)));
     if new == old {
         return Ok(());
     }
+    checkpoint::replace_atomically(disk, &path, new.as_bytes(), DurabilityLevel::PowerLoss)
+}
+
+/// Adds the guard of mirroring, before the others.
+pub(crate) fn add_mirror_guard(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+    let (path, _lock) = (root.join(META), lock(root)?);
+    let old = std::fs::read_to_string(&path)?;
+    if old.contains(MIRROR_GUARD_START) {
+        return Ok(());
+    }
+    let (properties, guards) = old.split_at(without_guard(&old).len());
+    let new = [properties, MIRROR_GUARD, guards].concat();
     checkpoint::replace_atomically(disk, &path, new.as_bytes(), DurabilityLevel::PowerLoss)
 }
 

@@ -12,6 +12,7 @@ use milena_cluster::balance::ledger;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage, STORAGE_VERSION, TopicImage};
+use milena_cluster::mirror::ledger::restricts_writes;
 use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::error_code::ErrorCode;
@@ -268,7 +269,13 @@ impl ReplicaManager {
         let logs = if is_first { OPENED_AT_START } else { CREATED_AT_ONCE };
         let mut unopened = self.unopened.lock();
         let level = image.feature(STORAGE_VERSION);
-        if self.image.swap(Arc::clone(image)).feature(STORAGE_VERSION) != level {
+        let previous = self.image.swap(Arc::clone(image));
+        if restricts_writes(image) && (is_first || !restricts_writes(&previous)) {
+            for error in self.directories().iter().filter_map(|it| it.guard_mirrors().err()) {
+                warn!(%error, "cannot keep earlier releases from opening a data directory");
+            }
+        }
+        if previous.feature(STORAGE_VERSION) != level {
             let is_wanted =
                 self.configs.resolver(image).broker(broker_keys::MILENA_LOG_FAST_WRITES_ENABLE);
             self.directories().iter().for_each(|it| it.set_fast_writes(is_wanted && level > 0));
