@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use milena_protocol::partition::TopicIdPartition;
 
-use super::progress::PartitionProgress;
+use super::progress::{PartitionProgress, StopReason};
 
 /// The most readings that wait. The oldest is kept, so that a lagging link still releases one.
 const MAX_WAITING: usize = 8;
@@ -78,7 +78,10 @@ impl<T> OffsetBarrier<T> {
 /// Whether a partition lets offsets pass. A stopped one is left out, so that the others go on; its
 /// own offsets are not copied.
 pub fn passes(progress: Option<&PartitionProgress>, end: SourceEnd) -> bool {
-    progress.is_some_and(|it| it.stop.is_some() || it.has_reached(end.offset, end.leader_epoch))
+    progress.is_some_and(|it| match it.stop {
+        None | Some(StopReason::Damaged) => it.has_copied(end.offset, end.leader_epoch),
+        Some(_) => true,
+    })
 }
 
 /// One offset of a group in both clusters.

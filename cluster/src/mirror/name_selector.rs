@@ -23,7 +23,9 @@ impl NameSelector {
         let mut budget = StepBudget::for_all_names();
         let mut compile = |expressions: &[String]| {
             let compile = |expression: &String| {
-                NamePattern::compile(expression, Alphabet::Unicode, &mut budget).map_err(|error| {
+                // A group id can contain a line break, which `.*` must match too.
+                let pattern = format!("(?s){expression}");
+                NamePattern::compile(&pattern, Alphabet::Unicode, &mut budget).map_err(|error| {
                     format!(
                         "{expression:?} is not a valid regular expression, such as 'orders.*': \
                          {error}."
@@ -65,8 +67,8 @@ mod tests {
     #[test]
     fn an_exclusion_wins_and_patterns_match_whole_names() {
         let selector = NameSelector::new(&["orders.*".into()], &[".*-tmp".into()]).unwrap();
-        let mut names = vec!["orders", "orders-tmp", "old-orders", "orders-é"];
+        let mut names = vec!["orders", "orders-tmp", "old-orders", "orders-é\n"];
         selector.retain(&mut names, |name| name).unwrap();
-        assert_eq!(names, ["orders", "orders-é"]);
+        assert_eq!(names, ["orders", "orders-é\n"]);
     }
 }

@@ -38,6 +38,8 @@ pub enum StopReason {
     Storage {
         detail: String,
     },
+    /// The log here has unreadable records. It goes on copying, but cannot be promoted.
+    Damaged,
 }
 
 impl StopReason {
@@ -54,6 +56,7 @@ impl StopReason {
             Self::Denied => "denied",
             Self::InvalidResponse { .. } => "invalid_response",
             Self::Storage { .. } => "storage",
+            Self::Damaged => "damaged",
         }
     }
 
@@ -91,39 +94,42 @@ impl StopReason {
                 format!("the source's response is invalid: {detail}")
             }
             Self::Storage { detail } => format!("the records cannot be stored: {detail}"),
+            Self::Damaged => "the mirror has records that cannot be read".into(),
         }
     }
 
     /// Says which command helps.
     pub fn remedy(&self, link: &str, topic: &str) -> String {
         let run = |verb: &str| format!("`milena mirror {verb} {link} --topic {topic}");
-        let copy_again = format!(
-            "run `milena topic delete {topic}` to copy it again, or {}` to keep it as it is",
-            run("failover")
-        );
+        let keep = format!("{}` to keep it as it is", run("failover"));
+        let delete = format!("`milena topic delete {topic}`");
+        let loss = "which loses the records that only the mirror has";
+        let keep_or_copy = format!("run {keep}, or {delete} to copy it again, {loss}");
         match self {
             Self::Diverged { .. } => format!(
-                "run {} --truncate` to quarantine those records and follow the source",
+                "run {} --truncate` to quarantine those records and follow the source, or {keep}",
                 run("resume")
             ),
             Self::Gap { .. } | Self::MissedTombstones { .. } if self.is_skippable() => {
-                format!("run {} --skip` to continue without them, or {copy_again}", run("resume"))
+                format!("run {} --skip` to continue without them, or {keep}", run("resume"))
             }
             Self::Replaced
             | Self::Gap { .. }
             | Self::MissedTombstones { .. }
-            | Self::SourceRecreated => copy_again,
-            Self::SourceDeleted => {
-                format!("run {}` to keep it, or `milena topic delete {topic}`", run("failover"))
-            }
+            | Self::SourceRecreated => keep_or_copy,
+            Self::SourceDeleted => format!("run {keep}, or {delete}, {loss}"),
             Self::OldFormat { .. } => "delete those records at the source with \
                 kafka-delete-records, or wait until they expire"
                 .into(),
             Self::Denied => "allow the link's user READ and DESCRIBE_CONFIGS on it there".into(),
             Self::InvalidResponse { .. } => {
-                "check the source's leader of the partition, or elect another one".into()
+                "check the disks of the source's leader of the partition, or elect another".into()
             }
             Self::Storage { .. } => "run `milena cluster health` to check the disks".into(),
+            Self::Damaged => format!(
+                "if `milena cluster health` shows that no replica has them, run {delete} to copy \
+                 it again, {loss}"
+            ),
         }
     }
 }
@@ -166,8 +172,12 @@ impl PartitionProgress {
     /// Whether everything below an end offset of the source is committed here, with no transaction
     /// open. `source_epoch` is the leader epoch in which the source has reported that offset.
     pub fn has_reached(&self, end: i64, source_epoch: i32) -> bool {
+        self.stop.is_none() && self.has_copied(end, source_epoch)
+    }
+
+    pub(super) fn has_copied(&self, end: i64, source_epoch: i32) -> bool {
         let is_confirmed = self.source_epoch.is_some_and(|epoch| epoch >= source_epoch);
-        is_confirmed && self.stop.is_none() && self.across_gap(self.stable_offset) >= end
+        is_confirmed && self.across_gap(self.stable_offset) >= end
     }
 
     /// The offsets that the source is known to have and that are not committed here.

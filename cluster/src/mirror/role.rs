@@ -51,6 +51,8 @@ pub struct MirrorRole {
     pub is_linked: bool,
     pub promotion: Option<PromotionDuties>,
     pub cut: Option<PendingCut>,
+    /// The end of the records that the last cut of a mirror has removed.
+    pub cut_end: Option<Offset>,
 }
 
 /// The roles of a topic's partitions.
@@ -86,6 +88,8 @@ impl MirrorRoles {
             offset: Offset(cut.offset),
             leader_epoch: LeaderEpoch(cut.leader_epoch),
         });
-        MirrorRole { access, is_linked: mirror.is_some(), promotion, cut }
+        let last_cut = mirror.filter(|it| it.is_mirror()).and_then(|it| it.cuts.get(&index.0));
+        let cut_end = last_cut.map(|cut| Offset(cut.end_offset));
+        MirrorRole { access, is_linked: mirror.is_some(), promotion, cut, cut_end }
     }
 }

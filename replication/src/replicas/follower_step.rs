@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use milena_cluster::mirror::role::MirrorRole;
 use milena_cluster::replica::follower::{
     EpochEnd, FollowerInput, FollowerOutput, LeaderDamage, ReplicaFetchResult,
 };
@@ -117,8 +118,8 @@ pub(super) struct FollowerStep<'a> {
     following: &'a mut FollowerState,
     records: &'a [u8],
     time: FetchResponseTiming,
-    /// Whether the partition is or was a mirror, whose committed records a cut may have removed.
-    is_linked: bool,
+    /// A cut may have removed committed records of a partition that is or was a mirror.
+    mirror: &'a MirrorRole,
     follow_up: FetchFollowUp,
     event: Option<PartitionEvent>,
 }
@@ -132,7 +133,7 @@ impl<'a> FollowerStep<'a> {
         following: &'a mut FollowerState,
         (fetch, responded): (&ReplicaFetch, &'a FetchPartitionResponse),
         time: FetchResponseTiming,
-        is_linked: bool,
+        mirror: &'a MirrorRole,
     ) -> Option<(FetchFollowUp, Option<PartitionEvent>)> {
         let requested = following.ask.filter(|_| following.machine.is_some())?;
         let question = |ask: &ReplicaFetch| (ask.leadership, ask.fetch_offset);
@@ -145,7 +146,7 @@ impl<'a> FollowerStep<'a> {
             following.leader_high_watermark = Some(high_watermark);
         }
         let (records, follow_up) = (records_of(responded), FetchFollowUp::default());
-        let mut step = Self { log, following, records, time, is_linked, follow_up, event: None };
+        let mut step = Self { log, following, records, time, mirror, follow_up, event: None };
         let mut outputs = OUTPUTS.take();
         step.run(FollowerInput::Fetched { epoch: fetch.leadership.epoch, response }, &mut outputs);
         OUTPUTS.set(outputs);
@@ -311,6 +312,13 @@ impl<'a> FollowerStep<'a> {
             );
             return Ok(());
         }
+        if self.mirror.cut_end.is_some_and(|end| high_watermark <= end) {
+            warn!(
+                %partition, %directory,
+                "offsets {from} to {last} were cut from the mirror, and are quarantined"
+            );
+            return Ok(());
+        }
         let loss = format!(
             "committed offsets {from} to {} were truncated because the leader does not have them, \
              and are quarantined",
@@ -325,7 +333,8 @@ impl<'a> FollowerStep<'a> {
 
     /// A replica that has missed a cut may have compacted earlier records away, and copies all.
     fn truncate_to(&mut self, end: Offset) -> Result<(), StepEnd> {
-        if self.is_linked && end < self.log.high_watermark() && self.log.depends_on_tail(end) {
+        if self.mirror.is_linked && end < self.log.high_watermark() && self.log.depends_on_tail(end)
+        {
             return self.restart_log_at(Offset::ZERO);
         }
         let cut = self.log.truncate_to(end, self.time.appended_at);

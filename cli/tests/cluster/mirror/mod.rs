@@ -3,6 +3,7 @@
 mod access;
 mod bad_responses;
 mod copying;
+mod damage;
 mod failover;
 mod fixture;
 mod link;

@@ -155,7 +155,9 @@ impl LedgerEdit<'_> {
     ) -> Result<(), ControllerError> {
         let (mut link, entries) = (self.link(name)?, self.entries(name, topics)?);
         let promoted = entries.iter().filter(|(_, entry)| !entry.is_mirror()).count();
-        if promoted > 0 && (promoted == entries.len() || !topics.is_empty()) && !is_paused {
+        // A link that is paused after its promotion can follow group offsets again.
+        let has_no_effect = !topics.is_empty() || (promoted == entries.len() && !link.is_paused);
+        if promoted > 0 && has_no_effect && !is_paused {
             return invalid(format!(
                 "Promoted topics of link {name} cannot mirror again. Run `milena mirror reverse` \
                  on their former source instead."
@@ -203,6 +205,11 @@ impl LedgerEdit<'_> {
         let mirrors = entries.iter().filter(|(_, entry)| entry.is_mirror());
         let mirrors: Vec<TopicRef> = mirrors.map(|(topic, _)| TopicRef::Id(topic.id())).collect();
         self.records.extend(self.controller.delete_topics(&mirrors).records);
+        // A later link of this name must not take the promoted topics for its own.
+        for (topic, entry) in entries.into_iter().filter(|(_, entry)| !entry.is_mirror()) {
+            let detached = MirroredTopic { link: String::new(), ..entry };
+            self.records.push(ledger::topic_record(topic.id(), Some(&detached)));
+        }
         for key in ledger::copied_entries(self.image, name) {
             self.records.push(ledger::copied_record(name, &key, false));
         }

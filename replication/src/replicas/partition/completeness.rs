@@ -233,7 +233,9 @@ impl Partition {
                  the log's directory{aborted}"
             )
         });
-        start.into_iter().chain(end).chain(tail).for_each(|loss| self.write_report(log, &loss));
+        let refill = if self.is_mirror() { " (the link copies what its source has)" } else { "" };
+        start.iter().for_each(|loss| self.write_report(log, loss));
+        end.iter().chain(&tail).for_each(|loss| self.write_report(log, &format!("{loss}{refill}")));
     }
 
     /// Reports damage that no repair can undo, until an operator deletes the report. Blocks.

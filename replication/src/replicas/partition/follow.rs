@@ -88,11 +88,11 @@ impl Partition {
         let mut state = self.state.lock(Work::Follow);
         let end_before = state.log.log_end_offset();
         let high_watermark_before = state.log.high_watermark();
-        let is_linked = state.mirror.is_linked;
-        let ReplicaState { log, role: ReplicaRole::Following(following), .. } = &mut *state else {
+        let ReplicaState { log, mirror, role: ReplicaRole::Following(following), .. } = &mut *state
+        else {
             return FetchFollowUp::default();
         };
-        let taken = FollowerStep::take(log, following, (fetch, responded), time, is_linked);
+        let taken = FollowerStep::take(log, following, (fetch, responded), time, mirror);
         let Some((mut follow_up, event)) = taken else { return FetchFollowUp::default() };
         if responded.error_code.is_none() {
             state.log.release_offsets();

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use milena_cluster::mirror::epochs;
 use milena_cluster::mirror::partition::{BatchHeader, LogTip};
-use milena_cluster::mirror::progress::PartitionProgress;
+use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_cluster::mirror::role::{MirrorRole, PendingCut, WriteAccess};
 use milena_cluster::replica::LeaderInput;
 use milena_cluster::replica::follower::{EpochEnd, LeaderAndEpoch};
@@ -209,6 +209,7 @@ impl Partition {
             stable_offset: self.undecided.last_stable_offset(committed).0,
             last_epoch: state.log.latest_epoch().unwrap_or(LeaderEpoch::NONE).0,
             is_cut_applied,
+            stop: (self.is_mirror() && state.log.is_damaged()).then_some(StopReason::Damaged),
             switch_offset: switch.map(|offset| offset.0),
             ..PartitionProgress::default()
         })

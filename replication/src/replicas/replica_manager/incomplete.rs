@@ -43,8 +43,10 @@ impl ReplicaManager {
         let min_isr = resolver.topic(hosted.topic(), topic_keys::MIN_INSYNC_REPLICAS);
         let (key, own) = (hosted.key(), hosted.own_log(min_isr));
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
-        // A log that a cut has emptied is copied from its source, so it needs no absent replica.
-        let unclean = unclean || (hosted.is_mirror() && hosted.pending_cut().is_some());
+        // A log that a cut has emptied is copied from its source. If its leader withdrew, only
+        // replicas that have missed the cut would be left to lead.
+        let leads_cut =
+            partition.leader == self.node && hosted.is_mirror() && hosted.pending_cut().is_some();
         let now = self.shared.clock().now();
         let mut is_after_power_loss = false;
         let awaits_bucket = hosted.is_unchecked_against_bucket(image, partition.leader_epoch);
@@ -54,7 +56,10 @@ impl ReplicaManager {
             let new = || TrackedReplica::new(IncompleteReplica::new(self.node));
             let tracked = replicas.entry(key).or_insert_with(new);
             is_after_power_loss = tracked.machine.is_after_power_loss();
-            let action = tracked.machine.decide(image, partition, &own, unclean, now);
+            let action = match leads_cut {
+                true => IncompleteAction::Lead,
+                false => tracked.machine.decide(image, partition, &own, unclean, now),
+            };
             let is_new = tracked.last_action.replace(action.clone()).as_ref() != Some(&action);
             let is_due =
                 is_new || tracked.proposed_at.is_none_or(|at| now.since(at) >= PROPOSAL_INTERVAL);
