@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use milena_admin::mirror::report::CheckScope;
 use milena_client::metadata::{Metadata, Topic};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
@@ -18,6 +19,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_replication::replicas::planted::MirrorBug;
 use milena_replication::system::entropy::new_uuid;
+use milena_schemas::topic::TOPIC as SCHEMAS_TOPIC;
 
 use super::source::sentence;
 use super::state::Mirrors;
@@ -81,6 +83,7 @@ impl Candidate<'_> {
         link: &LinkSettings,
         mirrors: &Mirrors,
         image: &MetadataImage,
+        scope: CheckScope,
     ) -> Result<NewMirror, String> {
         let (name, source) = (format!("{}{}", link.prefix, self.topic.name), self.source());
         if source.upstream.contains(&mirrors.cluster_id) {
@@ -95,10 +98,9 @@ impl Candidate<'_> {
                  the link another prefix"
             ));
         }
-        if image.topic(&name).is_some() {
-            return Err(format!(
-                "topic {name} exists here; delete it, exclude it, or give the link a prefix"
-            ));
+        if let Some(local) = image.topic(&name) {
+            let linkage = TopicLinkage::of(image, local.id()).unwrap_or_default();
+            return Err(name_conflict(&name, &linkage, scope));
         }
         if self.topic.partitions.iter().any(|it| it.leader_epoch > MAX_SOURCE_EPOCH) {
             return Err("its leader epoch is about to overflow".into());
@@ -108,5 +110,68 @@ impl Candidate<'_> {
             overrides.extend(RETENTION_SETTINGS.map(|key| (key.to_owned(), "-1".to_owned())));
         }
         Ok(NewMirror { name, shape: shape(new_uuid(), 0, self.topic), source, overrides })
+    }
+}
+
+/// Says what to do about a topic here that has a mirror's name. One that has a part in a link may
+/// hold the only copy of its records, so deleting it is not among the remedies.
+fn name_conflict(name: &str, local: &TopicLinkage, scope: CheckScope) -> String {
+    const OTHER_NAME: &str = "exclude it, or give the link a prefix";
+    let is_reversal = scope == CheckScope::Reversal;
+    match (&local.mirror, &local.fence) {
+        (Some(entry), _) if entry.is_mirror() => {
+            format!("link {} mirrors topic {name} here; {OTHER_NAME}", entry.link)
+        }
+        (Some(_), _) if is_reversal => format!(
+            "topic {name} was promoted here; to make its former source follow it, run the command \
+             against that cluster"
+        ),
+        (Some(entry), _) => {
+            format!("topic {name} was promoted here by link {}; {OTHER_NAME}", entry.link)
+        }
+        (None, _) if is_reversal => {
+            format!(
+                "topic {name} exists here, and the other cluster's was not its mirror; exclude it"
+            )
+        }
+        (None, Some(fence)) => format!(
+            "topic {name} exists here, and cluster {} has taken it over; `milena mirror reverse` \
+             makes it follow that cluster",
+            fence.cluster_id
+        ),
+        (None, None) if name == SCHEMAS_TOPIC => format!(
+            "this cluster has its own {name}, so mirrored records would be decoded with this \
+             cluster's schemas; mirror into a cluster without schemas, or let consumers use the \
+             source's registry"
+        ),
+        (None, None) => format!("topic {name} exists here; delete it, {OTHER_NAME}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_cluster::mirror::ledger::{MirrorPhase, MirroredTopic, Promotion};
+
+    use super::*;
+
+    #[test]
+    fn only_an_ordinary_topic_outside_a_reversal_may_be_deleted_for_its_name() {
+        let linked = |phase| TopicLinkage {
+            mirror: Some(MirroredTopic { link: "east".into(), phase, ..MirroredTopic::default() }),
+            fence: None,
+        };
+        let (ordinary, mirror) = (TopicLinkage::default(), linked(MirrorPhase::Mirroring));
+        let promoted = linked(MirrorPhase::Promoted(Promotion::default()));
+        assert!(name_conflict("t", &ordinary, CheckScope::Link).contains("delete it"));
+        for (name, local, scope, expected) in [
+            ("t", &mirror, CheckScope::Link, "link east mirrors"),
+            ("t", &promoted, CheckScope::Link, "promoted here"),
+            ("t", &promoted, CheckScope::Reversal, "promoted here"),
+            ("t", &ordinary, CheckScope::Reversal, "not its mirror"),
+            (SCHEMAS_TOPIC, &ordinary, CheckScope::Link, "would be decoded"),
+        ] {
+            let text = name_conflict(name, local, scope);
+            assert!(text.contains(expected) && !text.contains("delete"), "{text}");
+        }
     }
 }

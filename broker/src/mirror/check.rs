@@ -19,7 +19,7 @@ use milena_protocol::record::batch::MAGIC_POSITION;
 use tokio::time::timeout;
 
 use super::candidate::{Candidate, select_topics};
-use super::coordinator::read_groups;
+use super::coordinator::{find_denied, read_groups};
 use super::reversal;
 use super::source::{self, EARLIEST, MIN_FETCH_VERSION, sentence};
 use super::state::Mirrors;
@@ -29,6 +29,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the first batches of partitions are read. A partition that is left out stops later if
 /// its format is old.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A group that only an ACL for all groups covers.
+const ANY_GROUP: &str = "milena-mirror-check";
 
 impl Mirrors {
     /// Connects to a source as a link would, and reports what can be copied. Changes nothing.
@@ -46,6 +48,15 @@ impl Mirrors {
         check: &mut SourceCheck,
     ) -> Result<(), String> {
         request.settings.validate()?;
+        let broker_count = self.metadata.image_owned().brokers().len();
+        if let Some(factor) = request.settings.replication_factor
+            && usize::from(factor.unsigned_abs()) > broker_count
+        {
+            return Err(format!(
+                "the link's replication factor {factor} exceeds the number of brokers in this \
+                 cluster; give a --replication-factor of at most {broker_count}"
+            ));
+        }
         let client =
             self.sources.connect(&request.link, &request.settings).await.map_err(sentence)?;
         let metadata = client.metadata();
@@ -124,7 +135,8 @@ impl Mirrors {
             {
                 checked.mirror = own.image.name().to_string();
             } else {
-                checked.problem = candidate.plan(&request.settings, self, &image).err();
+                checked.problem =
+                    candidate.plan(&request.settings, self, &image, request.scope).err();
             }
             check.topics.insert(name.to_owned(), checked);
         }
@@ -167,6 +179,11 @@ impl Mirrors {
                 );
             } else if let Some(why) = groups.failure {
                 warn("Some group offsets", why);
+            } else if groups.is_empty()
+                && find_denied(admin, &[ANY_GROUP.to_owned()]).await.is_ok_and(|it| !it.is_empty())
+            {
+                let why = "the source shows no group to this user; allow DESCRIBE on the groups";
+                warn("Group offsets", why.to_owned());
             }
         }
         if request.settings.copies_acls

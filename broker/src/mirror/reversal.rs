@@ -1,6 +1,7 @@
 //! Checks which topics here can follow their former mirrors.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use milena_admin::mirror::report::SourceCheck;
 use milena_client::client::{Client, Topics};
@@ -67,11 +68,12 @@ pub(super) async fn find_restarts(
     let reversed = check.topics.iter().filter(|(_, topic)| topic.reversed.is_some());
     let (their_names, own_names): (Vec<&str>, Vec<&str>) =
         reversed.map(|(name, topic)| (name.as_str(), topic.mirror.as_str())).unzip();
-    let local = mirrors.brokers.client().await.map_err(sentence)?;
-    let own = local.refresh(Topics::Named(&own_names), false).await.map_err(sentence)?;
+    let local = mirrors.brokers.client().await.map_err(local_failure)?;
+    let own = local.refresh(Topics::Named(&own_names), false).await.map_err(local_failure)?;
     let their_starts = read_offsets(client, metadata, &their_names, EARLIEST).await?;
-    let own_starts = read_offsets(&local, &own, &own_names, EARLIEST).await?;
-    let own_ends = read_offsets(&local, &own, &own_names, LATEST).await?;
+    let own_starts =
+        read_offsets(&local, &own, &own_names, EARLIEST).await.map_err(local_failure)?;
+    let own_ends = read_offsets(&local, &own, &own_names, LATEST).await.map_err(local_failure)?;
     let image = mirrors.metadata.image_owned();
     for (name, topic) in &mut check.topics {
         let Some(reversed) = &mut topic.reversed else { continue };
@@ -97,6 +99,10 @@ pub(super) async fn find_restarts(
         topic.reversed.take_if(|_| topic.problem.is_some());
     }
     Ok(())
+}
+
+fn local_failure(error: impl Display) -> String {
+    sentence(format_args!("a broker of this cluster, not of the source, fails: {error}; try again"))
 }
 
 /// Looks up one kind of offset for all partitions of some topics, and leaves out those that fail.

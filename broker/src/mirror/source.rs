@@ -74,7 +74,8 @@ pub(super) fn check_cluster(metadata: &Metadata, link: &Link) -> Result<(), Stri
         return Ok(());
     }
     Err(sentence(format_args!(
-        "{} leads to cluster {found}, but the link's source is cluster {expected}",
+        "{} leads to cluster {found}, but the link's source is cluster {expected}. If the source \
+         has moved, use `milena mirror alter --from`; if it is lost, `milena mirror failover`",
         link.settings.bootstrap
     )))
 }
@@ -132,20 +133,41 @@ pub(super) async fn describe_settings(
 }
 
 /// What a Milena source says about its topics' part in other links, by name.
+#[derive(Debug, Default)]
+pub(super) struct LinkageReading {
+    pub(super) linkage: BTreeMap<String, TopicLinkage>,
+    /// The topics that may exist and cannot be described, so that they may have any linkage.
+    pub(super) failures: BTreeMap<String, ErrorCode>,
+}
+
+pub(super) async fn read_linkage(
+    connection: &Connection,
+    names: &[&str],
+) -> Result<LinkageReading, ClientError> {
+    let mut reading = LinkageReading::default();
+    if !is_milena(connection) {
+        return Ok(reading);
+    }
+    for result in describe(connection, names, Some(LINKAGE_SETTING)).await? {
+        let (name, code) = (result.resource_name.to_string(), result.error_code);
+        if !code.is_none() && code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+            reading.failures.insert(name, code);
+            continue;
+        }
+        let config = result.configs.iter().find(|config| config.name == LINKAGE_SETTING);
+        let linkage: Option<TopicLinkage> =
+            config.and_then(|it| serde_json::from_str(it.value.as_deref()?).ok());
+        reading.linkage.extend(linkage.map(|linkage| (name, linkage)));
+    }
+    Ok(reading)
+}
+
+/// As [`read_linkage`], but leaves out the topics that cannot be described.
 pub(super) async fn describe_linkage(
     connection: &Connection,
     names: &[&str],
 ) -> Result<BTreeMap<String, TopicLinkage>, ClientError> {
-    let mut described = BTreeMap::new();
-    if !is_milena(connection) {
-        return Ok(described);
-    }
-    for result in describe(connection, names, Some(LINKAGE_SETTING)).await? {
-        let config = result.configs.iter().find(|config| config.name == LINKAGE_SETTING);
-        let linkage = config.and_then(|it| serde_json::from_str(it.value.as_deref()?).ok());
-        described.extend(linkage.map(|linkage| (result.resource_name.to_string(), linkage)));
-    }
-    Ok(described)
+    Ok(read_linkage(connection, names).await?.linkage)
 }
 
 /// Looks up one kind of offset and its epoch, for partitions that a broker leads in these epochs.

@@ -51,8 +51,22 @@ impl SourceConnector {
             let read = blocking::spawn(move || read_security(&directory, &file, &bootstrap));
             transport.security = read.await.map_err(|_| "this node is stopping".to_owned())??;
         }
-        Client::connect_over(options, transport).await.map_err(|error| error.to_string())
+        let connected = Client::connect_over(options, transport).await;
+        connected.map_err(|error| with_remedy(error.to_string(), settings))
     }
+}
+
+/// Adds where a link takes the settings that a client's error asks for.
+fn with_remedy(error: String, settings: &LinkSettings) -> String {
+    let remedy = if error.contains("UnknownIssuer") {
+        "In the link's --source-config file, set ssl.ca.location to the absolute path of the \
+         source's CA certificate"
+    } else if error.contains("security.protocol") && settings.config_file.is_none() {
+        "Put those properties in a file on every broker, and name it with --source-config"
+    } else {
+        return error;
+    };
+    format!("{}. {remedy}", error.trim_end_matches("; is a broker running there?"))
 }
 
 fn read_security(directory: &Path, file: &str, bootstrap: &[String]) -> Result<Security, String> {

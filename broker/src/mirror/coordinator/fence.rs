@@ -5,14 +5,40 @@ use milena_client::ClientError;
 use milena_client::admin::{
     Acl, AclFilter, AclOperation, AclPatternType, AclPermission, AclResourceType, Admin,
 };
+use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::{FenceMethod, PromotionAttempt, ReadOnlyFence};
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
 use milena_protocol::error_code::ErrorCode;
 
-use super::super::source::{describe_linkage, sentence};
+use super::super::source::{read_linkage, sentence};
 use super::super::view::LinkedTopic;
 use super::round::Round;
+
+/// Why the source is not known to be fenced.
+pub(super) struct FenceFailure {
+    pub(super) why: String,
+    /// Whether the attempt has certainly changed nothing at the source.
+    pub(super) is_rejected: bool,
+}
+
+impl From<ClientError> for FenceFailure {
+    fn from(error: ClientError) -> Self {
+        let text = sentence(&error);
+        let why = match error.code() {
+            Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+                format!("{text}; allow the link's user ALTER on the source cluster")
+            }
+            Some(ErrorCode::INVALID_REQUEST) if text.contains(MILENA_VERSION) => format!(
+                "the source needs {MILENA_VERSION} {MIRROR_LEVEL}; run `milena cluster features \
+                 upgrade {MILENA_VERSION}={MIRROR_LEVEL}` against the source, which cannot be \
+                 undone"
+            ),
+            _ => return Self { why: text, is_rejected: false },
+        };
+        Self { why, is_rejected: true }
+    }
+}
 
 /// The ACL that fences a topic of the source.
 pub(super) fn fence_acl(topic: &str) -> Acl {
@@ -35,22 +61,28 @@ pub(super) async fn fence(
     source: &Admin,
     attempt: PromotionAttempt,
     topics: &[&LinkedTopic],
-) -> Result<bool, String> {
+) -> Result<bool, FenceFailure> {
     match attempt.fence {
-        FenceMethod::ReadOnly if takes_commands(source).await.map_err(sentence)? => {
+        FenceMethod::ReadOnly if takes_commands(source).await? => {
             let topic_ids =
                 topics.iter().map(|topic| topic.entry.source.topic_id.clone()).collect();
             let fence = MirrorCommand::Fence { topic_ids, fence: read_only_fence(round, attempt) };
-            command::execute(source, &Command::Mirror(fence)).await.map(|_| true).map_err(sentence)
+            command::execute(source, &Command::Mirror(fence)).await?;
+            Ok(true)
         }
         FenceMethod::Acl => deny_writes(source, topics).await.map(|()| false),
         FenceMethod::ReadOnly | FenceMethod::None => Ok(false),
     }
 }
 
-async fn deny_writes(source: &Admin, topics: &[&LinkedTopic]) -> Result<(), String> {
+async fn topic_acls(source: &Admin) -> Result<Vec<Acl>, ClientError> {
     let filter = AclFilter { resource_type: Some(AclResourceType::Topic), ..AclFilter::default() };
-    let existing = source.describe_acls(&filter).await.map_err(sentence)?;
+    source.describe_acls(&filter).await
+}
+
+async fn deny_writes(source: &Admin, topics: &[&LinkedTopic]) -> Result<(), FenceFailure> {
+    let unchanged = |error: ClientError| FenceFailure { is_rejected: true, ..error.into() };
+    let existing = topic_acls(source).await.map_err(unchanged)?;
     let mut acls = Vec::new();
     for name in topics.iter().map(|topic| topic.entry.source.name.as_str()) {
         let covers = |acl: &Acl| match acl.pattern {
@@ -59,20 +91,23 @@ async fn deny_writes(source: &Admin, topics: &[&LinkedTopic]) -> Result<(), Stri
         };
         // With allow.everyone.if.no.acl.found, a topic's first ACL denies everything else.
         if !existing.iter().any(covers) {
-            return Err(format!("{name} has no ACL there, so its first one could deny all reads"));
+            let why = format!("{name} has no ACL there, so its first one could deny all reads");
+            return Err(FenceFailure { why, is_rejected: true });
         }
         acls.push(fence_acl(name));
     }
-    let results = source.create_acls(&acls).await.map_err(sentence)?;
-    results.into_iter().collect::<Result<(), _>>().map_err(sentence)
+    let refused = source.create_acls(&acls).await?.into_iter().find_map(Result::err);
+    refused.map_or(Ok(()), |refused| Err(refused.of("ACLs").into()))
 }
 
-/// Removes a fence. That succeeds too if it was never in place.
+/// Removes a fence. That succeeds too if it was never in place. If the source shows nothing to
+/// this user, `was_never_placed` decides.
 pub(super) async fn lift(
     round: Round<'_>,
     source: &Admin,
     attempt: PromotionAttempt,
     topics: &[&LinkedTopic],
+    was_never_placed: bool,
 ) -> Result<(), ClientError> {
     let names: Vec<String> = topics.iter().map(|topic| topic.entry.source.name.clone()).collect();
     match attempt.fence {
@@ -82,21 +117,24 @@ pub(super) async fn lift(
             let only = Some(read_only_fence(round, attempt));
             let release = Command::Mirror(MirrorCommand::Release { topics: names.clone(), only });
             let Err(error) = command::execute(source, &release).await else { return Ok(()) };
-            // A user who may not release the topics has probably failed to fence them too.
-            let linkage = describe_linkage(&connection, &borrowed).await?;
-            let is_fenced = linkage.values().any(|linkage| linkage.fence.is_some());
+            // A user who may not release the topics may have failed to fence them too.
+            let reading = read_linkage(&connection, &borrowed).await?;
+            let is_clear = was_never_placed || reading.failures.is_empty();
+            let is_fenced = !is_clear || reading.linkage.values().any(|it| it.fence.is_some());
             if is_fenced || error.is_retriable() { Err(error) } else { Ok(()) }
         }
         FenceMethod::Acl => {
             let filters: Vec<_> =
                 names.iter().map(|name| AclFilter::only(&fence_acl(name))).collect();
-            let mut results = source.delete_acls(&filters).await?.into_iter();
-            match results.find_map(Result::err) {
-                Some(refused) if refused.code != ErrorCode::SECURITY_DISABLED => {
-                    Err(refused.of("ACLs"))
-                }
-                _ => Ok(()),
-            }
+            let refused = source.delete_acls(&filters).await?.into_iter().find_map(Result::err);
+            let Some(refused) = refused.filter(|it| it.code != ErrorCode::SECURITY_DISABLED) else {
+                return Ok(());
+            };
+            let is_clear = refused.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+                && topic_acls(source).await.map_or(was_never_placed, |acls| {
+                    names.iter().all(|name| !acls.contains(&fence_acl(name)))
+                });
+            if is_clear { Ok(()) } else { Err(refused.of("ACLs")) }
         }
         FenceMethod::ReadOnly | FenceMethod::None => Ok(()),
     }

@@ -23,6 +23,7 @@ const BY_NAME: i16 = 9;
 /// The first version of OffsetFetch that takes several groups.
 const BATCHED: i16 = 8;
 const GROUPS_PER_REQUEST: usize = 200;
+pub(super) const DENIED: &str = "DESCRIBE on the group is denied";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
@@ -77,7 +78,23 @@ pub async fn read_groups(admin: &Admin, filter: &GroupFilter<'_>, is_stable: boo
     all
 }
 
+/// Returns the groups among `ids` that the client may not describe, and that a listing therefore
+/// omits. Any broker tells that, since it authorizes a request before it looks for the group.
+pub async fn find_denied(admin: &Admin, ids: &[String]) -> Result<Vec<String>, String> {
+    let mut listing = GroupListing::default();
+    listing.groups.extend(ids.iter().map(|id| (id.clone(), ListedGroup::default())));
+    for ids in ids.chunks(GROUPS_PER_REQUEST) {
+        let connection = admin.client().any().await.map_err(sentence)?;
+        listing.read_offsets(&connection, ids, false).await.map_err(sentence)?;
+    }
+    Ok(listing.skipped.into_iter().filter(|(_, why)| why == DENIED).map(|(id, _)| id).collect())
+}
+
 impl GroupListing {
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
     async fn read_broker(
         &mut self,
         admin: &Admin,
@@ -205,7 +222,7 @@ impl GroupListing {
         match code {
             ErrorCode::GROUP_ID_NOT_FOUND => {}
             ErrorCode::GROUP_AUTHORIZATION_FAILED => {
-                self.skipped.insert(id.to_owned(), "DESCRIBE on the group is denied".to_owned());
+                self.skipped.insert(id.to_owned(), DENIED.to_owned());
             }
             _ if code.is_retriable() => {
                 self.failure = Some(format!("a group coordinator returns {code}"))

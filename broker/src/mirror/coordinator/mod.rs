@@ -14,5 +14,5 @@ mod rounds;
 mod topics;
 mod watch;
 
-pub(super) use groups::read_groups;
+pub(super) use groups::{find_denied, read_groups};
 pub(super) use rounds::run;

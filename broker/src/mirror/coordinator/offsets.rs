@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_admin::mirror::report::CoordinatorReport;
+use milena_client::admin::Admin;
 use milena_client::metadata::Metadata;
 use milena_cluster::mirror::barrier::{self, OffsetBarrier, OffsetCopy};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_replication::replicas::planted::MirrorBug;
@@ -52,6 +54,9 @@ pub(super) struct OffsetCopier {
     has_read: bool,
     rejected: BTreeMap<String, String>,
     local_groups: BTreeSet<String>,
+    /// The groups that had offsets of mirrors, and no members, when a promotion began. An earlier
+    /// coordinator may have copied them.
+    inherited: Vec<String>,
     /// The latest round all of whose offsets are committed.
     pub(super) complete_round: Option<u64>,
 }
@@ -59,6 +64,51 @@ pub(super) struct OffsetCopier {
 impl OffsetCopier {
     pub(super) fn is_waiting(&self) -> bool {
         !self.barrier.is_empty()
+    }
+
+    /// Notes the groups whose offsets a new promotion must bring up to date.
+    pub(super) async fn note_promotion(&mut self, round: Round<'_>) -> Result<(), String> {
+        let mirrors = round.view.copying().map(|topic| topic.image.name().as_str());
+        let mirrors: BTreeSet<&str> = mirrors.collect_btree();
+        let mut groups = read_local_groups(round, &|_| true).await?;
+        groups.retain(|_, group| {
+            !group.has_members && group.offsets.keys().any(|at| mirrors.contains(at.topic.as_str()))
+        });
+        self.inherited = groups.into_keys().collect();
+        Ok(())
+    }
+
+    /// Reads the source's groups. A group that was copied and is hidden by a revoked permission
+    /// makes the listing incomplete.
+    pub(super) async fn read(
+        &mut self,
+        view: &LinkView,
+        source: &Admin,
+        is_promoting: bool,
+    ) -> Result<GroupListing, String> {
+        let selector = view.link.settings.group_selector()?;
+        let filter = |ids: &mut Vec<String>| selector.retain(ids, |id| id);
+        let mut listing = groups::read_groups(source, &filter, is_promoting).await;
+        if !is_promoting {
+            self.inherited.clear();
+        }
+        if listing.failure.is_some() || view.copying().next().is_none() {
+            return Ok(listing);
+        }
+        let known: BTreeSet<&String> = self.copied.keys().chain(&self.inherited).collect_btree();
+        let missing = known.into_iter().filter(|id| !listing.groups.contains_key(*id));
+        let mut missing: Vec<String> = missing.cloned().collect();
+        filter(&mut missing)?;
+        let denied = groups::find_denied(source, &missing).await?;
+        if !denied.is_empty() {
+            listing.failure = Some(
+                "the source denies DESCRIBE on groups that have offsets here; allow it, or exclude \
+                 them with `milena mirror alter --exclude-groups`"
+                    .to_owned(),
+            );
+        }
+        listing.skipped.extend(denied.into_iter().map(|id| (id, groups::DENIED.to_owned())));
+        Ok(listing)
     }
 
     /// Finds the offsets to copy. During a switch those are all offsets of its topics.

@@ -1,17 +1,19 @@
 //! Carries out planned switches, by the rules of `milena_cluster::mirror::promotion`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::admin::Admin;
 use milena_cluster::mirror::barrier::SourceEnds;
 use milena_cluster::mirror::commands::LinkChange;
-use milena_cluster::mirror::ledger::{PromotionAttempt, TopicLinkage};
+use milena_cluster::mirror::ledger::PromotionAttempt;
 use milena_cluster::mirror::promotion::{PromotionRound, PromotionVerdict, PromotionWatch};
 use milena_cluster::time::MonotonicTime;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Uuid;
 
-use super::super::source::{EndReading, sentence};
+use super::super::source::{EndReading, LinkageReading, sentence};
 use super::super::view::{LinkView, LinkedTopic};
-use super::fence;
+use super::fence::{self, FenceFailure};
 use super::round::{LinkProgress, Round};
 
 /// The most offsets without records at the end of a source's log. A promotion fills them.
@@ -43,7 +45,7 @@ struct FencedPromotion {
 /// What a round has read for its promotions.
 pub(super) struct SwitchEvidence<'a> {
     /// Read before the leader epochs of the ends, from the same broker.
-    pub(super) linkage: &'a BTreeMap<String, TopicLinkage>,
+    pub(super) linkage: &'a LinkageReading,
     pub(super) ends: &'a EndReading,
     /// When the ends were read. What the round does later shows no rest at the source.
     pub(super) ends_read_at: MonotonicTime,
@@ -55,9 +57,45 @@ pub(super) struct SwitchEvidence<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Promoter {
     fenced: BTreeMap<i64, FencedPromotion>,
+    /// The topics that this coordinator has seen without a fence, and has not fenced since.
+    unfenced: BTreeSet<Uuid>,
 }
 
 impl Promoter {
+    pub(super) fn note_unfenced(&mut self, view: &LinkView) {
+        self.unfenced.retain(|id| view.topics.contains_key(id));
+        let unfenced = view.topics.iter().filter(|(_, topic)| topic.entry.held_fence.is_none());
+        self.unfenced.extend(unfenced.map(|(id, _)| *id));
+    }
+
+    /// Lets the source take writes again after promotions that were cancelled. Returns whether
+    /// there were any.
+    pub(super) async fn lift_fences(
+        &self,
+        round: Round<'_>,
+        source: &Admin,
+    ) -> Result<bool, String> {
+        let cancelled = |topic: &LinkedTopic| {
+            topic.entry.held_fence.filter(|_| topic.entry.is_mirror() && topic.attempt().is_none())
+        };
+        let (attempts, mut failure) = (group_by_attempt(round.view, cancelled), None);
+        for (attempt, topics) in attempts.values() {
+            let was_never_placed = topics.iter().all(|it| self.unfenced.contains(&it.image.id()));
+            let lifted = fence::lift(round, source, *attempt, topics, was_never_placed).await;
+            if let Err(error) = lifted {
+                let why = FenceFailure::from(error).why;
+                failure = Some(format!(
+                    "the fence of a cancelled promotion may be left at the source: {why}"
+                ));
+                continue;
+            }
+            let topic_ids = topics.iter().map(|topic| topic.image.id().to_string()).collect();
+            let forget = LinkChange::ForgetFence { attempt: attempt.id, topic_ids };
+            round.submit(forget).await.map_err(sentence)?;
+        }
+        failure.map_or(Ok(!attempts.is_empty()), Err)
+    }
+
     /// Whether a promotion has yet to fence the source.
     pub(super) fn has_new(&self, view: &LinkView) -> bool {
         view.topics
@@ -73,10 +111,15 @@ impl Promoter {
         for (id, (attempt, topics)) in attempts {
             if !self.fenced.contains_key(&id) {
                 let fenced = fence::fence(round, source, attempt, &topics).await;
-                let expects_read_only = fenced.map_err(|why| {
+                if !fenced.as_ref().is_err_and(|failure| failure.is_rejected) {
+                    for topic in &topics {
+                        self.unfenced.remove(&topic.image.id());
+                    }
+                }
+                let expects_read_only = fenced.map_err(|FenceFailure { why, .. }| {
                     format!(
-                        "a fence at the source, which fails: {why}. Stop the producers and promote \
-                         with --fence none instead"
+                        "a fence at the source, which fails: {why}. Or stop the producers and \
+                         promote with --fence none"
                     )
                 })?;
                 self.fenced.insert(id, FencedPromotion { expects_read_only, ..Default::default() });
@@ -117,13 +160,21 @@ impl FencedPromotion {
         let view = round.view;
         let (mut ends, mut by_topic, mut awaited) = (SourceEnds::new(), BTreeMap::new(), None);
         for topic in topics {
-            let fence =
-                evidence.linkage.get(&topic.entry.source.name).and_then(|it| it.fence.as_ref());
+            let LinkageReading { linkage, failures } = evidence.linkage;
+            let fence = linkage.get(&topic.entry.source.name).and_then(|it| it.fence.as_ref());
             let is_fenced = fence.is_some_and(|it| {
                 it.cluster_id == round.mirrors.cluster_id && it.attempt >= attempt
             });
             if self.expects_read_only && !is_fenced {
-                return Err(format!("{} to become read-only at the source", topic.image.name()));
+                let name = topic.image.name();
+                return Err(match failures.get(&topic.entry.source.name).copied() {
+                    Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => format!(
+                        "the source to show the fence of {name}; allow the link's user \
+                         DESCRIBE_CONFIGS on that topic"
+                    ),
+                    Some(code) => format!("the source to show the fence of {name}: {code}"),
+                    None => format!("{name} to become read-only at the source"),
+                });
             }
             let mut offsets = Vec::new();
             for key in topic.keys() {
@@ -179,26 +230,4 @@ impl FencedPromotion {
             },
         })
     }
-}
-
-/// Lets the source take writes again after promotions that were cancelled. Returns whether there
-/// were any.
-pub(super) async fn lift_fences(round: Round<'_>, source: &Admin) -> Result<bool, String> {
-    let cancelled = |topic: &LinkedTopic| {
-        topic.entry.held_fence.filter(|_| topic.entry.is_mirror() && topic.attempt().is_none())
-    };
-    let attempts = group_by_attempt(round.view, cancelled);
-    for (attempt, topics) in attempts.values() {
-        fence::lift(round, source, *attempt, topics).await.map_err(|error| {
-            sentence(format_args!(
-                "the fence of a cancelled promotion may be left at the source: {error}"
-            ))
-        })?;
-        let topic_ids = topics.iter().map(|topic| topic.image.id().to_string()).collect();
-        round
-            .submit(LinkChange::ForgetFence { attempt: attempt.id, topic_ids })
-            .await
-            .map_err(sentence)?;
-    }
-    Ok(!attempts.is_empty())
 }

@@ -1,7 +1,6 @@
 //! The coordinator's loop, and the order of a round: fence, group offsets, metadata, end offsets,
 //! and then what the mirrors have reached. The barrier and the promotion depend on that order.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,20 +8,19 @@ use milena_admin::mirror::report::CoordinatorReport;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
-use milena_cluster::mirror::ledger::{LedgerRevision, TopicLinkage};
+use milena_cluster::mirror::ledger::LedgerRevision;
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_replication::system::clock::WallClock;
 use tokio::time::{Instant, timeout};
 
-use super::super::source::{self, EndReading, STARTUP_GRACE, sentence};
+use super::super::source::{self, EndReading, LinkageReading, STARTUP_GRACE, sentence};
 use super::super::state::{LinkState, Mirrors};
 use super::super::view::{LinkView, LinkedTopic};
 use super::cuts::{self, CutKeeper};
-use super::groups::read_groups;
 use super::offsets::OffsetCopier;
-use super::promotion::{self, Promoter, SwitchEvidence};
+use super::promotion::{Promoter, SwitchEvidence};
 use super::round::{Round, Schedule};
 use super::topics::TopicKeeper;
 use super::{access, watch};
@@ -33,6 +31,7 @@ const WAITING_PAUSE: Duration = Duration::from_millis(100);
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 const ACCESS_INTERVAL: Duration = Duration::from_secs(10);
+const CIRCLE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Coordinator {
@@ -45,18 +44,21 @@ struct Coordinator {
     /// Until then the source may be starting.
     starts_until: Option<Instant>,
     report: CoordinatorReport,
+    /// The error for topics that mirror each other. It does not fail a round.
+    circle: Option<String>,
     topics: TopicKeeper,
     offsets: OffsetCopier,
     cuts: CutKeeper,
     promoter: Promoter,
     read_source: Schedule,
     watched: Schedule,
+    sought_circle: Schedule,
     copied_access: Schedule,
 }
 
 /// What a round has read from the source for its promotions.
 struct SourceReading {
-    linkage: BTreeMap<String, TopicLinkage>,
+    linkage: LinkageReading,
     ends: EndReading,
     ends_read_at: MonotonicTime,
 }
@@ -77,7 +79,10 @@ pub async fn run(mirrors: Arc<Mirrors>, state: Arc<LinkState>, name: String) {
                 );
             }
             coordinator.report.error = error;
-            state.coordination.lock().iter_mut().for_each(|it| it.clone_from(&coordinator.report));
+            if let Some(report) = state.coordination.lock().as_mut() {
+                report.clone_from(&coordinator.report);
+                report.error = report.error.take().or_else(|| coordinator.circle.clone());
+            }
             pause = coordinator.pause(&view).max(began_at.elapsed().min(IDLE_PAUSE) / 2);
         }
         drop(image);
@@ -107,6 +112,7 @@ impl Coordinator {
         mirrors: &Mirrors,
         view: &LinkView,
     ) -> Result<(), String> {
+        self.promoter.note_unfenced(view);
         let local = self.local(mirrors, view).await?;
         let round = Round { number, mirrors, view, local: &local };
         let mut reading = Ok(None);
@@ -200,7 +206,11 @@ impl Coordinator {
     /// complete.
     async fn read(&mut self, round: Round<'_>) -> Result<Option<SourceReading>, String> {
         let (view, source) = (round.view, self.source(round).await?);
-        let lifted = promotion::lift_fences(round, &source).await;
+        let lifted = match self.promoter.lift_fences(round, &source).await {
+            // The fence of other topics does not hold a promotion up. It is reported afterwards.
+            Err(_) if is_promoting(view) => Ok(false),
+            lifted => lifted,
+        };
         if lifted == Ok(true) {
             // The source's brokers may return the ACL of the fence for a moment.
             self.copied_access.note_done();
@@ -216,11 +226,11 @@ impl Coordinator {
             let metadata = source::refresh(source.client(), &view.link, Topics::All).await?;
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
             self.copy_access(round, &source).await;
+            self.offsets.note_promotion(round).await?;
         }
         let fenced = self.promoter.begin(round, &source).await;
-        let (selector, read_at) = (view.link.settings.group_selector()?, WallClock.now());
-        let groups =
-            read_groups(&source, &|ids| selector.retain(ids, |id| id), is_promoting(view)).await;
+        let read_at = WallClock.now();
+        let groups = self.offsets.read(view, &source, is_promoting(view)).await?;
         let (linkage, metadata) = survey(view, &source).await?;
         if let Some(topic) = self.unlisted(view, &metadata) {
             self.report.offsets_wait = Some(format!("the source to list {}", topic.image.name()));
@@ -289,6 +299,10 @@ impl Coordinator {
         if self.watched.is_due(WATCH_INTERVAL) {
             self.report.source_ends = watch::source_ends(round, source.client(), metadata).await?;
             watch::note_current(round, now.0).await?;
+            if self.circle.is_some() || self.sought_circle.is_due(CIRCLE_INTERVAL) {
+                self.circle = watch::find_circle(round, source.client()).await?;
+                self.sought_circle.note_done();
+            }
             self.watched.note_done();
         }
         Ok(())
@@ -301,14 +315,11 @@ fn is_promoting(view: &LinkView) -> bool {
 
 /// Reads the fences of promoting topics, and then the metadata. A fence comes with new leader
 /// epochs, so if one broker has the first, the leaders that it names have applied it.
-async fn survey(
-    view: &LinkView,
-    source: &Admin,
-) -> Result<(BTreeMap<String, TopicLinkage>, Metadata), String> {
+async fn survey(view: &LinkView, source: &Admin) -> Result<(LinkageReading, Metadata), String> {
     let promoting = view.topics.values().filter(|topic| topic.attempt().is_some());
     let names: Vec<&str> = promoting.map(|topic| topic.entry.source.name.as_str()).collect();
     let connection = source.client().any().await.map_err(sentence)?;
-    let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
+    let linkage = source::read_linkage(&connection, &names).await.map_err(sentence)?;
     let all =
         MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
     let metadata = Metadata::default().learn(&connection.ask(&all).await.map_err(sentence)?);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_admin::mirror::report::CoordinatorReport;
+use milena_admin::mirror::report::{CheckScope, CoordinatorReport};
 use milena_client::client::{Client, Topics};
 use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::ConfigResource;
@@ -71,6 +71,10 @@ impl TopicKeeper {
                 let why = || "it appeared after the promotion began".to_owned();
                 report.skipped_topics.entry(topic.name.to_string()).or_insert_with(why);
             }
+            if is_retried && !is_promoting && !topics.is_empty() {
+                let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+                skip_late_topics(round, client, &names, &mut report.skipped_topics).await?;
+            }
             topics.clear();
         }
         let mut mirrors = Vec::new();
@@ -91,7 +95,7 @@ impl TopicKeeper {
                 report.skipped_topics.remove(name);
                 // The broker that has described it may not know a new topic yet.
                 let is_early = matches!(candidate.settings, Some(Err(code)) if code.is_retriable());
-                match candidate.plan(settings, round.mirrors, &view.image) {
+                match candidate.plan(settings, round.mirrors, &view.image, CheckScope::Link) {
                     Ok(mirror) => mirrors.push(mirror),
                     Err(_) if is_early => return Ok(false),
                     Err(why) => drop(report.skipped_topics.insert(name.to_owned(), why)),
@@ -105,6 +109,25 @@ impl TopicKeeper {
         report.has_listed_topics = is_unchanged;
         Ok(is_unchanged)
     }
+}
+
+/// Reports the topics that a promoted link does not copy, except those that follow this cluster.
+async fn skip_late_topics(
+    round: Round<'_>,
+    client: &Client,
+    names: &[&str],
+    skipped: &mut BTreeMap<String, String>,
+) -> Result<(), String> {
+    let connection = client.any().await.map_err(sentence)?;
+    let linkage = source::describe_linkage(&connection, names).await.map_err(sentence)?;
+    for name in names {
+        let theirs = linkage.get(*name).and_then(|it| it.mirror.as_ref());
+        if theirs.is_none_or(|it| it.source.cluster_id != round.mirrors.cluster_id) {
+            let why = "it was created at the source after the promotion, or was left out of it";
+            skipped.entry((*name).to_owned()).or_insert_with(|| why.to_owned());
+        }
+    }
+    Ok(())
 }
 
 /// Splits mirrors into groups that one decision can create.

@@ -1,5 +1,5 @@
-//! What a coordinator looks at every few seconds: the source's ends, and the lag of compacted
-//! topics.
+//! What a coordinator looks at every few seconds: the source's ends, topics that mirror each other,
+//! and the lag of compacted topics.
 
 use std::collections::BTreeMap;
 
@@ -45,10 +45,38 @@ pub(super) async fn source_ends(
     Ok(ends)
 }
 
+/// Returns an error for the link if the source's topics are mirrors of their own mirrors, as after
+/// the restore of a cluster from before its promotion.
+pub(super) async fn find_circle(
+    round: Round<'_>,
+    client: &Client,
+) -> Result<Option<String>, String> {
+    let mut topics: Vec<&LinkedTopic> =
+        round.view.topics.values().filter(|topic| topic.entry.is_mirror()).collect();
+    let names: Vec<&str> = topics.iter().map(|topic| topic.entry.source.name.as_str()).collect();
+    let connection = client.any().await.map_err(sentence)?;
+    let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
+    topics.retain(|topic| {
+        let theirs = linkage.get(&topic.entry.source.name).and_then(|it| it.mirror.as_ref());
+        theirs.is_some_and(|it| it.is_mirror() && it.source.id() == topic.image.id())
+    });
+    Ok((!topics.is_empty()).then(|| {
+        format!(
+            "this cluster and the source mirror each other in {} of the link's topics, so neither \
+             takes writes; run `milena mirror failover` against the one with the latest records",
+            topics.len()
+        )
+    }))
+}
+
 /// Records when compacted topics had all records, for leaders that have not seen it themselves.
 pub(super) async fn note_current(round: Round<'_>, now_ms: i64) -> Result<(), String> {
     let mut topics: Vec<(&LinkedTopic, i64)> = Vec::new();
     for topic in round.view.copying() {
+        // What its leaders had before a cut is not what they have after it.
+        if topic.entry.cuts.values().any(|cut| cut.is_pending) {
+            continue;
+        }
         let (resolver, name) = (round.mirrors.resolver(&round.view.image), topic.image.name());
         let interval_ms =
             (resolver.topic(name, topic_keys::DELETE_RETENTION_MS) / RENEWALS).max(MIN_RENEWAL_MS);

@@ -46,6 +46,8 @@ pub(super) struct CopyPlan {
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) is_copying: bool,
     pub(super) accepted_gap: Option<Offset>,
+    /// The leader epoch that its last cut has begun.
+    pub(super) cut_epoch: Option<i32>,
 }
 
 /// Where a partition is fetched from.
@@ -91,6 +93,8 @@ pub(super) struct CopyState {
     pub(super) rests_until: Option<Instant>,
     /// Since when the source's metadata lacks the partition.
     pub(super) missing_since: Option<Instant>,
+    /// Since when no broker of the source serves the partition as its leader.
+    pub(super) leaderless_since: Option<Instant>,
     /// Whether it is fetched alone, because a shared response cannot show what is wrong.
     pub(super) is_isolated: bool,
     /// The log end at the last sweep of its lane.
@@ -115,6 +119,7 @@ impl PartitionCopy {
             stop: None,
             rests_until: None,
             missing_since: None,
+            leaderless_since: None,
             is_isolated: false,
             swept_end: None,
             source_start: None,
@@ -134,6 +139,11 @@ impl PartitionCopy {
         if is_changed || is_accepted {
             state.release(&self.partition, Duration::ZERO);
             (state.machine, state.stop, state.uncommitted) = (None, None, (Offset::ZERO, 0));
+            state.leaderless_since = None;
+        }
+        if state.plan.cut_epoch != plan.cut_epoch {
+            // A cut of a compacted log also removes records that the source has.
+            (state.freshness, state.last_timestamp) = (Freshness::default(), None);
         }
         (state.topic, state.plan) = (topic, plan);
         is_changed || is_accepted
@@ -152,7 +162,7 @@ impl PartitionCopy {
             source_epoch: machine.and_then(PartitionMirror::confirmed_in).map(|epoch| epoch.0),
             gap_end: machine.and_then(PartitionMirror::gap_end).map(|end| end.0),
             last_timestamp: state.last_timestamp.map(|at| at.0),
-            stop: state.stop.clone(),
+            stop: state.stop.clone().or_else(|| progress.stop.clone()),
             current_at: state.current_at(&self.partition).map(|at| at.0),
             ..progress
         })
@@ -173,7 +183,7 @@ impl CopyState {
         if self.stop.as_ref().map(StopReason::name) != Some(reason.name()) {
             warn!(%partition, why = reason.describe(), "mirroring has stopped for this partition");
         }
-        self.stop = Some(reason);
+        (self.stop, self.leaderless_since) = (Some(reason), None);
     }
 
     pub(super) fn is_confirmed(&self) -> bool {

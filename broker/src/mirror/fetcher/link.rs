@@ -38,6 +38,9 @@ pub struct LinkFetcher {
     /// Why the source's metadata (`None`) or one of its brokers cannot be read.
     errors: Mutex<BTreeMap<Option<NodeId>, String>>,
     allowance: Mutex<Allowance>,
+    /// Whether a reversal is in progress. Only copied records count towards the rate then, or its
+    /// search for the divergence would wait after each probe.
+    is_reversing: AtomicBool,
     copied_bytes: AtomicU64,
     copied_records: AtomicU64,
 }
@@ -65,6 +68,7 @@ impl LinkFetcher {
                 bytes: 0.0,
                 at: Instant::now(),
             }),
+            is_reversing: AtomicBool::new(false),
             copied_bytes: AtomicU64::new(0),
             copied_records: AtomicU64::new(0),
         }
@@ -99,6 +103,7 @@ impl LinkFetcher {
                     leader_epoch: placed.leader_epoch,
                     is_copying: is_copying && partition.leader_epoch() == placed.leader_epoch,
                     accepted_gap: topic.entry.accepted_gaps.get(&index.0).copied().map(Offset),
+                    cut_epoch: topic.entry.cuts.get(&index.0).map(|cut| cut.leader_epoch),
                 };
                 let shared = topic_plan.get_or_insert_with(|| plan_topic(topic, resolver)).clone();
                 match before.get(&key).filter(|known| Arc::ptr_eq(&known.partition, &partition)) {
@@ -123,6 +128,8 @@ impl LinkFetcher {
         let share = f64::from(own.max(1)) / f64::from(total.max(1));
         let rate = view.link.settings.bytes_per_second.map(|rate| rate as f64 * share);
         self.allowance.lock().bytes_per_second = rate;
+        let is_reversing = view.copying().any(|topic| topic.entry.reversed_epoch.is_some());
+        self.is_reversing.store(is_reversing, Ordering::Relaxed);
         *self.link.lock() = Arc::new(view.link.clone());
         *self.copies.lock() = Arc::new(copies);
         if is_changed {
@@ -149,6 +156,9 @@ impl LinkFetcher {
     pub(super) fn count_copied(&self, bytes: usize, records: u64) {
         self.copied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         self.copied_records.fetch_add(records, Ordering::Relaxed);
+        if self.is_reversing.load(Ordering::Relaxed) {
+            self.charge(bytes);
+        }
     }
 
     pub fn error(&self) -> Option<String> {
@@ -178,6 +188,12 @@ impl LinkFetcher {
 
     /// Charges a response to the rate.
     pub(super) fn spend(&self, bytes: usize) {
+        if !self.is_reversing.load(Ordering::Relaxed) {
+            self.charge(bytes);
+        }
+    }
+
+    fn charge(&self, bytes: usize) {
         let mut allowance = self.allowance.lock();
         if allowance.bytes_per_second.is_some() {
             allowance.bytes -= bytes as f64;

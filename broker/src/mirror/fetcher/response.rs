@@ -14,6 +14,7 @@ use milena_replication::replicas::partition::ProduceError;
 use milena_replication::replicas::partition::mirror::MirrorAppend;
 use milena_replication::system::blocking::run_in_place_if;
 use milena_storage::{AppendError, StorageError};
+use tokio::time::Instant;
 
 use super::super::source::sentence;
 use super::copy::{CopyState, PartitionCopy, Route};
@@ -130,7 +131,10 @@ impl ResponseStep<'_> {
             ErrorCode::CORRUPT_MESSAGE | ErrorCode::KAFKA_STORAGE_ERROR => {
                 self.stop(StopReason::InvalidResponse { detail: code.to_string() });
             }
-            _ if code.is_retriable() => self.state.release(&self.copy.partition, RETRY_PAUSE),
+            _ if code.is_retriable() => {
+                self.state.leaderless_since.get_or_insert_with(Instant::now);
+                self.state.release(&self.copy.partition, RETRY_PAUSE);
+            }
             _ => self.stop(StopReason::InvalidResponse { detail: code.to_string() }),
         }
     }
@@ -140,6 +144,7 @@ impl ResponseStep<'_> {
     }
 
     fn step(&mut self, response: SourceResponse<'_>, records: &[u8], parsed: &ParsedBatches) {
+        self.state.leaderless_since = None;
         let conditions = self.state.conditions(&self.copy.partition, self.route, self.now);
         let Some(machine) = &mut self.state.machine else { return };
         let log_end_offset = machine.tip().end_offset;

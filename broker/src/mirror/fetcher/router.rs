@@ -37,6 +37,8 @@ const UNAVAILABLE_PAUSE: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// How often at most the client properties are read again because a lane cannot connect.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
+/// An election at the source may take this long before it is reported.
+const ELECTION_GRACE: Duration = Duration::from_secs(5);
 const TRIM_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until it is dropped, and with it the lanes.
@@ -69,7 +71,8 @@ impl Router {
                 continue;
             }
             let routed = self.route_all(&link, copies).await;
-            self.link.set_error(None, routed.as_ref().err().cloned());
+            let error = routed.as_ref().err().cloned();
+            self.link.set_error(None, error.or_else(|| leaderless_error(&self.link)));
             let Ok(next_at) = routed else {
                 self.connected = None;
                 sleep(backoff.next_delay()).await;
@@ -106,6 +109,12 @@ impl Router {
             leaders.extend(found.iter().flatten().map(|route| route.leader));
             let is_due = state.rests_until.is_none_or(|until| until <= read_at);
             let has_replicas = partition.has_enough_replicas();
+            if !has_replicas {
+                // No fetch would show that the source has a leader again.
+                state.leaderless_since = None;
+            } else if matches!((&found, state.route), (Ok(None), None)) {
+                state.leaderless_since.get_or_insert(read_at);
+            }
             match (found, state.route) {
                 _ if !state.plan.is_copying => {}
                 (Ok(_), Some(_)) if !has_replicas => state.release(partition, UNAVAILABLE_PAUSE),
@@ -162,6 +171,20 @@ impl Router {
         };
         self.lanes.entry((leader, slot)).or_insert_with(start).clone()
     }
+}
+
+/// Names no topic, because the readers of a link's errors may not see every one.
+fn leaderless_error(link: &LinkFetcher) -> Option<String> {
+    let is_leaderless = |copy: &&Arc<PartitionCopy>| {
+        let state = copy.state.lock();
+        state.plan.is_copying
+            && state.leaderless_since.is_some_and(|since| since.elapsed() >= ELECTION_GRACE)
+    };
+    let count = link.copies().values().filter(is_leaderless).count();
+    let subject = if count == 1 { "partition has" } else { "partitions have" };
+    (count > 0).then(|| {
+        format!("{count} {subject} no working leader at the source; check that cluster's health")
+    })
 }
 
 /// Returns `None` while the partition has no leader.

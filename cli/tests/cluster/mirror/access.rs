@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use milena_admin::mirror::report::CheckScope;
+use milena_cluster::mirror::commands::MirrorCommand;
+use milena_cluster::mirror::ledger::FenceMethod;
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_harness::background::Background;
 use milena_harness::command::{CommandLine, milena_at, stdout_of};
@@ -15,7 +17,7 @@ use milena_harness::process::serve;
 use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
 
 use super::fixture::start;
-use super::link::{Link, from};
+use super::link::{Link, NAME, from};
 
 const PASSWORD: &str = "correct-horse-battery";
 
@@ -42,6 +44,29 @@ fn has_password(path: &Path) -> bool {
     let bytes = fs::read(path).unwrap_or_default();
     String::from_utf8_lossy(&bytes).contains(PASSWORD)
         || files_ending(path, "").iter().any(|entry| has_password(entry))
+}
+
+/// Expects a hidden group, which holds the promotion back. Returns once the fence is lifted.
+fn cancel_a_promotion_without_permissions(source: &SecureNode, link: &Link) {
+    source.run("acl add mirror alter --cluster");
+    let (topics, fence) = (Vec::new(), FenceMethod::ReadOnly);
+    link.execute(MirrorCommand::Promote { link: NAME.into(), topics, fence });
+    link.until_coordinator("the fence", |it| {
+        it.promotion_wait.as_ref().is_some_and(|wait| wait.starts_with("the group offsets"))
+    });
+    source.run("acl remove mirror alter --cluster");
+    source.run("acl remove mirror describe-configs --topic t --topic other --topic *");
+    link.until_coordinator("the unreadable fence", |it| {
+        it.promotion_wait.as_ref().is_some_and(|wait| wait.contains("DESCRIBE_CONFIGS"))
+    });
+    link.resume();
+    link.until_coordinator("the fence is remembered", |it| {
+        it.error.as_ref().is_some_and(|error| error.contains("may be left at the source"))
+    });
+    source.run("acl add mirror alter --cluster");
+    until("the fence is lifted", || {
+        link.topic("t").is_some_and(|it| it.entry.held_fence.is_none())
+    });
 }
 
 #[test]
@@ -80,6 +105,19 @@ fn a_revoked_permission_stops_one_topic_of_a_secure_source_and_no_password_leaks
     link.until_copied("other", 2);
     source.run("acl add mirror read --topic t");
     link.until_copied("t", 2);
+
+    let warnings = link.check(&settings, CheckScope::Link).warnings;
+    assert!(warnings.iter().any(|it| it.contains("shows no group")), "{warnings:?}");
+    source.run("acl add mirror describe --group g");
+    source.run("topic consume t --group g --count 1");
+    link.until_coordinator("the group", |it| it.group_count == 1 && it.offsets_wait.is_none());
+    source.run("acl remove mirror describe --group g");
+    link.until_coordinator("the hidden group", |it| {
+        it.skipped_groups.contains_key("g") && it.offsets_wait.is_some()
+    });
+
+    cancel_a_promotion_without_permissions(&source, &link);
+    write_both();
 
     // A wrong password that contains the right one shows what errors repeat.
     let properties = fs::read_to_string(&file).unwrap();
