@@ -9,6 +9,7 @@ use milena_protocol::ids::NodeId;
 use super::read::{self, Pace, Progress, Urgency};
 use super::status::{LinkStatus, MirrorState};
 use crate::error::OperationError;
+use crate::format::controls::escape_controls;
 use crate::format::counts::{counted, format_count};
 
 /// How long a partition must stay stopped for the wait to fail. Its leader retries meanwhile.
@@ -18,7 +19,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// was called. The wait has no time limit.
 ///
 /// # Errors
-/// When the link or a topic does not exist, is paused, or has a partition that stays stopped.
+/// When the link or a topic does not exist, is paused, or has a partition that stays stopped, and
+/// when the link skips all topics that it selects.
 pub async fn wait(
     admin: &Admin,
     link: &str,
@@ -31,7 +33,7 @@ pub async fn wait(
     loop {
         let reports = match read::reports(admin, link, Urgency::Prompt).await {
             Err(OperationError::Client(error)) if error.is_retriable() => {
-                progress("no broker responds");
+                progress("waiting for a broker to respond");
                 pace.wait().await;
                 continue;
             }
@@ -41,7 +43,7 @@ pub async fn wait(
             began_at.entry(*broker).or_insert(report.now);
         }
         let status = read::require_link(admin, &reports, link, topics).await?.status(topics);
-        let Some(awaited) = awaited(&status, &began_at) else { return Ok(status) };
+        let Some(awaited) = awaited(&status, &began_at) else { return require_mirror(status) };
         let paused = status.topics.iter().find(|topic| topic.state == MirrorState::Paused);
         if paused.is_some() || status.is_paused {
             let subject = paused.map_or("the link", |topic| topic.name.as_str());
@@ -57,9 +59,23 @@ pub async fn wait(
                 }
             }
         }
-        progress(&awaited);
+        progress(&format!("waiting for {awaited}"));
         pace.wait().await;
     }
+}
+
+fn require_mirror(status: LinkStatus) -> Result<LinkStatus, OperationError> {
+    let is_empty = status.topics.is_empty() && status.hidden_topics == 0 && !status.is_switched;
+    if let Some((topic, why)) = status.skipped_topics.first_key_value().filter(|_| is_empty) {
+        let example = format!("{topic}: {why}");
+        return Err(OperationError::Invalid(format!(
+            "link {} has no mirror, and skips {}, such as {}",
+            status.name,
+            counted(status.skipped_topics.len(), "topic"),
+            escape_controls(&example, "")
+        )));
+    }
+    Ok(status)
 }
 
 /// Says what is missing; `None` if nothing is.
@@ -79,13 +95,13 @@ fn awaited(status: &LinkStatus, began_at: &BTreeMap<NodeId, i64>) -> Option<Stri
         let (partitions, lag) = (counted(lagging, "partition"), format_count(status.lag.records));
         format!("{partitions} to catch up, with a lag of {lag} records")
     } else if !status.has_listed_topics && !status.is_switched {
-        "listing the source's topics".to_owned()
+        "the list of the source's topics".to_owned()
     } else if mirrors().next().is_some()
         && has_groups
         && !is_current(status.coordinator, offsets.current_at)
     {
         let cause = offsets.wait.as_ref().map(|wait| format!(": {wait}")).unwrap_or_default();
-        format!("copying group offsets{cause}")
+        format!("the group offsets{cause}")
     } else {
         return None;
     };

@@ -17,7 +17,7 @@ use crate::command::{Command, execute};
 use crate::error::OperationError;
 
 /// How long a command is sent again while brokers fail or the controller changes.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a command has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
@@ -157,8 +157,12 @@ pub(super) async fn send(admin: &Admin, command: MirrorCommand) -> Result<(), Op
             Some(code) => code == ErrorCode::NOT_CONTROLLER,
             None => error.is_retriable(),
         };
-        if !is_transient || pace.elapsed() >= RETRY_TIMEOUT {
+        if !is_transient {
             return Err(explain(error));
+        }
+        if pace.elapsed() >= RETRY_TIMEOUT {
+            let advice = "the command may have taken effect, and repeating it is safe";
+            return Err(OperationError::Incomplete(error, advice.to_owned()));
         }
         pace.wait().await;
         // If this fails too, so does the next attempt.

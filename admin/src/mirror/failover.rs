@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use super::control::send;
 use super::merge::LinkReports;
 use super::read::{self, Urgency};
-use super::status::MirrorTopicStatus;
+use super::status::{LinkStatus, MirrorTopicStatus};
 use super::switch::{ClosedPartitions, await_leaders};
 use super::torn::{AbortedTransaction, CopiedPartition, find_aborted};
 use crate::error::OperationError;
@@ -24,11 +24,13 @@ pub struct FailoverReport {
     pub link: String,
     /// False if the topics were writable already.
     pub is_changed: bool,
+    /// The topics that this command has made writable.
+    pub switched_topics: Vec<String>,
     /// The selected topics. Their `switch` says what may be lost.
     pub topics: Vec<MirrorTopicStatus>,
     /// The source's transactions that were open here.
     pub aborted_transactions: Vec<AbortedTransaction>,
-    /// Why the report is incomplete.
+    /// Which partitions may lack earlier records, and why the report is incomplete.
     pub warnings: Vec<String>,
     /// The time until the leaders took writes, in milliseconds.
     pub elapsed_ms: u64,
@@ -52,6 +54,8 @@ pub async fn fail_over(
         let lag = KnownLag { records: topic.lag.records, current_at: topic.lag.current_at };
         lags.insert(topic.name.clone(), lag);
     }
+    let switched_topics: Vec<String> = lags.keys().cloned().collect();
+    let earlier_warning = status.as_ref().and_then(LinkStatus::truncation_warning);
     let is_changed =
         !lags.is_empty() || status.is_none_or(|it| topics.is_empty() && !it.is_switched);
     // Mirrors that were restored from a bucket can lack their link, so the controller decides.
@@ -64,8 +68,14 @@ pub async fn fail_over(
     }
     let after = await_leaders(admin, link, topics, before.failures).await.unwrap_or_default();
     let elapsed_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
-    let mut report =
-        FailoverReport { link: link.to_owned(), is_changed, elapsed_ms, ..Default::default() };
+    let mut report = FailoverReport {
+        link: link.to_owned(),
+        is_changed,
+        switched_topics,
+        warnings: earlier_warning.into_iter().collect(),
+        elapsed_ms,
+        ..FailoverReport::default()
+    };
     let Some(known) = after.link(link) else {
         report.warnings.push("No broker has reported what may be lost.".to_owned());
         return Ok(report);

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::control::{LinkUpdate, select, send};
 use super::merge::MirrorReports;
 use super::read::{self, Pace, Progress, Urgency};
+use super::report::CoordinatorReport;
 use super::status::{LinkStatus, MirrorState};
 use super::switch::await_leaders;
 use crate::error::OperationError;
@@ -24,7 +25,8 @@ const MAX_REPORT_PAUSE: Duration = Duration::from_millis(250);
 /// result lists the topics that are not promoted yet.
 ///
 /// # Errors
-/// When it could not complete, because a partition is stopped or the source is unreachable.
+/// When the link has no topics, or the promotion could not complete, because a partition is stopped
+/// or the source is unreachable.
 pub async fn begin(
     admin: &Admin,
     link: &str,
@@ -49,6 +51,12 @@ pub async fn begin(
         }
         pace.wait().await;
     };
+    if status.topics.is_empty() && status.hidden_topics == 0 && !status.is_switched {
+        return Err(OperationError::Invalid(format!(
+            "link {link} has no mirror to promote; `milena mirror status {link}` shows any topics \
+             that it skips"
+        )));
+    }
     let mirrors = status.topics.into_iter().filter(|topic| topic.switch.is_none());
     let mut update = LinkUpdate::of(link, mirrors.map(|topic| topic.name).collect());
     update.is_changed |= topics.is_empty() && !status.is_switched;
@@ -88,7 +96,7 @@ pub async fn wait(
         let request = Pace::start();
         let reports = match coordinator_report(admin, link).await {
             Err(OperationError::Client(error)) if error.is_retriable() => {
-                progress("no broker responds");
+                progress("waiting for a broker to respond");
                 continue;
             }
             reports => reports?,
@@ -115,14 +123,21 @@ pub async fn wait(
             let problem = "another command has cancelled the promotion".to_owned();
             return Err(OperationError::Invalid(problem));
         }
-        let coordinator = known.coordinator.as_ref().map(|it| it.value);
-        let awaited = coordinator.and_then(|it| it.error.as_ref().or(it.promotion_wait.as_ref()));
-        progress(
-            awaited.map_or("waiting for the link's coordinator and the source", String::as_str),
-        );
+        progress(&describe_wait(link, known.coordinator.as_ref().map(|it| it.value)));
         // A report on many partitions costs the coordinator time that the promotion needs.
         sleep((request.elapsed() * 2).min(MAX_REPORT_PAUSE)).await;
     }
+}
+
+fn describe_wait(link: &str, coordinator: Option<&CoordinatorReport>) -> String {
+    if let Some(error) = coordinator.and_then(|it| it.error.as_ref()) {
+        return format!(
+            "waiting for the source ({error}); if it is lost, `milena mirror failover {link}` \
+             switches without it"
+        );
+    }
+    let awaited = coordinator.and_then(|it| it.promotion_wait.as_deref());
+    format!("waiting for {}", awaited.unwrap_or("the link's coordinator and the source"))
 }
 
 /// Queries only the broker with the lowest id, as long as that responds.

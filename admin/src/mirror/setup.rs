@@ -106,6 +106,11 @@ pub async fn alter(
         setup.topics.extend(mirrors);
         setup.require_copyable()?;
     }
+    if current.settings.keeps_history && !settings.keeps_history {
+        let warning = "Without the history, the mirrors delete the records that the source has \
+                       deleted.";
+        setup.warnings.push(warning.to_owned());
+    }
     setup.is_changed = true;
     let command = MirrorCommand::Alter { link: link.to_owned(), settings: settings.clone() };
     let setup = apply(admin, setup, command, is_dry_run, progress).await?;

@@ -9,6 +9,9 @@ use utoipa::ToSchema;
 
 use super::options::LinkOptions;
 
+/// The most partitions that a warning names.
+const MAX_NAMED_PARTITIONS: usize = 10;
+
 /// The links that copy into a cluster, and its topics that another cluster has taken over.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 pub struct MirrorOverview {
@@ -212,6 +215,8 @@ pub struct KeptTail {
     /// The first removed offset. The files may also contain earlier ones.
     pub offset: i64,
     pub end_offset: i64,
+    /// Whether the partition may also lack earlier records, which it has not copied again.
+    pub has_earlier_records: bool,
     /// The quarantined files, by node id.
     pub files: BTreeMap<i32, Vec<String>>,
 }
@@ -228,6 +233,27 @@ impl LinkStatus {
             let PartitionStop { description, remedy, .. } = partition.stop.as_ref()?;
             let (name, index) = (&topic.name, partition.partition);
             Some(format!("{name}-{index} is stopped: {description}; {remedy}"))
+        })
+    }
+
+    /// Warns of the partitions that were truncated and have not been copied again.
+    pub fn truncation_warning(&self) -> Option<String> {
+        let mut uncopied = self.partitions().filter_map(|(topic, partition)| {
+            let is_uncopied = partition.kept_tail.as_ref()?.has_earlier_records;
+            is_uncopied.then(|| format!("{}-{}", topic.name, partition.partition))
+        });
+        let names: Vec<String> = uncopied.by_ref().take(MAX_NAMED_PARTITIONS).collect();
+        let more = match uncopied.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        (!names.is_empty()).then(|| {
+            format!(
+                "Truncated and not copied again: {}{more}. A failover can leave such a partition \
+                 incomplete or empty. Its earlier records are then only in the quarantined files \
+                 and at the source, where a reversal quarantines them too.",
+                names.join(", ")
+            )
         })
     }
 

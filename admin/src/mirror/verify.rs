@@ -13,6 +13,7 @@ use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::consumer::Isolation;
 use milena_cluster::mirror::ledger::SourceTopic;
 use milena_protocol::collect::CollectBTree;
+use milena_protocol::error_code::ErrorCode;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -48,7 +49,7 @@ pub struct Verification {
     pub link: String,
     pub result: VerifyResult,
     pub partitions: Vec<VerifiedPartition>,
-    /// The selected topics that are not mirrored, by their name at the source, with the reason.
+    /// The selected topics that are not compared, by their name at the source, with the reason.
     pub skipped_topics: BTreeMap<String, String>,
 }
 
@@ -77,7 +78,8 @@ pub struct VerifiedPartition {
 /// A topic, and the offsets of its partitions in both clusters.
 struct TopicPlan<'a> {
     status: &'a MirrorTopicStatus,
-    /// With the results that the offsets alone determine, which have a `problem`.
+    /// With the results that the offsets alone determine, which have a `problem`. Empty for a
+    /// promoted topic that the source has deleted.
     partitions: Vec<VerifiedPartition>,
 }
 
@@ -112,6 +114,15 @@ pub async fn verify(
     let planning = status.topics.iter().zip(entries).map(|it| plan(admin, source, it.0, it.1));
     let mut plans: Vec<TopicPlan<'_>> =
         stream::iter(planning).buffered(PARALLEL_READS).collect().await;
+    let mut skipped_topics = status.skipped_topics.clone();
+    for plan in plans.iter().filter(|plan| plan.partitions.is_empty()) {
+        let why = "it is writable here, and the source has deleted it".to_owned();
+        skipped_topics.insert(plan.status.source_name.clone(), why);
+    }
+    if plans.iter().all(|plan| plan.partitions.is_empty()) {
+        let problem = format!("link {link} has no topics to compare: the source has deleted them");
+        return Err(OperationError::Invalid(problem));
+    }
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     for plan in &mut plans {
         plan.await_source_ends(admin, deadline).await;
@@ -140,7 +151,7 @@ pub async fn verify(
         link: link.to_owned(),
         result: partitions.iter().map(|it| it.result).max().unwrap_or_default(),
         partitions,
-        skipped_topics: status.skipped_topics.clone(),
+        skipped_topics,
     })
 }
 
@@ -183,7 +194,10 @@ async fn plan<'a>(
     let there = ranges(source, &original.name).await;
     let current_id = source.client().metadata().topic(&original.name).map(|topic| topic.id);
     let is_recreated = current_id.is_some_and(|id| original.is_recreated(id));
+    let code = there.as_ref().err().and_then(ClientError::code);
+    let is_deleted = is_recreated || code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let count = match (&there, status.switch) {
+        (_, Some(_)) if is_deleted => 0,
         (Ok(there), None) => there.len().max(status.partition_count),
         _ => status.partition_count,
     };

@@ -123,6 +123,12 @@ impl BatchFile {
         self.position += total;
         Ok(Ok(bytes))
     }
+
+    /// After [`BatchEnd::Zeros`], reads the rest of the file. Returns whether that is zeros too.
+    pub fn has_only_zeros_left(&mut self) -> io::Result<bool> {
+        let other = (&mut self.file).bytes().find(|byte| !matches!(byte, Ok(0)));
+        Ok(other.transpose()?.is_none())
+    }
 }
 
 fn describe(batch: &Batch<'_>, position: u64) -> Value {

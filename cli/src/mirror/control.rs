@@ -10,7 +10,7 @@ use milena_client::admin::Admin;
 use serde::Serialize;
 
 use super::arguments::{LinkTarget, TopicSelection};
-use super::display::{some_names, write_section, write_stops};
+use super::display::{some_names, warn, write_section, write_stops};
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
@@ -130,6 +130,12 @@ async fn repair_stopped(admin: &Admin, arguments: &Resume) -> CliResult<Vec<Part
     if !plan.partitions.is_empty() {
         let name = |it: &PartitionRepair| format!("{}-{}", it.topic, it.partition);
         let names: Vec<String> = plan.partitions.iter().map(name).collect();
+        if *truncate {
+            warn(
+                "a compacted or tiered partition can be quarantined as a whole, and is then empty \
+                 until it is copied again. Do not fail over before it has caught up",
+            );
+        }
         confirmation.confirm(&link.connect, &format!("{action} {}", some_names(&names)))?;
     }
     await_controller(admin, repair::apply(admin, &plan)).await?;

@@ -20,7 +20,7 @@ use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 
 use crate::log_dump::batches::{BATCH_BYTES, BatchEnd, BatchFile};
-use crate::output::{CliError, CliResult, counted, print_stderr};
+use crate::output::{CliError, CliResult, counted, print_failure, print_stderr};
 use crate::topic::record_style::write_undecoded_json;
 use crate::topic::transaction_marks::Uncommitted;
 
@@ -96,21 +96,23 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
     require_one_replica(&files, arguments.from_offset.is_some())?;
     let (mut out, mut counts) = (BufWriter::new(out), RecordCounts::default());
     let mut read: BTreeMap<(&str, PartitionIndex), ReadOffsets> = BTreeMap::new();
+    let mut damage = Vec::new();
     for (truncation, paths) in &files {
         let read = read.entry((&truncation.topic, truncation.partition)).or_default();
         let mut outcomes = Outcomes::new();
-        // The second pass reports damage, after it has printed the records before it.
+        // The second pass reports damage.
         let _ = for_each_batch(paths, &mut |batch| {
             let key = (batch.producer_id(), batch.base_offset());
             outcomes.extend(marker_type(batch).map(|kind| (key, kind == ControlType::Commit)));
             Ok(())
         });
-        for_each_batch(paths, &mut |batch| {
+        let found = for_each_batch(paths, &mut |batch| {
             if !read.insert(batch.leader_epoch(), batch.base_offset()..batch.next_offset()) {
                 return Ok(());
             }
             print_batch(arguments, truncation, batch, &outcomes, &mut counts, &mut out)
         })?;
+        damage.extend(found);
     }
     out.flush()?;
     let RecordCounts { printed, aborted, pending } = counts;
@@ -126,7 +128,14 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
             counted(pending, "record")
         ));
     }
-    Ok(())
+    if damage.is_empty() {
+        return Ok(());
+    }
+    for problem in &damage {
+        print_failure(problem);
+    }
+    let problem = "the files are damaged; keep them, and export those of another replica";
+    Err(CliError::Cannot(problem.to_owned()))
 }
 
 /// Adds the quarantined files at or below a path. Returns how many it has found.
@@ -178,24 +187,68 @@ fn require_one_replica(files: &QuarantinedFiles, has_offset: bool) -> CliResult 
     Ok(())
 }
 
+/// Visits the intact batches of the files. Returns the damage that it has passed.
 fn for_each_batch(
     paths: &BTreeSet<PathBuf>,
     visit: &mut dyn FnMut(&Batch<'_>) -> CliResult,
-) -> CliResult {
+) -> CliResult<Vec<String>> {
+    let mut damage = Vec::new();
     for path in paths {
-        let mut file = BatchFile::open(path).map_err(|error| named(path, &error))?;
-        loop {
-            let bytes = match file.next().map_err(|error| named(path, &error))? {
-                Ok(bytes) => bytes,
-                Err(BatchEnd::Clean | BatchEnd::Zeros) => break,
-                Err(BatchEnd::Damaged(why)) => return Err(named(path, &why)),
-            };
-            let (batch, _) = Batch::parse(&bytes).map_err(|error| named(path, &error))?;
-            batch.verify_crc().map_err(|error| named(path, &error))?;
-            visit(&batch)?;
-        }
+        let found = read_file(path, visit)?;
+        damage.extend(found.iter().map(|problem| format!("{}: {problem}", path.display())));
     }
-    Ok(())
+    Ok(damage)
+}
+
+fn read_file(
+    path: &Path,
+    visit: &mut dyn FnMut(&Batch<'_>) -> CliResult,
+) -> CliResult<Vec<String>> {
+    let mut file = BatchFile::open(path).map_err(|error| named(path, &error))?;
+    let (mut damage, mut last_read) = (Vec::new(), None::<Offset>);
+    let place = |last_read: Option<Offset>| match last_read {
+        Some(offset) => format!("after offset {offset}"),
+        None => "at its start".to_owned(),
+    };
+    let end = loop {
+        let bytes = match file.next() {
+            Ok(Ok(bytes)) => bytes,
+            Ok(Err(end)) => break end,
+            Err(error) => break BatchEnd::Damaged(error.to_string()),
+        };
+        let batch = match Batch::parse(&bytes) {
+            Ok((batch, _)) => batch,
+            Err(error) => {
+                damage.push(format!("skipped a batch {}: {error}", place(last_read)));
+                continue;
+            }
+        };
+        let (first, last) = (batch.base_offset(), batch.last_offset());
+        if let Err(error) = batch.verify_crc() {
+            damage.push(format!("skipped offsets {first} to {last}: {error}"));
+            continue;
+        }
+        // No checksum covers the first offset of a batch.
+        if first <= last_read.unwrap_or(Offset(-1)) {
+            damage.push(format!(
+                "offsets do not ascend: {first} is {}, so records there may be misnumbered or left \
+                 out",
+                place(last_read)
+            ));
+        }
+        last_read = Some(last);
+        visit(&batch)?;
+    };
+    let why = match end {
+        BatchEnd::Damaged(why) => why,
+        BatchEnd::Zeros if !file.has_only_zeros_left().unwrap_or(false) => {
+            "zeros are followed by other bytes".to_owned()
+        }
+        _ if last_read.is_none() && damage.is_empty() => "it has no batch".to_owned(),
+        BatchEnd::Clean | BatchEnd::Zeros => return Ok(damage),
+    };
+    damage.push(format!("cannot be read {}: {why}", place(last_read)));
+    Ok(damage)
 }
 
 fn print_batch(
@@ -269,7 +322,41 @@ fn named(path: &Path, problem: &dyn std::fmt::Display) -> CliError {
 
 #[cfg(test)]
 mod tests {
+    use milena_protocol::record::batch::CRC_POSITION;
+    use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
+
     use super::*;
+
+    fn batch(offset: i64) -> Vec<u8> {
+        let options = BatchOptions { base_offset: Offset(offset), ..BatchOptions::default() };
+        BatchBuilder::new(options).build().unwrap().to_vec()
+    }
+
+    #[test]
+    fn damage_is_reported_and_intact_batches_are_read() {
+        let mut flipped = batch(20);
+        flipped[CRC_POSITION] ^= 1;
+        let cases = [
+            (vec![batch(10), vec![0; 99]], vec![10], None),
+            (vec![batch(10), vec![0; 99], batch(30)], vec![10], Some("zeros are followed")),
+            (vec![], vec![], Some("no batch")),
+            (vec![batch(10), flipped, batch(30)], vec![10, 30], Some("skipped offsets 20 to")),
+            (vec![batch(90), batch(30)], vec![90, 30], Some("do not ascend")),
+        ];
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (parts, intact, problem) in cases {
+            std::fs::write(file.path(), parts.concat()).unwrap();
+            let mut offsets = Vec::new();
+            let found = read_file(file.path(), &mut |batch| {
+                offsets.push(batch.base_offset().0);
+                Ok(())
+            });
+            let damage = found.unwrap().concat();
+            assert_eq!(offsets, intact, "{damage}");
+            let is_reported = problem.map_or(damage.is_empty(), |it| damage.contains(it));
+            assert!(is_reported, "expected {problem:?}, found {damage:?}");
+        }
+    }
 
     #[test]
     fn a_batch_in_overlapping_files_is_read_once() {

@@ -33,8 +33,10 @@ pub fn run(arguments: &Failover, out: &mut impl Write) -> CliResult {
     let report = block_on(async {
         let admin = link.connect.admin().await?;
         if confirmation.is_needed() {
-            let status = read::link_status(&admin, &link.name, &selection.topics).await;
-            status.iter().for_each(warn_of_loss);
+            match read::link_status(&admin, &link.name, &selection.topics).await {
+                Ok(status) => warn_of_loss(&status),
+                Err(error) => warn(&format!("what a failover loses is unknown: {error}")),
+            }
             let question = format!("Fail over {}", selection.describe(&link.name));
             confirmation.confirm(&link.connect, &question)?;
         }
@@ -48,14 +50,16 @@ fn warn_of_loss(status: &LinkStatus) {
     if status.topics.iter().any(|topic| topic.switch.is_none()) {
         warn(&format!("a failover loses {}", failover_loss(&status.lag)));
     }
+    if let Some(warning) = status.truncation_warning() {
+        warn(&warning);
+    }
     if status.state == MirrorState::Mirroring && !status.lag.is_lower_bound {
         warn("the source responds, so `milena mirror promote` can switch without a loss");
     }
 }
 
 fn write_report(report: &FailoverReport, out: &mut impl Write) -> io::Result<()> {
-    let switches = report.topics.iter().filter_map(|topic| topic.switch);
-    let count = switches.filter(|switch| switch.is_failover || !report.is_changed).count();
+    let count = if report.is_changed { report.switched_topics.len() } else { report.topics.len() };
     let (name, topics) = (&report.link, counted(count, "topic"));
     let elapsed = format_duration(Duration::from_millis(report.elapsed_ms));
     match report.is_changed {

@@ -77,7 +77,7 @@ impl Interrupts {
 }
 
 pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
-    let Promote { selection, link, confirmation, .. } = arguments;
+    let Promote { selection, fence, link, confirmation } = arguments;
     let name = &link.name;
     let (promotion, before) = block_on(async {
         let admin = link.connect.admin().await?;
@@ -102,9 +102,21 @@ pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
         return Ok(write_section("Only at the source", losses(&before.topics), out)?);
     }
     let elapsed = Duration::from_millis(u64::try_from(promotion.elapsed_ms).unwrap_or(u64::MAX));
-    let topics = counted(promotion.update.topics.len(), "topic");
+    let mut topics = counted(promotion.update.topics.len(), "topic");
+    if before.hidden_topics > 0 {
+        topics = format!("{topics}, and {} that you may not describe,", before.hidden_topics);
+    }
     writeln!(out, "promoted {topics} of link {name} in {}", format_duration(elapsed))?;
     writeln!(out, "\nPoint the producers and consumers at this cluster.")?;
+    let source = match fence {
+        Fence::ReadOnly => {
+            "Only a source that has `milena mirror` is read-only. Keep producers away from any \
+             other."
+        }
+        Fence::Acl => "The source denies writes to all but its super users.",
+        Fence::None => "The source was not made read-only: keep producers away from it.",
+    };
+    writeln!(out, "{source}")?;
     Ok(writeln!(out, "`milena mirror status {name}` shows any later writes at the source.")?)
 }
 
@@ -177,9 +189,15 @@ async fn cancel(admin: &Admin, arguments: &Promote) -> CliResult<Option<String>>
         let is_promoted = status.topics.iter().all(|topic| topic.switch.is_some());
         return Ok((!is_promoted).then(|| "another command has paused the link".to_owned()));
     }
-    let source = match promote::await_fences_lifted(admin, name, topics).await {
-        true => "the source takes writes",
-        false => {
+    let is_lifted = promote::await_fences_lifted(admin, name, topics).await;
+    let source = match arguments.fence {
+        Fence::None => "it has set no fence at the source",
+        _ if is_lifted => "the source takes writes",
+        Fence::Acl => {
+            "the source may deny writes until the link, or you, remove the DENY ACLs for Write \
+             on these topics there"
+        }
+        Fence::ReadOnly => {
             "the source may reject writes until the link reaches it; on a Milena source, `milena \
              mirror release` ends that"
         }

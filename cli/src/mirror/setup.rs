@@ -3,10 +3,11 @@
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::mirror::read;
 use milena_admin::mirror::setup::{self, LinkSetup};
 
 use super::arguments::{LinkArguments, LinkTarget, source_address};
-use super::display::{ProgressNotice, reasons, some_names, write_section};
+use super::display::{ProgressNotice, reasons, some_names, warn, write_section};
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::output::{CliResult, counted, write_json};
@@ -34,6 +35,8 @@ pub struct Alter {
     settings: LinkArguments,
     #[command(flatten)]
     link: LinkTarget,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// The arguments of `milena mirror reverse`.
@@ -62,11 +65,30 @@ pub fn create(arguments: &Create, out: &mut impl Write) -> CliResult {
 }
 
 pub fn alter(arguments: &Alter, out: &mut impl Write) -> CliResult {
-    run(Change::Alter, &arguments.link, arguments.from.as_deref(), &arguments.settings, out)
+    let Alter { from, settings, link, confirmation } = arguments;
+    let ends_history = settings.options(None).keeps_history == Some(false);
+    if ends_history && !settings.dry_run && confirmation.is_needed() {
+        let status = block_on(async {
+            let admin = link.connect.admin().await?;
+            Ok(read::link_status(&admin, &link.name, &[]).await?)
+        })?;
+        if status.settings.keeps_history == Some(true) {
+            let question = format!(
+                "Delete the records that the source has deleted from the mirrors of link {}",
+                link.name
+            );
+            confirmation.confirm(&link.connect, &question)?;
+        }
+    }
+    run(Change::Alter, link, from.as_deref(), settings, out)
 }
 
 pub fn reverse(arguments: &Reverse, out: &mut impl Write) -> CliResult {
     let Reverse { from, settings, link, confirmation } = arguments;
+    warn(
+        "a reversal removes the records that the other cluster lacks, and keeps them in \
+         quarantined files. Stop the producers and consumers of this cluster first",
+    );
     if !settings.dry_run {
         let question =
             format!("Follow {from}, make the topics read-only and quarantine what differs");

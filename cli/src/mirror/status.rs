@@ -78,7 +78,7 @@ async fn await_caught_up(
 }
 
 fn write_status(status: &LinkStatus, has_partitions: bool, out: &mut impl Write) -> io::Result<()> {
-    writeln!(out, "link {}: {}", status.name, status.state.label())?;
+    writeln!(out, "link {}: {}", status.name, headline(status))?;
     for (label, text) in facts(status) {
         writeln!(out, "  {label:<17} {}", printable(text))?;
     }
@@ -96,12 +96,24 @@ fn write_status(status: &LinkStatus, has_partitions: bool, out: &mut impl Write)
     write_section("Not copied", reasons(&status.skipped_topics), out)?;
     write_section("Groups not copied", reasons(&status.group_offsets.skipped_groups), out)?;
     let warning = |it: &MirrorTopicStatus| Some(format!("{}: {}", it.name, it.warning.as_ref()?));
-    write_section("Warnings", status.topics.iter().filter_map(warning), out)?;
+    let warnings = status.topics.iter().filter_map(warning);
+    write_section("Warnings", status.truncation_warning().into_iter().chain(warnings), out)?;
     let tails = status.partitions().filter_map(|(topic, partition)| {
         let tail = describe_tail(partition.kept_tail.as_ref()?);
         Some(format!("{}-{}: {tail}", topic.name, partition.partition))
     });
     write_section("Quarantined", tails, out)
+}
+
+/// The link's state, qualified by its errors.
+fn headline(status: &LinkStatus) -> &'static str {
+    match status.state {
+        MirrorState::Mirroring if !status.errors.is_empty() => match status.lag.is_lower_bound {
+            true => MirrorState::Disconnected.label(),
+            false => "mirroring, with errors",
+        },
+        state => state.label(),
+    }
 }
 
 fn facts(status: &LinkStatus) -> Vec<(&'static str, String)> {
@@ -145,7 +157,9 @@ fn facts(status: &LinkStatus) -> Vec<(&'static str, String)> {
     if !offsets.active_groups.is_empty() {
         facts.push(("consuming there", some_names(&offsets.active_groups)));
     }
-    facts.extend(status.promotion_wait.clone().map(|wait| ("promotion", wait)));
+    if let Some(wait) = &status.promotion_wait {
+        facts.push(("promotion", format!("waiting for {wait}")));
+    }
     facts
         .extend(settings.bytes_per_second.map(|rate| ("rate limit", format!("{}/s", bytes(rate)))));
     facts
@@ -193,14 +207,19 @@ fn write_partitions(status: &LinkStatus, out: &mut impl Write) -> io::Result<()>
 fn describe_tail(tail: &KeptTail) -> String {
     let offsets = format!("offsets {} to {}", tail.offset, tail.end_offset - 1);
     let Some((broker, files)) = tail.files.first_key_value() else {
-        return format!("{offsets}; no broker reports their files");
+        return format!(
+            "{offsets}; no broker reports files, as when these records had been deleted before"
+        );
     };
     let path = match files.as_slice() {
         [file] => Some(Path::new(file)),
         files => files.first().and_then(|file| Path::new(file).parent()),
     };
     let (path, offset) = (path.unwrap_or(Path::new(".")).display(), tail.offset);
-    format!(
-        "{offsets}; on broker {broker}, run `milena mirror export {path} --from-offset {offset}`"
-    )
+    let export = format!("on broker {broker}, run `milena mirror export {path}");
+    match offset {
+        _ if tail.has_earlier_records => format!("{offsets}, and maybe earlier ones; {export}`"),
+        0 => format!("{offsets}, of which the other cluster may have received some; {export}`"),
+        _ => format!("{offsets}; {export} --from-offset {offset}`"),
+    }
 }

@@ -131,7 +131,7 @@ fn write_verification(verification: &Verification, out: &mut impl Write) -> io::
         Some(format!("{}-{}: offset {here} here, {there} at the source", it.topic, it.partition))
     });
     write_section("Compared from the later of two starts", starts, out)?;
-    write_section("Not copied", reasons(&verification.skipped_topics), out)
+    write_section("Not compared", reasons(&verification.skipped_topics), out)
 }
 
 fn row(name: &str, partitions: &[VerifiedPartition]) -> [String; 7] {

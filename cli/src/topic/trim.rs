@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::Args;
 use milena_admin::format::timestamp;
 use milena_admin::offsets::{Position, trim};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use serde_json::json;
 
@@ -14,6 +15,10 @@ use crate::output::{CliError, CliResult, format_count, print_failure, write_json
 use crate::table::Table;
 use crate::time::{instant, now};
 use crate::wait_notice::await_replicas;
+
+/// A response to DeleteRecords has no message that would tell the causes apart.
+const POLICY_HINT: &str = "; the topic is a mirror or read-only, which `milena mirror list` shows, \
+                           or its cleanup.policy lacks delete";
 
 /// The arguments of `milena topic trim`.
 #[derive(Args, Clone, Debug)]
@@ -116,8 +121,12 @@ async fn trim(arguments: &Trim) -> CliResult<(Vec<TrimmedPartition>, CliResult)>
         match outcome {
             Ok(first) => trimmed.push((partition, first)),
             Err(error) => {
+                let hint = match error.code() {
+                    Some(ErrorCode::POLICY_VIOLATION) => POLICY_HINT,
+                    _ => "",
+                };
                 let error = CliError::from(error);
-                print_failure(format_args!("partition {partition} was not trimmed: {error}"));
+                print_failure(format_args!("partition {partition} was not trimmed: {error}{hint}"));
                 ended = Err(CliError::PartialFailure);
             }
         }

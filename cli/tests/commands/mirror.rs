@@ -133,3 +133,27 @@ async fn a_failover_names_torn_transactions_and_the_lost_records_can_be_exported
     west.run_with_input("topic produce a --input json", lines);
     assert_eq!(west.run("topic consume a --committed -e"), "1\n2\nlost\n");
 }
+
+#[test]
+fn a_link_without_mirrors_neither_catches_up_nor_is_promoted() {
+    let (source, destination) = (Broker::start(&[]), Broker::start(&[]));
+    destination.run(&format!("mirror create l --from {} --keep-history", source.process.address));
+    catch_up(&destination, "l");
+    destination.assert_fails("mirror promote l", &["no mirror to promote"]);
+    let alter = "mirror alter l --keep-history=false --yes";
+    destination.assert_prints(alter, &["delete the records that the source has deleted"]);
+
+    destination.run("topic create a --partitions 1");
+    source.run("topic create a --partitions 1");
+    until("the topic is skipped", || !destination.succeeds("mirror status l --wait --timeout 20"));
+    destination.assert_fails("mirror status l --wait --timeout 20", &["skips 1 topic"]);
+}
+
+#[test]
+fn a_failed_over_topic_that_the_source_has_deleted_is_left_out() {
+    let (source, destination) = linked();
+    destination.assert_prints("mirror failover l --topic b", &["failed over 1 topic"]);
+    source.run("topic delete b");
+    destination.assert_prints("mirror verify l", &["b: it is writable here"]);
+    destination.assert_prints("mirror failover l", &["failed over 1 topic"]);
+}

@@ -60,7 +60,10 @@ impl HttpRequestContext {
         let failure = |error: ClientError| {
             let message = match error.code() {
                 Some(ErrorCode::OFFSET_OUT_OF_RANGE) => "the offset is after the end of the log",
-                Some(ErrorCode::POLICY_VIOLATION) => "cleanup.policy must include delete",
+                Some(ErrorCode::POLICY_VIOLATION) => {
+                    "cleanup.policy must include delete, and the topic must not be a mirror or \
+                     read-only"
+                }
                 Some(ErrorCode::INVALID_TOPIC_EXCEPTION) => "the topic is internal or invalid",
                 _ => return self.failure(error, right),
             };

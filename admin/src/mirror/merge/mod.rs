@@ -3,6 +3,8 @@
 //! The ledger comes from the broker with the newest metadata, and each partition from the broker
 //! that leads it in the highest epoch. Ages are taken on the clock of the reporting broker.
 
+mod tails;
+
 use std::collections::BTreeMap;
 
 use milena_cluster::mirror::ledger::{MirrorPhase, MirroredTopic, Promotion, ReadOnlyFence};
@@ -10,10 +12,11 @@ use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
+use self::tails::note_tail;
 use super::report::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 use super::status::{
-    FencedTopic, GroupOffsetsStatus, KeptTail, LinkStatus, MirrorLag, MirrorOverview,
-    MirrorPartitionStatus, MirrorState, MirrorTopicStatus, PartitionStop, TopicSwitch,
+    FencedTopic, GroupOffsetsStatus, LinkStatus, MirrorLag, MirrorOverview, MirrorPartitionStatus,
+    MirrorState, MirrorTopicStatus, PartitionStop, TopicSwitch,
 };
 
 /// A source that has not responded for longer than this may have any number of new records.
@@ -204,7 +207,8 @@ impl<'a> LinkReports<'a> {
         for (index, leader) in (0..).zip(self.leaders(name, topic)) {
             let end = ends.and_then(|ends| *ends.get(partitions.len())?);
             let mut status = self.partition(name, &topic.entry, index, leader.as_ref(), end);
-            status.kept_tail = kept_tail(&topic.entry, index, &parts);
+            let files = parts.iter().map(|part| (part.broker, part.value));
+            note_tail(&mut status, &topic.entry, leader.map(|it| it.value), files);
             has_all_ends &= end.is_some() && status.records_only_at_source.is_some();
             partitions.push(status);
         }
@@ -345,19 +349,6 @@ fn switched(
         records_only_at_source: both.map(|(end, switch)| end.saturating_sub(switch).max(0)),
         ..status
     }
-}
-
-fn kept_tail(
-    entry: &MirroredTopic,
-    partition: i32,
-    parts: &[Reported<'_, NodeTopic>],
-) -> Option<KeptTail> {
-    let cut = entry.cuts.get(&partition)?;
-    let files = parts.iter().filter_map(|part| {
-        let files = part.value.tail_files.get(&partition).filter(|files| !files.is_empty())?;
-        Some((part.broker.0, files.clone()))
-    });
-    Some(KeptTail { offset: cut.offset, end_offset: cut.end_offset, files: files.collect_btree() })
 }
 
 fn group_offsets(coordinator: &Reported<'_, CoordinatorReport>) -> GroupOffsetsStatus {

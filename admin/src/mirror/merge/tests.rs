@@ -1,4 +1,4 @@
-use milena_cluster::mirror::ledger::KnownLag;
+use milena_cluster::mirror::ledger::{KnownLag, TailCut};
 
 use super::*;
 
@@ -112,5 +112,26 @@ fn a_source_that_returns_shows_what_a_failover_has_lost() {
         let switch = status.topics[0].switch.unwrap();
         assert_eq!((switch.records_only_at_source, switch.is_lower_bound), expected);
         assert_eq!(status.state, MirrorState::FailedOver);
+    }
+}
+
+#[test]
+fn a_failover_loses_what_a_truncation_has_not_copied_again() {
+    for (is_pending, end, lag) in [(true, 0, Some(107)), (false, 7, Some(100)), (false, 107, None)]
+    {
+        let cut = TailCut { offset: 107, end_offset: 150, leader_epoch: 1, is_pending };
+        let topic = NodeTopic {
+            partition_count: 1,
+            entry: MirroredTopic { cuts: [(0, cut)].into(), ..MirroredTopic::default() },
+            partitions: vec![PartitionProgress { source_end: None, ..progress(0, 1, end, 0) }],
+            ..NodeTopic::default()
+        };
+        let link = NodeLink { topics: [("t".to_owned(), topic)].into(), ..NodeLink::default() };
+        let links = [("l".to_owned(), link)].into();
+        let reports = vec![(NodeId(1), NodeMirrors { now: NOW, links, ..NodeMirrors::default() })];
+        let status = MirrorReports { reports, failures: Vec::new() }.overview().links.remove(0);
+        let is_named = status.truncation_warning().is_some_and(|it| it.contains("again: t-0."));
+        assert_eq!(is_named.then_some(status.lag.records), lag, "at offset {end}");
+        assert_eq!(status.lag.current_at.is_none(), is_named, "at offset {end}");
     }
 }

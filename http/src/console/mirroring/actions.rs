@@ -109,7 +109,7 @@ fn form<'a>(
             .command(&[&line("promote"), "--fence={fence}"])
             .done("The promotion has begun."),
         LinkAction::Failover => form
-            .text(&describe_loss(link.lag))
+            .text(&failover_loss(link))
             .text(
                 "All mirrors become writable at once, and their open transactions are aborted. \
                  This does not stop writes at the source, and cannot be undone.",
@@ -120,6 +120,14 @@ fn form<'a>(
             .done("The topics are writable."),
     };
     form.requires(context, ALTER_CLUSTER)
+}
+
+fn failover_loss(link: &LinkStatus) -> String {
+    let loss = describe_loss(link.lag);
+    match link.truncation_warning() {
+        Some(warning) => format!("{loss} {warning}"),
+        None => loss,
+    }
 }
 
 pub async fn submit(context: HttpRequestContext, name: PathName, input: FormInput) -> PageResult {
