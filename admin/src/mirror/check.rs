@@ -64,7 +64,7 @@ fn combine(
     }
     for (broker, check) in &responses {
         if let Some(error) = &check.error {
-            return Err(format!("broker {broker} cannot use the source: {error}"));
+            return Err(format!("the check on broker {broker} fails: {error}"));
         }
     }
     let Some((_, full)) = responses.iter().find(|(broker, _)| *broker == first) else {
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(combined(&[("a", None), ("a", None)]).unwrap().cluster_id, "a");
         for (checks, expected) in [
             ([("a", None), ("b", None)], "to cluster b from broker 2"),
-            ([("a", None), ("", Some("no file"))], "broker 2 cannot use the source: no file"),
+            ([("a", None), ("", Some("no file"))], "the check on broker 2 fails: no file"),
             ([("own", None), ("own", None)], "this cluster itself"),
         ] {
             let error = combined(&checks).unwrap_err();
