@@ -84,6 +84,7 @@ def read_committed(cluster: Cluster, topic: str, partitions: int) -> list[tuple[
             "enable.auto.commit": False,
             "enable.partition.eof": True,
             "fetch.wait.max.ms": 20,
+            "log_level": 4,
         }
     )
     consumer.assign([TopicPartition(topic, it, OFFSET_BEGINNING) for it in range(partitions)])

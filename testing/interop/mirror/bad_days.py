@@ -141,7 +141,7 @@ class BadDays:
         directory = self.destination.directory / "1" / "diverged-0"
         export = [self.destination.binary, "mirror", "export", str(directory), "--from-offset=100"]
         values = [
-            json.loads(line)["value"] for line in subprocess.check_output(export).splitlines()
+            json.loads(line)["payload"] for line in subprocess.check_output(export).splitlines()
         ]
         check("they can be exported", [f"lost-{number}" for number in range(50)], values)
         verify(self.destination, f"--topic diverged --topic {BYSTANDER}")

@@ -31,6 +31,8 @@ PLAIN_LOGIN = (
 SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 QUICK_JVM = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx400m"]
 CONTROLLER_ID = 100
+# The one topic whose log has no batch before its end.
+ENDS_IN_GAP = "gap-at-the-end"
 
 
 def write_properties(file: Path, settings: Settings) -> str:
@@ -174,7 +176,13 @@ class Cluster:
                 start = offset = it.offsets(topic, [partition], EARLIEST)[partition]
                 end = it.offsets(topic, [partition])[partition]
                 batches: list[Batch] = []
-                while offset < end and (fetched := it.fetch(topic, partition, offset)):
+                while offset < end:
+                    fetched = it.fetch(topic, partition, offset)
+                    if not fetched and topic == ENDS_IN_GAP:
+                        break
+                    if not fetched:
+                        # A read from Kafka's remote tier has timed out.
+                        return None
                     batches += fetched
                     offset = fetched[-1].end_offset
                 return start, end, [batch for batch in batches if batch.record_count]
@@ -200,6 +208,8 @@ class Milena(Cluster):
         }
         for node in self.ids:
             own = {"node.id": node, "listeners": self.listeners(node, has_controller=True)}
+            if self.is_secure:
+                own["milena.schema.registry.listeners"] = f"http://127.0.0.1:{free_port()}"
             file = self.settings_file(
                 node, {**self.shared_settings(node), **common, **own, **(settings or {})}
             )

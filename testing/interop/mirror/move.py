@@ -42,14 +42,15 @@ def prepare(source: Source, fence: str) -> list[str]:
     if source.version != "2.8":
         source.create_topic("jobs")
         source.run("group config workers --set share.auto.offset.reset=earliest")
-        source.write("jobs", range(JOBS))
-        check("a share group works on Kafka", list(range(JOBS)), take_jobs(source))
-        source.write("jobs", range(JOBS, 2 * JOBS))
+        for jobs in (range(JOBS), range(JOBS, 2 * JOBS)):
+            source.write("jobs", jobs)
+            check("a share group works on Kafka", list(jobs), take_jobs(source, JOBS))
+        source.write("jobs", range(2 * JOBS, 3 * JOBS))
     return resting
 
 
-def take_jobs(cluster: Cluster) -> list[int]:
-    command = java_program("share", cluster.address(), str(JOBS))
+def take_jobs(cluster: Cluster, count: int) -> list[int]:
+    command = java_program("share", cluster.address(), str(count))
     return sorted(map(int, subprocess.check_output(command, timeout=90).split()))
 
 
@@ -132,7 +133,9 @@ def move(source: Source, destination: Milena, fence: str) -> None:
 
     if source.version != "2.8":
         destination.run("group config workers --set share.auto.offset.reset=earliest")
-        check("the share group continues", list(range(JOBS, 2 * JOBS)), take_jobs(destination))
+        # Kafka reports the start offset from before the last acknowledgement.
+        jobs = list(range(JOBS, 3 * JOBS))
+        check("the share group continues at its start", jobs, take_jobs(destination, len(jobs)))
     after = Applications(destination, FIRST_ON_MILENA)
     after.wait_for_progress(400)
     until(

@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
 TOPIC = "librdkafka"
 FINAL_RECORDS = 20
@@ -58,7 +58,11 @@ def main() -> None:
             remaining -= stopping.is_set()
             if remaining < 0 or rejected.is_set():
                 break
-            producer.produce(TOPIC, str(number), str(number), on_delivery=on_delivery)
+            try:
+                producer.produce(TOPIC, str(number), str(number), on_delivery=on_delivery)
+            except KafkaException:
+                report(f"failed {number}")
+                break
             producer.poll(0)
             time.sleep(0.01)
         producer.flush()

@@ -5,7 +5,7 @@ import random
 
 from launcher import check, until
 
-from .brokers import Milena, Settings
+from .brokers import ENDS_IN_GAP, Milena, Settings
 from .protocol import encode_batch
 from .source import Source, send
 
@@ -17,7 +17,7 @@ SCHEMA = '{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]
 PLANTED: dict[str, dict[int, list[int]]] = {
     "empty-at-a-million": {1_000_000: []},
     "wide-gap": {0: [0, 1, 2], FAR_OFFSET: [FAR_OFFSET, FAR_OFFSET + 1]},
-    "gap-at-the-end": {0: [0, 1, 5], 100: []},
+    ENDS_IN_GAP: {0: [0, 1, 5], 100: []},
 }
 
 
@@ -142,7 +142,7 @@ def check_shapes(source: Source, destination: Milena, topics: list[str]) -> None
         copy_start, copy_end, copies = destination.read_log(topic)
         check(f"{topic} has the same batches", batches, copies)
         # A mirror learns of a gap's end from the next record, or at the promotion.
-        if topic == "gap-at-the-end" and copy_end == batches[-1].end_offset:
+        if topic == ENDS_IN_GAP and copy_end == batches[-1].end_offset:
             copy_end = end
         check(f"{topic} has the same offsets", (start, end), (copy_start, copy_end))
     schema = destination.run("schema get orders-value --json")
