@@ -26,6 +26,7 @@ def main() -> None:
     add("parts", nargs="*", metavar="PART", default=list(PARTS), help="what to measure")
     add("--seconds", type=int, default=12, help="the duration of each window")
     add("--rate", type=int, default=100, help="cost: the load in MB/s; offsets has a fifth of it")
+    add("--producer", default="", help="cost: more options for `milena bench produce`")
     add("--warm-up", type=int, default=60, help="cost: the seconds of load that warm the JVMs up")
     add("--sources", default="kafka,milena", help="cost and distance: the kinds of source")
     add("--backlog", type=int, default=1500, help="distance: the MB to copy")

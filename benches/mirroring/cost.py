@@ -89,7 +89,7 @@ def measure(
         processes = (it.cpu_seconds() for it in [source.nodes[1], *copiers])
         return [time.monotonic(), record_count(destination), machine_cpu_seconds(), *processes]
 
-    with load(source, options.rate):
+    with load(source, options.rate, options.producer):
         time.sleep(LINK_WARM_UP_SECONDS)
         first = counters()
         time.sleep(options.seconds)
@@ -118,7 +118,7 @@ def measure_mirror_maker(options: Namespace, source: Kafka, directory: Path) -> 
         mirror_maker = destination.nodes[2] = start_mirror_maker(source, destination)
         source.run(f"topic produce {TOPIC}", "first\n")
         wait_until_copied(source, destination)
-        with load(source, options.rate):
+        with load(source, options.rate, options.producer):
             time.sleep(options.warm_up)
         wait_until_copied(source, destination)
         trim(source, destination)

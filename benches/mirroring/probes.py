@@ -41,10 +41,12 @@ def record_count(cluster: Cluster) -> int:
 
 
 @contextlib.contextmanager
-def load(source: Cluster, megabytes_per_second: int) -> Iterator[subprocess.Popen[bytes]]:
+def load(
+    source: Cluster, megabytes_per_second: int, options: str = ""
+) -> Iterator[subprocess.Popen[bytes]]:
     rate = megabytes_per_second * 1_000_000 // RECORD_BYTES
     words = f"bench produce --topic {TOPIC} --size {RECORD_BYTES} --rate {rate} --seconds 3600"
-    producer = launch(source.command(words), source.directory / "load.log")
+    producer = launch(source.command(f"{words} {options}"), source.directory / "load.log")
     try:
         yield producer
     finally:
