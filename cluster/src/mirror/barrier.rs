@@ -11,7 +11,7 @@ use milena_protocol::partition::TopicIdPartition;
 
 use super::progress::{PartitionProgress, StopReason};
 
-/// The most readings that wait. The oldest is kept, so that a lagging link still releases one.
+/// The most readings that wait. The oldest is kept, so that even a lagging link releases one.
 const MAX_WAITING: usize = 8;
 
 /// The end of a partition at the source.

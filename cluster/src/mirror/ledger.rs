@@ -254,7 +254,7 @@ pub struct ProducerIdRanges {
 }
 
 impl ProducerIdRanges {
-    /// Chooses a base between 2⁴⁰ and 2⁵², which JSON numbers still represent exactly.
+    /// Chooses a base between 2⁴⁰ and 2⁵², which JSON numbers represent exactly.
     pub fn choose(next_id: i64, random: u64) -> Self {
         const FIRST: u64 = 1 << 40;
         let base = FIRST + random % ((1 << 52) - 2 * FIRST);

@@ -433,7 +433,7 @@ impl LogDirectory {
         self.registry.environment.sync_journal.set_allowed(is_allowed);
     }
 
-    /// Makes releases without mirroring reject the directory from now on. Blocks.
+    /// Makes releases without mirroring reject the directory for good. Blocks.
     ///
     /// # Errors
     /// Fails on a disk error.

@@ -21,7 +21,7 @@ pub(super) fn note_tail<'a>(
     let has_earlier_records = match entry.phase.promotion() {
         Some(promotion) => promotion.is_failover && lacking(status.switch_offset) > 0,
         None => {
-            // The source may end below the cut by now.
+            // The source may have lost more, and end below the cut.
             let has_caught_up = progress.and_then(PartitionProgress::lag) == Some(0);
             cut.is_pending || (lacking(status.end_offset) > 0 && !has_caught_up)
         }

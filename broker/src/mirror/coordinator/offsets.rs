@@ -221,7 +221,7 @@ impl OffsetCopier {
                 Some(format!("the end of {} at the source: {why}", view.partition_name(*key)));
             return;
         }
-        // An application that still writes at the source is ahead of its output here.
+        // An application that keeps writing at the source is ahead of its output here.
         let has_late_writes = ends
             .ends
             .iter()
