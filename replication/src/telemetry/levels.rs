@@ -32,6 +32,7 @@ pub const LOGGERS: &[&str] = &[
     "milena_broker::limits",
     "milena_broker::membership",
     "milena_broker::metadata",
+    "milena_broker::mirror",
     "milena_broker::network",
     "milena_broker::node",
     "milena_broker::peers",
