@@ -454,7 +454,7 @@ pub fn wrong_mirrors() -> Vec<MirrorModel> {
         (MirrorDesign::EpochNotRaised, MirrorScope { leaps: 1, ..plain }),
         (MirrorDesign::EpochBegun, plain),
         (MirrorDesign::UnwrittenEpochsKept, MirrorScope { switches: 2, ..unclean }),
-        (MirrorDesign::UnseenEpochUnanswered, MirrorScope { elections: 1, ..replicated }),
+        (MirrorDesign::NoEndForUnseenEpoch, MirrorScope { elections: 1, ..replicated }),
         (MirrorDesign::PromotedInNextEpoch, leaping),
         (MirrorDesign::ReversalUnchecked, leaping),
         (MirrorDesign::UnguardedCut, MirrorScope { unclean_elections: 1, ..replicated }),

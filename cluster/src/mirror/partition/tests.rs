@@ -67,7 +67,7 @@ fn step(mirror: &mut PartitionMirror, response: SourceResponse<'_>) -> CopyActio
     mirror.step(response, &CONDITIONS)
 }
 
-/// Answers a fetch with OFFSET_OUT_OF_RANGE, and the next request with the source's offsets.
+/// Returns OFFSET_OUT_OF_RANGE for a fetch, and the source's offsets for the next request.
 fn locate(
     mirror: &mut PartitionMirror,
     offsets: Range<i64>,

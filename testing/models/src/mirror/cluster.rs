@@ -122,7 +122,7 @@ impl Cluster {
         let (last_epoch, from) = (follower.position().last_epoch, offset(follower.end()));
         let (latest, end_offset) = (self.leader.latest_epoch(), offset(self.leader.end()));
         let unseen = epochs::end_of_unseen(last_epoch, LeaderEpoch(self.epoch), latest, end_offset)
-            .filter(|_| self.is_mirror() && design != MirrorDesign::UnseenEpochUnanswered);
+            .filter(|_| self.is_mirror() && design != MirrorDesign::NoEndForUnseenEpoch);
         let log_start_offset = offset(self.leader.start);
         match self.leader.check_fetch(from, last_epoch, unseen) {
             Err(Rejection::Diverging(end)) => ReplicaFetchResult::Diverging(end),

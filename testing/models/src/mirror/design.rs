@@ -21,8 +21,8 @@ pub enum MirrorDesign {
     EpochBegun,
     /// A former source keeps the epochs that it has begun and not written in.
     UnwrittenEpochsKept,
-    /// A mirror's leader has no answer for an epoch above all in its log.
-    UnseenEpochUnanswered,
+    /// A mirror's leader returns no end offset for an epoch above all in its log.
+    NoEndForUnseenEpoch,
     /// A promotion takes the next epoch, and a reversal does not check the former source's.
     PromotedInNextEpoch,
     /// A promotion keeps its distance, but a reversal does not check the former source's epoch.
@@ -48,7 +48,7 @@ impl MirrorDesign {
             Self::UnwrittenEpochsKept | Self::PromotedInNextEpoch | Self::ReversalUnchecked => {
                 SAME_BATCHES
             }
-            Self::UnseenEpochUnanswered | Self::CutEndsEarly => FOLLOWS,
+            Self::NoEndForUnseenEpoch | Self::CutEndsEarly => FOLLOWS,
             Self::UnguardedCut => KEPT,
             Self::GapSkipped => NO_GAP,
             Self::CopiesAfterPromotion => ONE_WRITER,

@@ -132,7 +132,7 @@ impl Replica {
         EpochEnd { epoch, end_offset }
     }
 
-    /// Checks a fetch as a leader. `unseen` is its answer if its log has no epoch as high.
+    /// Checks a fetch as a leader. `unseen` is its response if its log has no epoch as high.
     pub fn check_fetch(
         &self,
         from: Offset,
