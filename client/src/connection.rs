@@ -19,6 +19,7 @@ use milena_protocol::codec::{DecodeError, Reader, Writer};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::{Message, Versions};
+use milena_protocol::release;
 use socket2::SockRef;
 use tokio::time::{Instant, timeout};
 
@@ -402,7 +403,7 @@ impl Connection {
         loop {
             let request = ApiVersionsRequest {
                 client_software_name: "milena".into(),
-                client_software_version: env!("CARGO_PKG_VERSION").into(),
+                client_software_version: release::VERSION.into(),
                 ..Default::default()
             };
             let mut pending = self.submit(&request, version)?.pending;

@@ -8,6 +8,7 @@ use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_protocol::release;
 
 use crate::connection::Connection;
 use crate::error::ClientError;
@@ -34,7 +35,7 @@ impl Connection {
         if self.version_of::<ApiVersionsRequest>().is_ok_and(|version| version >= NAMES_BROKER) {
             let request = ApiVersionsRequest {
                 client_software_name: "milena".into(),
-                client_software_version: env!("CARGO_PKG_VERSION").into(),
+                client_software_version: release::VERSION.into(),
                 cluster_id: Some(cluster_id.into()),
                 node_id,
             };

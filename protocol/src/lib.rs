@@ -21,6 +21,7 @@ pub mod metadata_record;
 pub mod otlp;
 pub mod partition;
 pub mod record;
+pub mod release;
 mod schema;
 #[doc(hidden)]
 pub mod sort;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use milena_admin::format::counts::counted;
 use milena_protocol::ids::NodeId;
+use milena_protocol::release;
 use milena_replication::config::{HostPort, HttpListener};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +59,7 @@ pub struct StartupBanner {
 
 impl fmt::Display for StartupBanner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "Milena {}", env!("CARGO_PKG_VERSION"))?;
+        writeln!(f, "Milena {}", release::VERSION)?;
         writeln!(f, "  node     {} of cluster {}", self.node_id, self.cluster_id)?;
         for (index, (name, endpoint)) in self.listeners.iter().enumerate() {
             let title = if index == 0 { "kafka" } else { "" };
@@ -208,7 +209,7 @@ Milena {}
            curl http://127.0.0.1:9644/v3/clusters/4L6g3nShT-eMCtK--X86sw/topics
   stop     Ctrl-C; kill -9 is safe too
 ",
-            env!("CARGO_PKG_VERSION")
+            release::VERSION
         );
         assert_eq!(banner().to_string(), expected);
     }

@@ -9,8 +9,11 @@ use milena_zookeeper::ServerCounters;
 use super::service::ZooKeeperService;
 
 /// Clients choose features by the leading number. Some require a build date, which Milena lacks.
-const VERSION: &str =
-    concat!("3.9.0-milena-", env!("CARGO_PKG_VERSION"), ", built on 01/01/1970 00:00 UTC");
+const VERSION: &str = concat!(
+    "3.9.0-milena-",
+    milena_protocol::release_version!(),
+    ", built on 01/01/1970 00:00 UTC"
+);
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Returns the text with which the server responds to a word.

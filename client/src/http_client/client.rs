@@ -15,7 +15,7 @@ use super::retry::{RetryPolicy, parse_retry_after};
 use super::url::HttpUrl;
 use super::{proxy, redirect};
 
-const USER_AGENT: &str = concat!("milena/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT: &str = concat!("milena/", milena_protocol::release_version!());
 
 /// How long an idle connection is kept, which is less than most servers keep it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -116,7 +116,7 @@ fn build_client(is_secure: bool) -> Result<reqwest::Client, String> {
     });
     let builder = reqwest::Client::builder()
         .tls_backend_preconfigured(tls?)
-        .user_agent(concat!("milena/", env!("CARGO_PKG_VERSION")))
+        .user_agent(concat!("milena/", milena_protocol::release_version!()))
         .redirect(reqwest::redirect::Policy::none())
         .no_gzip()
         .connect_timeout(CONNECT_TIMEOUT)

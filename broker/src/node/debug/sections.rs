@@ -8,6 +8,7 @@ use milena_cluster::configs::{
     ConfigDescription, ConfigType, ConfigValueSource, ValueConstraint, describe_broker,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::release;
 use milena_replication::system::named_task::TaskState;
 use milena_replication::system::thread_work::{self, ThreadWork, WorkKind};
 use serde::{Deserialize, Serialize};
@@ -87,7 +88,7 @@ fn stalls(broker: &Broker) -> Section {
 fn node(broker: &Broker) -> Section {
     let (quorum, image) = (broker.controllers.local.quorum(), broker.metadata.image_owned());
     let rows = [
-        ("version", env!("CARGO_PKG_VERSION").to_owned()),
+        ("version", release::VERSION.to_owned()),
         ("node", broker.node_id.to_string()),
         ("serves clients", broker.readiness.is_ready().to_string()),
         ("leader of the metadata quorum", quorum.leader.to_string()),

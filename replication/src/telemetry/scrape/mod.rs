@@ -22,6 +22,7 @@ use std::time::UNIX_EPOCH;
 
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::Timestamp;
+use milena_protocol::release;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 pub use prometheus_client::metrics::MetricType;
@@ -408,8 +409,7 @@ impl MetricsCollector {
         family.add(&labels, 1i64)?;
         let mut family =
             page.family("milena_build", "Version and cluster of this node", MetricType::Gauge)?;
-        let labels =
-            [("version", env!("CARGO_PKG_VERSION")), ("cluster_id", &self.state.cluster_id)];
+        let labels = [("version", release::VERSION), ("cluster_id", &self.state.cluster_id)];
         family.add(&labels, 1i64)?;
         page.counter(
             "process_cpu_seconds",

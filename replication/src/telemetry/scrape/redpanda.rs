@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use milena_protocol::api::ApiKey;
+use milena_protocol::release;
 use prometheus_client::metrics::MetricType;
 
 use super::partitions::MAX_PARTITIONS;
@@ -48,7 +49,7 @@ impl RedpandaCollector {
         let MetricsCollector { metrics, state, process, .. } = &self.0;
         let uptime = unix_seconds() - metrics.started_at_unix_seconds();
         page.gauge("redpanda_application_uptime_seconds_total", "Uptime", uptime)?;
-        let version = [("redpanda_version", env!("CARGO_PKG_VERSION"))];
+        let version = [("redpanda_version", release::VERSION)];
         let build = [(version, 1_i64)].into_iter();
         page.rows("redpanda_application_build", "The version of this node", build)?;
         let busy = process.cpu.as_secs_f64();

@@ -13,6 +13,7 @@ use milena_auth::text;
 use milena_auth::tls::{CertificateStore, ClientTls, Identity, client_config};
 use milena_client::http_client::HttpUrl;
 use milena_client::http_client::header::{HeaderName, HeaderValue};
+use milena_protocol::release;
 use serde_json::{Value, json};
 
 use super::attribute::attribute;
@@ -116,7 +117,7 @@ impl OtlpSettings {
         let mut attributes = BTreeMap::new();
         attributes.extend([
             ("service.name", "milena"),
-            ("service.version", env!("CARGO_PKG_VERSION")),
+            ("service.version", release::VERSION),
             ("service.namespace", cluster_id),
             ("service.instance.id", node_id.as_str()),
         ]);
