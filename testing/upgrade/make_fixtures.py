@@ -58,7 +58,7 @@ def fill(cluster: Cluster, program: str) -> list[Producer]:
 
 
 def take_over(cluster: Cluster, program: str, copier: Producer) -> None:
-    """What clients do after 48073fed has replaced 132bc03."""
+    """What clients do after 0.2.0 has replaced 0.1.0."""
     cluster.roll(program)
     copier.commit_transaction(TIMEOUT_SECONDS)
     cluster.commit("billing", "input", *range(901, 1001))

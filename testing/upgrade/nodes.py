@@ -18,7 +18,7 @@ from launcher import free_port, launch, serve_command
 NODE_IDS = range(1, 6)
 VOTER_IDS = range(1, 4)
 TIMEOUT_SECONDS = 120
-# The hashes of about half are negative, so that 132bc03 keeps them in other partitions.
+# The hashes of about half are negative, so that 0.1.0 keeps them in other partitions.
 GROUPS = [f"app-{number * 7919}-{number}" for number in range(40)]
 
 

@@ -31,14 +31,14 @@ pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
 const UNLISTED_COPY: &str = ".until.";
 const OUTDATED_MANIFEST: &str = "manifest.outdated.";
-/// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
+/// Ends the name of an object's copy. Release 0.3.0 deletes every unlisted object without it.
 pub(crate) const KEPT_COPY: &str = ".kept";
 /// Ends the name of the mark that an audit has found an object damaged.
 pub(crate) const DAMAGE_MARK: &str = ".damaged";
 /// Ends the name of a copy that only the deletion of its topic deletes.
 pub(crate) const UNUSED_COPY: &str = ".unused";
 
-/// The groups whose offsets are saved together. Release 9afe7236 would restore anything in the
+/// The groups whose offsets are saved together. Release 0.3.0 would restore anything in the
 /// folder of consumer groups as theirs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupKind {

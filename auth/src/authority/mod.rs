@@ -178,7 +178,7 @@ impl Authority {
         self.sign(key, ca_parameters(key), now, CA_VALIDITY)
     }
 
-    /// Whether clients accept its cross certificates. The CAs of release 48073fed have a path
+    /// Whether clients accept its cross certificates. The CAs of release 0.2.0 have a path
     /// length constraint that forbids them.
     pub fn allows_cross_signing(&self) -> bool {
         X509::from_der(&self.certificate).is_ok_and(|certificate| certificate.pathlen().is_none())

@@ -55,7 +55,7 @@ pub async fn handle(broker: &Broker, caller: &CaCaller, request: CaRequest) -> C
     outcome.unwrap_or_else(|response| response)
 }
 
-/// Handles a request in the join protocol of release 48073fed. Returns the encoded response.
+/// Handles a request in the join protocol of release 0.2.0. Returns the encoded response.
 pub fn handle_shared_join(broker: &Broker, address: IpAddr, request: &[u8]) -> Vec<u8> {
     let secret = JoinSecret::from_bytes(request);
     let outcome = match (&broker.config.secure, &secret) {

@@ -25,7 +25,7 @@ pub(super) fn initial_levels(config: &Config, is_id_given: bool) -> Vec<Metadata
 }
 
 /// A cluster that is restored, or that serves ZooKeeper's clients, keeps the way back to release
-/// 9afe7236. Users of that release must restore with this one.
+/// 0.3.0. Users of that release must restore with this one.
 fn default_level(config: &Config) -> i16 {
     let is_restored = config.metadata_log_dir.join(RestorePlan::FILE_NAME).exists();
     if is_restored || !config.zookeeper_listeners.is_empty() {

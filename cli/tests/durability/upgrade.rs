@@ -1,6 +1,6 @@
 //! Upgrades of clusters left behind by killed brokers of earlier releases.
 //!
-//! `testing/upgrade/make_fixtures.py` made the archives of five brokers. Release 132bc03 keeps
+//! `testing/upgrade/make_fixtures.py` made the archives of five brokers. Release 0.1.0 keeps
 //! group `billing` in partition 39 of `__consumer_offsets`, and Kafka in partition 9.
 
 use milena_harness::process::broker::until;
@@ -37,7 +37,7 @@ fn commits_after_the_upgrade_replace_those_of_132bc03() {
 #[test]
 fn groups_stay_where_132bc03_reads_them_until_the_level_is_raised() {
     let mut node = Fixture::single_node();
-    // No registration of 132bc03 is left at the second start.
+    // No registration of 0.1.0 is left at the second start.
     node.restart();
     node.commit("billing", 7);
     assert_eq!(node.is_stored("billing", 9), None);

@@ -41,7 +41,7 @@ pub const SHARE_VERSION: &str = "share.version";
 pub const STREAMS_VERSION: &str = "streams.version";
 
 /// Has no levels. In a registration it says that the broker keeps reading the bucket after tiering
-/// is switched off. Release 9afe7236 forgets the records that its disk lacks.
+/// is switched off. Release 0.3.0 forgets the records that its disk lacks.
 pub(super) const SWITCH_OFF_FLAG: &str = "milena.tier.switch.off";
 
 /// Has no levels. In a registration it says that the broker, when it leads the ZooKeeper service,

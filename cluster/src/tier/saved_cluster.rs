@@ -27,7 +27,7 @@ pub struct SavedMetadata {
     /// The names of the settings that are left out because they are secret or belong to one broker.
     pub omitted_settings: Vec<Text>,
     /// The internal topics whose content users would miss. The ZooKeeper tree is in an object of
-    /// its own, which release 9afe7236 does not read.
+    /// its own, which release 0.3.0 does not read.
     pub omitted_topics: Vec<Text>,
 }
 

@@ -1,6 +1,6 @@
 //! Decides which records the migration appends.
 //!
-//! The target may already have records of a moved key: release 48073fed wrote there without copying
+//! The target may already have records of a moved key: release 0.2.0 wrote there without copying
 //! the source. Offsets of two logs cannot be compared, so the later timestamp wins. A value also
 //! wins a tie, which repeats an interrupted copy. A tombstone does not, so the source's cleanup
 //! never deletes a copy.

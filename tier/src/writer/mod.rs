@@ -148,7 +148,7 @@ impl TierWriter {
     }
 
     /// Commits [`Change::Cut`]. A copy of the manifest keeps its objects until `keep_until`. Those
-    /// that it drops are copied too, because a writer of release 9afe7236 would delete them.
+    /// that it drops are copied too, because a writer of release 0.3.0 would delete them.
     ///
     /// # Errors
     /// As [`Self::commit`].

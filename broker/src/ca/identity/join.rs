@@ -192,7 +192,7 @@ impl Joiner<'_> {
             return Err(TokenJoinError::OtherCluster(self.files.clone()));
         }
         store::install(self.files, &Authority::read(&text, &text).map_err(|_| foreign())?)?;
-        // Release 48073fed uses the token up only after this confirmation.
+        // Release 0.2.0 uses the token up only after this confirmation.
         let _ = connection.send(&[GRANTED]);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Admits new nodes below level 2 of `milena.version`, as release 48073fed does: the new node sends
+//! Admits new nodes below level 2 of `milena.version`, as release 0.2.0 does: the new node sends
 //! the secret of its token and gets the CA with its key. The token is used up before that.
 //!
 //! | message | content |

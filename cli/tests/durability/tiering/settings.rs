@@ -113,7 +113,7 @@ fn one_setting_tiers_every_new_topic_that_does_not_opt_out() {
     assert_eq!(std::fs::read_dir(tiered.bucket().join("topics")).unwrap().count(), 1);
 }
 
-/// Registers a broker with the features of release 9afe7236.
+/// Registers a broker with the features of release 0.3.0.
 fn register_earlier_release(tiered: &Tiered) -> ErrorCode {
     let registration = BrokerRegistration {
         id: NodeId(9),

@@ -53,7 +53,7 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// Starts the single node that 132bc03 left.
+    /// Starts the single node that 0.1.0 left.
     pub fn single_node() -> Self {
         Self::open("format-1", "orders", vec![(String::new(), Vec::new())])
     }

@@ -1,4 +1,4 @@
-//! Clusters whose nodes share one identity and all have the CA's key, as those of release 48073fed.
+//! Clusters whose nodes share one identity and all have the CA's key, as those of release 0.2.0.
 
 use milena_harness::command::CommandLine;
 use milena_harness::process::broker::until;
@@ -55,7 +55,7 @@ fn the_first_of_several_open_voters_rejects_secure_and_stays_in_its_cluster() {
     cluster.node(1).start();
 }
 
-/// Gives the CA's certificate the path length constraint of release 48073fed.
+/// Gives the CA's certificate the path length constraint of release 0.2.0.
 fn forbid_cross_signing(node: &SecureNode) {
     let original = X509::from_pem(node.read("authority.pem").as_bytes()).unwrap();
     let key = PKey::private_key_from_pem(node.read("authority.key").as_bytes()).unwrap();

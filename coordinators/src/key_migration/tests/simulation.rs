@@ -85,7 +85,7 @@ impl World {
 
     fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
         let mut world = Self { random: Rng::new(seed), bug, ..Self::default() };
-        // Under 132bc03, and then under 48073fed.
+        // Under 0.1.0, and then under 0.2.0.
         for (is_moved, most) in [(false, 8), (true, 3)] {
             (0..world.below(most)).for_each(|_| world.request(is_moved));
         }

@@ -38,7 +38,7 @@ pub enum CopyKind {
     Files,
     /// A snapshot of the blocks, which only the token in the bucket reveals.
     Blocks,
-    /// It ignores the token too, as release 9afe7236 does. Only the partitions reveal it.
+    /// It ignores the token too, as release 0.3.0 does. Only the partitions reveal it.
     Unannounced,
 }
 
