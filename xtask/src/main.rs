@@ -18,10 +18,9 @@ const USAGE: &str = "usage: cargo xtask COMMAND
              [--small] [--only TEXT] [--threads N] [--json] [--paths]
   interop    foreign clients and tools against the broker
              [--list] [--on milena|cluster|kafka] [--at-a-time N] [NAME…]
-  dist       packages in target/dist: tarball, Debian package, container image
-             [--binary FILE | --train | --profile FILE] [--try]
-  optimize   target/optimized/milena, for benchmarks: profile-guided, but not static
-             [--profile FILE]
+  dist       packages in target/dist: tarball, Debian package, container image, Helm chart
+             [--binary FILE | --train] [--try]
+             --try-source
   nemesis    real nodes under faults; installs the jars of Apache Kafka first
              kill9 [--rounds N] [--seed S] [--client librdkafka|java|go]…
              run [--help] …
@@ -51,7 +50,6 @@ fn main() -> ExitCode {
         "sim" => exit_code(sim::command(root, rest)),
         "elections" => exit_code(elections::command(root, rest)),
         "dist" => exit_code(dist::command::command(root, rest)),
-        "optimize" => exit_code(dist::optimize::command(root, rest)),
         "nemesis" => exit_code(nemesis(root, rest)),
         "upgrade" => exit_code(upgrade::command(root, rest)),
         _ => exit_code(Err::<(), _>(USAGE)),

@@ -27,6 +27,11 @@ impl TestEnvironment {
             Some(name) => PathBuf::from(name),
             None => root.join("target/release/milena"),
         };
+        Self::with_binary(root, &binary)
+    }
+
+    /// Resolves the paths for a source tree and a given broker.
+    pub fn with_binary(root: &Path, binary: &Path) -> TaskResult<Self> {
         let binary = binary.canonicalize().map_err(TaskError::context(format!(
             "no broker at {}; build it with `cargo build --release -p milena`",
             binary.display()

@@ -62,16 +62,20 @@ pub fn python_with(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf>
 
 /// Installs the MinIO server from conda-forge, and returns its program.
 pub fn minio(place: &TestEnvironment) -> TaskResult<PathBuf> {
-    const PACKAGE: &str = "minio-server=2025.01.20";
-    let directory = place.installed.join("minio");
-    let environment = directory.join("environment");
-    install_if_changed(place, &directory, PACKAGE.as_bytes(), || {
+    let _alone = lock(place)?;
+    Ok(conda(&place.installed.join("minio"), "minio-server=2025.01.20")?.join("bin/minio"))
+}
+
+/// Installs a package of conda-forge, `NAME=VERSION`, below a directory, and returns its prefix.
+pub fn conda(directory: &Path, package: &str) -> TaskResult<PathBuf> {
+    let prefix = directory.join("environment");
+    install_unless_marked(directory, package.as_bytes(), || {
         ExternalProgram::new("micromamba", LIMIT)
-            .args(["create", "--yes", "--quiet", "--channel", "conda-forge", PACKAGE, "--prefix"])
-            .arg(&environment)
+            .args(["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"])
+            .arg(&prefix)
             .run_for_stdout()
     })?;
-    Ok(environment.join("bin/minio"))
+    Ok(prefix)
 }
 
 /// Installs kcat from the distribution if it is missing.
@@ -89,16 +93,12 @@ pub fn rapidjson(place: &TestEnvironment) -> TaskResult {
     if is_there { Ok(()) } else { apt_install("rapidjson-dev") }
 }
 
-/// Installs the C compiler for static binaries from the distribution if it is missing.
-pub fn musl() -> TaskResult {
-    ensure_program("musl-gcc", "musl-tools")
-}
-
 /// Installs the tools that unpack and run images, and boot a system from a directory.
 pub fn container_tools() -> TaskResult {
     ensure_program("systemd-nspawn", "systemd-container")?;
     ensure_program("umoci", "umoci")?;
     ensure_program("crun", "crun")?;
+    ensure_program("debootstrap", "debootstrap")?;
     ensure_program("jq", "jq")
 }
 
@@ -180,8 +180,17 @@ pub fn install_if_changed(
     wanted: &[u8],
     install: impl FnOnce() -> TaskResult<String>,
 ) -> TaskResult {
-    let doing = |what: &str| TaskError::context(format!("cannot {what} {}", target.display()));
     let _alone = lock(place)?;
+    install_unless_marked(target, wanted, install)
+}
+
+/// [`install_if_changed`] for a caller that runs alone.
+pub fn install_unless_marked(
+    target: &Path,
+    wanted: &[u8],
+    install: impl FnOnce() -> TaskResult<String>,
+) -> TaskResult {
+    let doing = |what: &str| TaskError::context(format!("cannot {what} {}", target.display()));
     let mark = target.join("installed");
     if fs::read(&mark).is_ok_and(|found| found == wanted) {
         return Ok(());

@@ -1,50 +1,64 @@
-//! Adds a shell, small tools and CA certificates to the image, from Debian packages.
+//! Adds the C library, a shell, small tools and CA certificates to the image.
 
+use std::env::consts::ARCH;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::check::TaskResult;
 use milena_programs::program::ExternalProgram;
 
 use super::failure::cannot;
-use super::product::ReleaseBuild;
+use super::image_packages::ImagePackages;
 use super::tree::FileTree;
 
-const LIMIT: Duration = Duration::from_secs(300);
-/// Each package, its executable, and the executable's path in the image.
-const PROGRAMS: [(&str, &str, &str); 2] = [
-    ("busybox-static", "bin/busybox", "usr/bin/busybox"),
-    ("bash-static", "bin/bash-static", "usr/bin/bash"),
-];
+const LIMIT: Duration = Duration::from_secs(10);
+/// The parts of glibc that the binary loads. Name resolution by files and DNS is in `libc.so.6`.
+const LIBRARIES: [&str; 6] =
+    ["libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1"];
 
-/// Adds the shells, the tools, the CA bundle and their licences.
-pub fn add(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
+/// Adds the libraries, the shells, the tools, the CA bundle and their licences.
+pub fn add(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
     // The legacy paths link to the merged /usr.
-    for name in ["bin", "sbin", "lib"] {
+    for name in ["bin", "sbin", "lib", "lib64"] {
         tree.link(name, &format!("usr/{name}"));
     }
-    for (package, program, path) in PROGRAMS {
-        let files = download_package(package, &product.out)?;
-        tree.copy(path, 0o755, &files.join(program))?;
-        let copyright = format!("usr/share/doc/{package}/copyright");
-        tree.copy(&copyright, 0o644, &files.join(&copyright))?;
-    }
-    let busybox = product.out.join("base/busybox-static/bin/busybox");
+    let busybox = packages.file("bin/busybox")?;
+    tree.copy("usr/bin/busybox", 0o755, &busybox)?;
+    tree.copy("usr/bin/bash", 0o755, &packages.file("bin/bash-static")?)?;
     for path in ExternalProgram::new(busybox, LIMIT).arg("--list-full").run_for_stdout()?.lines() {
         let path = if path.starts_with("usr/") { path.to_owned() } else { format!("usr/{path}") };
         if !tree.contains_path(&path) {
             tree.link(&path, "/usr/bin/busybox");
         }
     }
-    add_ca_bundle(tree, product)
+    for package in &packages.versions {
+        let copyright = format!("share/doc/{}/copyright", package.name);
+        tree.copy(&format!("usr/{copyright}"), 0o644, &packages.file(&copyright)?)?;
+    }
+    add_libraries(tree, packages)?;
+    add_ca_bundle(tree, packages)
+}
+
+fn add_libraries(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
+    let (loader, loader_folder) = match ARCH {
+        "aarch64" => ("ld-linux-aarch64.so.1", "lib"),
+        _ => ("ld-linux-x86-64.so.2", "lib64"),
+    };
+    let folder = format!("lib/{ARCH}-linux-gnu");
+    for name in LIBRARIES.into_iter().chain([loader, "libgcc_s.so.1"]) {
+        let path = format!("{folder}/{name}");
+        tree.copy(&format!("usr/{path}"), 0o755, &packages.file(&path)?)?;
+    }
+    tree.link(&format!("usr/{loader_folder}/{loader}"), &format!("/usr/{folder}/{loader}"));
+    tree.file("etc/nsswitch.conf", 0o644, "passwd: files\ngroup: files\nhosts: files dns\n");
+    Ok(())
 }
 
 /// Adds the CA certificates with which a node verifies identity providers and collectors. Debian
 /// concatenates them into one file when it installs their package.
-fn add_ca_bundle(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
-    let files = download_package("ca-certificates", &product.out)?;
-    let folder = files.join("usr/share/ca-certificates/mozilla");
+fn add_ca_bundle(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
+    let folder = packages.file("share/ca-certificates/mozilla")?;
     let reading = || cannot("read", &folder);
     let entries = fs::read_dir(&folder).map_err(reading())?;
     let mut paths: Vec<PathBuf> = entries.filter_map(Result::ok).map(|it| it.path()).collect();
@@ -55,29 +69,5 @@ fn add_ca_bundle(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
         bundle.push('\n');
     }
     tree.file("etc/ssl/certs/ca-certificates.crt", 0o644, bundle);
-    let copyright = "usr/share/doc/ca-certificates/copyright";
-    tree.copy(copyright, 0o644, &files.join(copyright))
-}
-
-/// Downloads a Debian package and returns the directory of its files.
-fn download_package(package: &str, out: &Path) -> TaskResult<PathBuf> {
-    let folder = out.join("base").join(package);
-    let making = || cannot("make", &folder);
-    if folder.exists() {
-        fs::remove_dir_all(&folder).map_err(making())?;
-    }
-    fs::create_dir_all(&folder).map_err(making())?;
-    ExternalProgram::new("apt-get", LIMIT)
-        .args(["download", "-qq", package])
-        .current_dir(&folder)
-        .run_for_stdout()?;
-    let mut archives = fs::read_dir(&folder).map_err(making())?.filter_map(Result::ok);
-    let archive =
-        archives.next().ok_or_else(|| TaskError::new(format!("apt-get gave no {package}")))?;
-    ExternalProgram::new("dpkg-deb", LIMIT)
-        .arg("--extract")
-        .arg(archive.path())
-        .arg(&folder)
-        .run_for_stdout()?;
-    Ok(folder)
+    Ok(())
 }

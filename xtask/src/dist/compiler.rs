@@ -1,83 +1,103 @@
 //! Compiles the binary with the Cargo profile of the packages.
 
+use std::env::consts::ARCH;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use milena_programs::check::{TaskError, TaskResult};
-use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
 use super::failure::cannot;
-use super::training;
+use super::toolchain::{C_COMPILER, GLIBC_VERSION, Toolchain};
 
 /// How long a build may take.
-const LIMIT: Duration = Duration::from_secs(3600);
+const LIMIT: Duration = Duration::from_secs(3 * 3600);
 /// Loops over bytes have nearly all counts of a profile. With LLVM's default of 99 %, code that
 /// runs once per request would not count as hot.
 const HOT_CUTOFF: &str = "-Cllvm-args=-profile-summary-cutoff-hot=999500";
 
-/// The sources, and the platform to compile them for.
+/// The sources, and the tools to compile them with.
 #[derive(Debug)]
 pub struct Compiler<'a> {
-    root: &'a Path,
-    target: String,
+    pub root: &'a Path,
+    pub toolchain: Toolchain,
 }
 
 impl<'a> Compiler<'a> {
-    /// Installs what a statically linked binary needs.
-    pub fn for_packages(root: &'a Path) -> TaskResult<Self> {
-        let target = static_target();
-        packages::musl()?;
-        ExternalProgram::new("rustup", LIMIT).args(["target", "add", &target]).run_for_stdout()?;
-        Ok(Self { root, target })
+    /// Installs the tools.
+    pub fn install(root: &'a Path) -> TaskResult<Self> {
+        let toolchain = Toolchain::of(root);
+        toolchain.prepare_builds()?;
+        Ok(Self { root, toolchain })
     }
 
-    /// Links with the libraries of this machine.
-    pub fn for_host(root: &'a Path) -> TaskResult<Self> {
-        let query = ExternalProgram::new("rustc", LIMIT).args(["--print", "host-tuple"]);
-        Ok(Self { root, target: query.run_for_stdout()?.trim().to_owned() })
-    }
-
-    /// Records `milena.profdata` in `out`, and returns the path of a binary optimized with it.
-    pub fn train_and_optimize(&self, out: &Path) -> TaskResult<PathBuf> {
-        // Found first, because the instrumented build takes long.
-        let (profdata, profile) = (training::find_profdata()?, out.join("milena.profdata"));
-        training::record(&self.build("-Cprofile-generate")?, &profdata, &profile)?;
-        self.optimize(&profile)
+    /// Returns the path of a binary that counts what it runs.
+    pub fn instrument(&self) -> TaskResult<PathBuf> {
+        println!("building an instrumented binary");
+        self.build(&["-Cprofile-generate"])
     }
 
     /// Returns the path of a binary that is optimized with a recorded profile.
     pub fn optimize(&self, profile: &Path) -> TaskResult<PathBuf> {
+        println!("building the binary; this takes about 30 CPU-minutes");
         // The compiler runs in a different directory for each dependency.
         let absolute = profile.canonicalize().map_err(cannot("read", profile))?;
-        self.build(&format!("-Cprofile-use={} {HOT_CUTOFF}", absolute.display()))
+        self.build(&[&format!("-Cprofile-use={}", absolute.display()), HOT_CUTOFF])
     }
 
     /// Builds the binary with extra compiler flags, and returns its path.
-    pub fn build(&self, extra_flags: &str) -> TaskResult<PathBuf> {
-        let Self { root, target } = self;
-        let variable =
-            format!("CARGO_TARGET_{}_RUSTFLAGS", target.to_uppercase().replace('-', "_"));
-        let cargo_home = std::env::var("CARGO_HOME")
-            .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
-        // Remap local paths, which would make the build non-reproducible.
-        let flags = format!(
-            "--remap-path-prefix={cargo_home}=cargo --remap-path-prefix={}=milena {extra_flags}",
-            root.display()
-        );
+    pub fn build(&self, extra_flags: &[&str]) -> TaskResult<PathBuf> {
+        let target = target();
+        let local_paths = self.local_paths();
+        let with = |flag: &str| -> Vec<String> {
+            local_paths.iter().map(|mapping| format!("{flag}={mapping}")).collect()
+        };
+        let mut flags = with("--remap-path-prefix");
+        flags.push(format!("-Clinker={C_COMPILER}"));
+        flags.extend(extra_flags.iter().map(|&flag| flag.to_owned()));
+        let c_flags: Vec<String> =
+            with("-ffile-prefix-map").iter().map(|flag| format!("'{flag}'")).collect();
         let messages = ExternalProgram::new(env!("CARGO"), LIMIT)
-            .args(["build", "--package", "milena", "--bin", "milena", "--profile", "packaged"])
-            .args(["--target", target, "--message-format", "json-render-diagnostics"])
-            .env(&variable, flags)
-            .current_dir(root)
+            .args(["build", "--locked", "--package", "milena", "--bin", "milena"])
+            .args(["--profile", "packaged", "--target", &target])
+            .args(["--message-format", "json-render-diagnostics"])
+            .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"))
+            .env("PATH", self.toolchain.search_path())
+            .env(&format!("CC_{}", target.replace('-', "_")), C_COMPILER)
+            .env("CFLAGS", c_flags.join(" "))
+            .env("CC_SHELL_ESCAPED_FLAGS", "1")
+            .env("OPENSSL_DIR", self.toolchain.openssl())
+            .env("OPENSSL_STATIC", "1")
+            .current_dir(self.root)
             .run_for_stdout()?;
-        executable(&messages)
+        let binary = executable(&messages)?;
+        let versions = ExternalProgram::new("readelf", LIMIT).arg("--version-info").arg(&binary);
+        match too_new_glibc(&versions.run_for_stdout()?) {
+            Some(version) => Err(TaskError::new(format!(
+                "the binary needs glibc {version}, not {GLIBC_VERSION}: `cc` ignored --sysroot"
+            ))),
+            None => Ok(binary),
+        }
+    }
+
+    /// Returns `PATH=NAME` for each directory whose path would make two builds differ. The last
+    /// match applies.
+    fn local_paths(&self) -> Vec<String> {
+        let home = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cargo");
+        let cargo_home = std::env::var_os("CARGO_HOME").map_or_else(home, PathBuf::from);
+        let registries = fs::read_dir(cargo_home.join("registry/src")).into_iter().flatten();
+        let mut mappings: Vec<String> =
+            registries.flatten().map(|it| format!("{}=crates", it.path().display())).collect();
+        mappings.sort();
+        mappings.insert(0, format!("{}=milena", self.root.display()));
+        mappings
     }
 }
 
 /// The Rust target of the packages.
-pub fn static_target() -> String {
-    format!("{}-unknown-linux-musl", std::env::consts::ARCH)
+pub fn target() -> String {
+    format!("{ARCH}-unknown-linux-gnu")
 }
 
 /// Extracts the binary's path from Cargo's messages.
@@ -88,4 +108,22 @@ fn executable(messages: &str) -> TaskResult<PathBuf> {
     };
     let found = messages.lines().filter_map(path).next_back();
     found.ok_or_else(|| TaskError::new("Cargo names no program that it built"))
+}
+
+/// Returns a version above [`GLIBC_VERSION`] from a binary's list of symbol versions.
+fn too_new_glibc(listing: &str) -> Option<&str> {
+    let numbers = |version: &str| -> Vec<u32> { version.split('.').flat_map(str::parse).collect() };
+    let mut needed = listing.split_whitespace().filter_map(|word| word.strip_prefix("GLIBC_"));
+    needed.find(|version| numbers(version) > numbers(GLIBC_VERSION))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn glibc_versions_are_compared_as_numbers() {
+        assert_eq!(too_new_glibc("Name: GLIBC_2.2.5  Name: GLIBC_2.9  Name: GLIBC_2.17"), None);
+        assert_eq!(too_new_glibc("Name: GLIBC_2.3  Name: GLIBC_2.34  Flags: none"), Some("2.34"));
+    }
 }

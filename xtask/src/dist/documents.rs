@@ -5,13 +5,14 @@ use std::path::Path;
 
 use milena_programs::check::{TaskError, TaskResult};
 
+use super::components::notices;
 use super::product::ReleaseBuild;
 use super::tree::FileTree;
 
 /// Adds the licences and the manual to a folder of a package. Links to files that are only in the
 /// sources become plain text.
 pub fn add(tree: &mut FileTree, product: &ReleaseBuild, folder: &str) -> TaskResult {
-    tree.file(&format!("{folder}/THIRD-PARTY.txt"), 0o644, product.notices.clone());
+    tree.file(&format!("{folder}/THIRD-PARTY.txt"), 0o644, notices(&product.components));
     let names = names(&product.root)?;
     let is_missing =
         |file: &str| !names.iter().any(|name| name == file) && product.root.join(file).exists();

@@ -7,13 +7,14 @@ use std::path::PathBuf;
 
 use milena_programs::check::TaskResult;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use super::base;
 use super::documents;
 use super::product::{ReleaseBuild, architecture};
-use super::tree::{FileTree, gzip};
+use super::tree::{FileTree, gzip, sha256};
 
+/// The image is not published. Without a host, its name would mean an image of Docker Hub.
+const REPOSITORY: &str = "localhost/milena";
 /// The user id of the broker, as in `apache/kafka`.
 const USER: u64 = 1000;
 const PASSWD: &str =
@@ -54,8 +55,9 @@ pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
         .to_string()
         .into_bytes(),
     );
+    let name = format!("{REPOSITORY}:{}", product.version);
     manifest["annotations"] = json!({
-        "io.containerd.image.name": format!("docker.io/library/milena:{}", product.version),
+        "io.containerd.image.name": &name,
         "org.opencontainers.image.ref.name": product.version,
     });
     let index = json!({ "schemaVersion": 2, "manifests": [manifest] });
@@ -64,7 +66,7 @@ pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
     // Older versions of Docker read this file instead of the OCI layout.
     let legacy = json!([{
         "Config": configuration_path,
-        "RepoTags": [format!("milena:{}", product.version)],
+        "RepoTags": [name],
         "Layers": [layer_path],
     }]);
     layout.files.file("manifest.json", 0o644, legacy.to_string());
@@ -96,9 +98,7 @@ fn blob(descriptor: &Value) -> String {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    let digits: Vec<String> =
-        Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("sha256:{}", digits.concat())
+    format!("sha256:{}", sha256(bytes))
 }
 
 fn configuration(product: &ReleaseBuild, layer: &str) -> Value {
@@ -126,7 +126,7 @@ fn configuration(product: &ReleaseBuild, layer: &str) -> Value {
 
 fn files(product: &ReleaseBuild) -> TaskResult<FileTree> {
     let mut tree = FileTree::default();
-    base::add(&mut tree, product)?;
+    base::add(&mut tree, &product.image_packages)?;
     tree.file("etc/passwd", 0o644, PASSWD);
     tree.file("etc/group", 0o644, GROUP);
     tree.directory("tmp", 0o1777);

@@ -1,4 +1,4 @@
-//! Builds the static binary that all packages contain, and collects its version and licences.
+//! Builds the binary that all packages contain, and collects its version and components.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -8,9 +8,11 @@ use std::time::Duration;
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 
-use super::compiler::{Compiler, static_target};
+use super::compiler::{Compiler, target};
+use super::components::{self, Component};
 use super::failure::cannot;
-use super::notices;
+use super::image_packages::ImagePackages;
+use super::profile;
 
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -18,13 +20,11 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// Where the binary comes from.
 #[derive(Clone, Copy, Debug)]
 pub enum BinarySource<'a> {
-    /// An existing static binary.
+    /// An earlier build.
     File(&'a Path),
-    /// A build without a profile.
-    Plain,
-    /// A build that is optimized with this profile.
-    Profile(&'a Path),
-    /// A build that is optimized with a new profile, which is kept beside the packages.
+    /// A build that is optimized with the profile in the sources.
+    Sources,
+    /// A build that is optimized with a new profile, which replaces that in the sources.
     Training,
 }
 
@@ -36,25 +36,30 @@ pub struct ReleaseBuild {
     /// The output directory for the packages.
     pub out: PathBuf,
     pub version: String,
-    /// The contents of the static binary.
+    /// The contents of the binary.
     pub binary: Vec<u8>,
-    /// The licences of all crates in the binary.
-    pub notices: String,
+    /// The works of others that the binary contains.
+    pub components: Vec<Component>,
+    /// What the image contains besides the binary.
+    pub image_packages: ImagePackages,
     /// The modification time of all files, in seconds since the Unix epoch: `SOURCE_DATE_EPOCH`, or
     /// else the time of the last commit.
     pub changed_at: u64,
 }
 
 impl ReleaseBuild {
-    /// Uses the given static binary, or builds one.
+    /// Uses the given binary, or builds one.
     pub fn of(root: &Path, source: BinarySource<'_>) -> TaskResult<Self> {
         let out = root.join("target/dist");
         fs::create_dir_all(&out).map_err(cannot("make", &out))?;
         let binary = match source {
             BinarySource::File(path) => path.to_owned(),
-            BinarySource::Plain => Compiler::for_packages(root)?.build("")?,
-            BinarySource::Profile(profile) => Compiler::for_packages(root)?.optimize(profile)?,
-            BinarySource::Training => Compiler::for_packages(root)?.train_and_optimize(&out)?,
+            BinarySource::Sources => compile(&Compiler::install(root)?)?,
+            BinarySource::Training => {
+                let compiler = Compiler::install(root)?;
+                profile::record(&compiler)?;
+                compile(&compiler)?
+            }
         };
         let binary = fs::read(&binary).map_err(cannot("read", &binary))?;
         let program = out.join("milena");
@@ -63,10 +68,11 @@ impl ReleaseBuild {
             .map_err(cannot("write", &program))?;
         Ok(Self {
             root: root.to_owned(),
+            image_packages: ImagePackages::download(&out)?,
             out,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: version(&program)?,
             binary,
-            notices: notices::of(root, &static_target())?,
+            components: components::of(root, &target())?,
             changed_at: changed_at(root)?,
         })
     }
@@ -83,6 +89,23 @@ impl ReleaseBuild {
         fs::write(&path, bytes).map_err(cannot("write", &path))?;
         Ok(path)
     }
+}
+
+fn compile(compiler: &Compiler<'_>) -> TaskResult<PathBuf> {
+    if let Some(profile) = profile::unpack(compiler.root)? {
+        return compiler.optimize(&profile);
+    }
+    println!(
+        "building without profile-guided optimization: the profile is for another compiler, \
+         architecture or set of dependencies; --train records a new one"
+    );
+    compiler.build(&[])
+}
+
+fn version(binary: &Path) -> TaskResult<String> {
+    let line = ExternalProgram::new(binary, LIMIT).arg("--version").run_for_stdout()?;
+    let version = line.trim().strip_prefix("milena ").map(str::to_owned);
+    version.ok_or_else(|| TaskError::new(format!("{} is not milena", binary.display())))
 }
 
 /// Returns the architecture name used in Debian packages and images.

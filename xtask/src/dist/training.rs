@@ -1,8 +1,9 @@
-//! Records the profile for profile-guided optimization, by running `milena bench` against an
-//! instrumented binary.
+//! Records the profile for profile-guided optimization, by running clients against an instrumented
+//! binary.
 //!
-//! The compiler optimizes code that the training never runs for size, so the workloads must cover
-//! everything that a record passes through.
+//! The compiler optimizes code that the training never runs for size, so the loads cover everything
+//! that a record passes through. None of them is a load of `benches/RESULTS.md`, whose figures would
+//! otherwise show how well the compiler has fitted the benchmark.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
 use milena_programs::node::{NodeProcess, add_serve_arguments};
+use milena_programs::packages;
 use milena_programs::ports::free_port;
 use milena_programs::program::ExternalProgram;
 
@@ -21,20 +24,38 @@ const LIMIT: Duration = Duration::from_secs(600);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The variable that tells an instrumented process where to write its counters.
 const PROFILE_VARIABLE: &str = "LLVM_PROFILE_FILE";
-/// The workloads of `milena bench compare`.
-const WORKLOADS: &str = "large,medium,small,steady-100,single,single-16,synced-16,synced-100,\
-                         fetch,records-1k,records-100,transactions,queue,pipeline-100";
-const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+/// The options of each `milena bench produce`. Its records are consumed afterwards.
+const PRODUCE_LOADS: [&str; 11] = [
+    "--partitions=7 --size=330 --producers=2 --linger=3 --batch-bytes=150000",
+    "--partitions=240 --size=700 --producers=3 --linger=1 --rate=40000",
+    "--partitions=3 --size=6000 --acks=1 --batch-bytes=400000",
+    "--partitions=5 --size=250 --producers=6 --prepared=2",
+    "--partitions=2 --size=170 --producers=2 --prepared=30",
+    "--partitions=12 --size=250 --producers=9 --prepared=3 --config=flush.messages=1",
+    "--partitions=4 --size=60 --acks=0 --rate=30000 --linger=0",
+    "--partitions=30 --size=380 --rate=50000 --compression=gzip",
+    "--partitions=30 --size=380 --rate=50000 --compression=snappy",
+    "--partitions=30 --size=380 --rate=50000 --compression=lz4",
+    "--partitions=30 --size=380 --rate=50000 --compression=zstd",
+];
+/// The options of each `milena bench latency`, whose consumer waits at the end of the log.
+const LATENCY_LOADS: [&str; 2] =
+    ["--partitions=2 --size=230 --rate=7000", "--partitions=60 --size=900 --rate=20000 --linger=2"];
+/// Transactions, consumer groups and share groups, with librdkafka.
+const APPLICATIONS: &str = "packaging/profile/applications.py";
 
 /// An instrumented binary, and the directory for its data and counters.
 struct Training<'a> {
+    place: TestEnvironment,
     binary: &'a Path,
     directory: PathBuf,
 }
 
 /// Trains an instrumented binary and writes the merged profile to `profile`.
-pub fn record(binary: &Path, profdata: &Path, profile: &Path) -> TaskResult {
-    let training = Training { binary, directory: profile.with_extension("training") };
+pub fn record(root: &Path, binary: &Path, profdata: &Path, profile: &Path) -> TaskResult {
+    println!("training");
+    let place = TestEnvironment::with_binary(root, binary)?;
+    let training = Training { place, binary, directory: profile.with_extension("training") };
     let directory = &training.directory;
     let failed = || cannot("recreate", directory);
     if directory.exists() {
@@ -43,28 +64,19 @@ pub fn record(binary: &Path, profdata: &Path, profile: &Path) -> TaskResult {
     fs::create_dir_all(directory).map_err(failed())?;
     training.single_node()?;
     training.secure_cluster()?;
-    let merge = ExternalProgram::new(profdata, LIMIT).args(["merge", "--output"]).arg(profile);
+    let merge =
+        ExternalProgram::new(profdata, LIMIT).args(["merge", "--sparse", "--output"]).arg(profile);
     merge.arg(directory.join("counters")).run_for_stdout()?;
     fs::remove_dir_all(directory).map_err(failed())
-}
-
-/// Returns `LLVM_PROFDATA`, or else installs the `llvm-profdata` of the toolchain. It must have the
-/// same version of LLVM as `rustc`.
-pub fn find_profdata() -> TaskResult<PathBuf> {
-    if let Some(path) = std::env::var_os("LLVM_PROFDATA") {
-        return Ok(path.into());
-    }
-    let install = ExternalProgram::new("rustup", LIMIT).args(["component", "add", "llvm-tools"]);
-    install.run_for_stdout()?;
-    let query = ExternalProgram::new("rustc", LIMIT).args(["--print", "target-libdir"]);
-    Ok(Path::new(query.run_for_stdout()?.trim()).with_file_name("bin").join("llvm-profdata"))
 }
 
 impl Training<'_> {
     fn single_node(&self) -> TaskResult {
         let address = format!("127.0.0.1:{}", free_port()?);
         let node = self.start("single", &format!("PLAINTEXT://{address}"), &[])?;
-        self.run_workloads(&address, "1", &[])?;
+        self.run_loads(&address, 1, &[])?;
+        let applications = ExternalProgram::new(packages::python(&self.place)?, LIMIT);
+        applications.arg(self.place.root.join(APPLICATIONS)).arg(&address).run_for_stdout()?;
         stop(node)
     }
 
@@ -83,19 +95,28 @@ impl Training<'_> {
             nodes.push(self.start(name, &listeners, &["--join", token.trim()])?);
         }
         let credentials = format!("--command-config={}", data.join("admin.properties").display());
-        self.run_workloads(&address, "3", &[&credentials])?;
+        self.run_loads(&address, 3, &[&credentials])?;
         nodes.into_iter().rev().try_for_each(stop)
     }
 
-    fn run_workloads(&self, address: &str, replicas: &str, options: &[&str]) -> TaskResult {
-        let bench = |command| self.milena().args(["bench", command, "--seconds=2"]).args(options);
-        let compare = bench("compare").args([address, "--only", WORKLOADS, "--replicas", replicas]);
-        compare.args(["--rounds=1", "--warm-up=0"]).run_for_stdout()?;
-        for codec in CODECS {
-            let topic = ["--bootstrap", address, "--topic", codec, "--partitions=100"];
-            let records = ["--compression", codec, "--size=460", "--rate=100000"];
-            bench("produce").args(topic).args(records).run_for_stdout()?;
-            bench("consume").args(topic).run_for_stdout()?;
+    fn run_loads(&self, address: &str, replicas: u8, options: &[&str]) -> TaskResult {
+        let produce = PRODUCE_LOADS.iter().map(|load| ("produce", load));
+        let loads = produce.chain(LATENCY_LOADS.iter().map(|load| ("latency", load)));
+        for (number, (command, load)) in loads.enumerate() {
+            let topic = format!("training-{number}");
+            let milena = |words: [&str; 2]| {
+                self.milena().args(words).args(["--bootstrap", address]).args(options)
+            };
+            let bench = |command| milena(["bench", command]).args(["--topic", &topic]);
+            let is_of_topic =
+                |word: &&str| word.starts_with("--partitions") || word.contains("config");
+            let (of_topic, of_load): (Vec<&str>, Vec<&str>) =
+                load.split(' ').partition(is_of_topic);
+            let create = milena(["topic", "create"]).arg(&topic).args(of_topic);
+            create.arg(format!("--replicas={replicas}")).run_for_stdout()?;
+            bench(command).args(of_load).arg("--seconds=3").run_for_stdout()?;
+            bench("consume").args(["--seconds=1", "--partition-bytes=300000"]).run_for_stdout()?;
+            milena(["topic", "delete"]).arg(&topic).run_for_stdout()?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use flate2::{Compression, GzBuilder};
 use milena_programs::check::{TaskError, TaskResult};
+use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
 use super::failure::cannot;
@@ -143,6 +144,13 @@ pub fn gzip(bytes: &[u8]) -> TaskResult<Vec<u8>> {
     let mut packer = GzBuilder::new().write(Vec::new(), Compression::best());
     let packed = packer.write_all(bytes).and_then(|()| packer.finish());
     packed.map_err(TaskError::context("cannot compress"))
+}
+
+/// Returns the SHA-256 checksum in hexadecimal digits.
+pub fn sha256(bytes: &[u8]) -> String {
+    let digits: Vec<String> =
+        Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
+    digits.concat()
 }
 
 #[cfg(test)]

@@ -7,14 +7,19 @@ use milena_programs::check::{CheckReporter, TaskResult};
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
+use super::toolchain::Toolchain;
+
 /// How long one package may take.
-const LIMIT: Duration = Duration::from_secs(120);
+const LIMIT: Duration = Duration::from_secs(300);
+/// The trial of the sources builds them twice and runs all tests.
+const SOURCE_LIMIT: Duration = Duration::from_secs(3 * 3600);
 const LINT_LIMIT: Duration = Duration::from_secs(600);
 
 /// Tests packages, each given with the name of its trial, in separate namespaces. The kernel
 /// removes their mounts, networks and processes afterwards.
 pub fn run(root: &Path, packages: &[(&str, PathBuf)]) -> TaskResult {
     packages::container_tools()?;
+    let toolchain = Toolchain::of(root);
     for (kind, package) in packages {
         println!("== {kind}");
         let mut checks = CheckReporter::default();
@@ -22,15 +27,26 @@ pub fn run(root: &Path, packages: &[(&str, PathBuf)]) -> TaskResult {
             lint(package)?;
             checks.pass("lintian reports no error and no warning");
         }
-        ExternalProgram::new("unshare", LIMIT)
+        ExternalProgram::new("unshare", if *kind == "source" { SOURCE_LIMIT } else { LIMIT })
             .args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
             .arg(root.join("packaging/trial/run"))
             .arg(kind)
             .arg(package)
+            .args(tools(&toolchain, kind)?)
             .display_name(kind)
             .run_checks(&mut checks)?;
     }
     Ok(())
+}
+
+/// Returns the clean root, or the tools, that a trial starts from.
+fn tools(toolchain: &Toolchain, kind: &str) -> TaskResult<Vec<PathBuf>> {
+    Ok(match kind {
+        "tarball" => vec![toolchain.sysroot()?, toolchain.libgcc()?],
+        "debian" | "source" => vec![toolchain.debian()?],
+        "chart" => vec![toolchain.helm()?],
+        _ => Vec::new(),
+    })
 }
 
 fn lint(package: &Path) -> TaskResult {

@@ -1,0 +1,79 @@
+//! Writes the bill of materials, in the JSON format of CycloneDX 1.5.
+
+use std::path::PathBuf;
+
+use milena_programs::check::TaskResult;
+use serde_json::{Value, json};
+
+use super::components::Component;
+use super::image_packages::PackageVersion;
+use super::product::ReleaseBuild;
+use super::tree::sha256;
+
+/// Lists the components of the binary, and the Debian packages in the image.
+pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
+    let mut components: Vec<Value> = product.components.iter().map(library).collect();
+    let packages: Vec<Value> = product.image_packages.versions.iter().map(package).collect();
+    components.push(json!({
+        "type": "container",
+        "name": "milena-image",
+        "version": product.version,
+        "description": "The image has files of these packages besides the binary.",
+        "components": packages,
+    }));
+    // A serial number or a timestamp would make two builds differ.
+    let document = json!({
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "version": 1,
+        "metadata": {
+            "component": {
+                "type": "application",
+                "name": "milena",
+                "version": product.version,
+                "licenses": [{ "expression": "Apache-2.0" }],
+                "hashes": [{ "alg": "SHA-256", "content": sha256(&product.binary) }],
+            },
+        },
+        "components": components,
+    });
+    let name = format!("milena-{}.cdx.json", product.version);
+    product.write(&name, format!("{document:#}\n").as_bytes())
+}
+
+fn library(component: &Component) -> Value {
+    let mut entry = entry(component.kind, &component.name, &component.version);
+    if let Some(licence) = &component.licence {
+        entry["licenses"] = json!([{ "expression": licence }]);
+    }
+    entry
+}
+
+fn package(package: &PackageVersion) -> Value {
+    entry("deb/debian", package.name, &package.version)
+}
+
+fn entry(kind: &str, name: &str, version: &str) -> Value {
+    let mut entry = json!({ "type": "library", "name": name, "purl": url(kind, name, version) });
+    if !version.is_empty() {
+        entry["version"] = json!(version);
+    }
+    entry
+}
+
+/// Returns the package URL, by which scanners look up vulnerabilities.
+fn url(kind: &str, name: &str, version: &str) -> String {
+    let separator = if version.is_empty() { "" } else { "@" };
+    format!("pkg:{kind}/{name}{separator}{}", version.replace('+', "%2B"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_package_url_escapes_its_version_and_may_lack_one() {
+        assert_eq!(url("cargo", "lz4-sys", "1.11.1+lz4"), "pkg:cargo/lz4-sys@1.11.1%2Blz4");
+        assert_eq!(url("generic", "types", ""), "pkg:generic/types");
+    }
+}

@@ -1,0 +1,69 @@
+//! Downloads the Debian packages from which the image takes its files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::program::ExternalProgram;
+
+use super::failure::cannot;
+
+const LIMIT: Duration = Duration::from_secs(300);
+const PACKAGES: [&str; 5] =
+    ["bash-static", "busybox-static", "ca-certificates", "libc6", "libgcc-s1"];
+
+/// The unpacked packages, in the versions of this machine's package lists.
+#[derive(Debug)]
+pub struct ImagePackages {
+    root: PathBuf,
+    pub versions: Vec<PackageVersion>,
+}
+
+#[derive(Debug)]
+pub struct PackageVersion {
+    pub name: &'static str,
+    pub version: String,
+}
+
+impl ImagePackages {
+    /// Unpacks the packages into `base` below a directory.
+    pub fn download(out: &Path) -> TaskResult<Self> {
+        let root = out.join("base");
+        if root.exists() {
+            fs::remove_dir_all(&root).map_err(cannot("delete", &root))?;
+        }
+        let mut versions = Vec::new();
+        for name in PACKAGES {
+            versions.push(PackageVersion { name, version: unpack(name, &root)? });
+        }
+        // The copyright file of libgcc is in the package that its versions share.
+        let link = root.join("usr/share/doc/libgcc-s1");
+        if let Ok(shared) = fs::read_link(&link) {
+            unpack(&shared.to_string_lossy(), &root)?;
+        }
+        Ok(Self { root, versions })
+    }
+
+    /// Finds a file below `/usr` or `/`, between which Debian's releases differ.
+    pub fn file(&self, path: &str) -> TaskResult<PathBuf> {
+        let places = [self.root.join("usr").join(path), self.root.join(path)];
+        let found = places.into_iter().find(|place| place.exists());
+        found.ok_or_else(|| TaskError::new(format!("the packages of the image have no {path}")))
+    }
+}
+
+/// Downloads and unpacks a package, and returns its version.
+fn unpack(package: &str, root: &Path) -> TaskResult<String> {
+    let folder = root.join("archives").join(package);
+    fs::create_dir_all(&folder).map_err(cannot("create", &folder))?;
+    let download = ExternalProgram::new("apt-get", LIMIT).args(["download", "-qq", package]);
+    let downloaded = download.current_dir(&folder).run_for_stdout();
+    downloaded.map_err(TaskError::context("run `apt-get update` first"))?;
+    let mut archives = fs::read_dir(&folder).map_err(cannot("read", &folder))?.flatten();
+    let archive =
+        archives.next().ok_or_else(|| TaskError::new(format!("apt-get gave no {package}")))?;
+    let dpkg = |action| ExternalProgram::new("dpkg-deb", LIMIT).arg(action).arg(archive.path());
+    dpkg("--extract").arg(root).run_for_stdout()?;
+    Ok(dpkg("--field").arg("Version").run_for_stdout()?.trim().to_owned())
+}

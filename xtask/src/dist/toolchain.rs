@@ -1,0 +1,152 @@
+//! Installs what the packages are built and tested with, besides Rust and a C compiler.
+//!
+//! The binary is linked against an old glibc and contains OpenSSL, so that it runs on every
+//! distribution with that glibc or a later one. Decision 0027 has the alternatives.
+
+use std::env::consts::ARCH;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::packages;
+use milena_programs::program::ExternalProgram;
+
+use super::failure::cannot;
+
+/// The oldest glibc that the binary runs with.
+pub const GLIBC_VERSION: &str = "2.17";
+/// The C compiler and linker. OpenSSL records this name, so it is not a path.
+pub const C_COMPILER: &str = "milena-cc";
+const LIMIT: Duration = Duration::from_secs(1800);
+/// Only OpenSSL's ciphers and key formats are used. It must load no module or configuration of the
+/// machine, which belong to another version.
+const OPENSSL_OPTIONS: &str = "--prefix=/usr --libdir=lib --openssldir=/etc/ssl -O2 -fPIC \
+    -ffunction-sections -fdata-sections no-shared no-module no-dso no-autoload-config no-apps \
+    no-tests no-docs no-comp no-quic no-cmp no-http";
+
+/// The tools in `target/toolchain`.
+#[derive(Debug)]
+pub struct Toolchain {
+    directory: PathBuf,
+}
+
+impl Toolchain {
+    /// Each tool is installed when it is first needed.
+    pub fn of(root: &Path) -> Self {
+        Self { directory: root.join("target/toolchain") }
+    }
+
+    /// Installs the C libraries and builds OpenSSL, unless an earlier run has done so.
+    pub fn prepare_builds(&self) -> TaskResult {
+        self.write_c_compiler()?;
+        self.build_openssl()
+    }
+
+    /// Returns the root directory of the oldest supported glibc.
+    pub fn sysroot(&self) -> TaskResult<PathBuf> {
+        let platform = if ARCH == "x86_64" { "64" } else { ARCH };
+        let prefix = self.conda("sysroot", &format!("sysroot_linux-{platform}={GLIBC_VERSION}"))?;
+        Ok(prefix.join(format!("{ARCH}-conda-linux-gnu/sysroot")))
+    }
+
+    /// Returns the directory of a `libgcc_s` that works with the oldest supported glibc.
+    pub fn libgcc(&self) -> TaskResult<PathBuf> {
+        Ok(self.conda("libgcc", "libgcc=14.2.0")?.join("lib"))
+    }
+
+    /// Returns `PATH` with [`C_COMPILER`] on it.
+    pub fn search_path(&self) -> String {
+        let rest = std::env::var("PATH").unwrap_or_default();
+        format!("{}:{rest}", self.directory.join("bin").display())
+    }
+
+    /// Returns the directory with OpenSSL's `include` and `lib`.
+    pub fn openssl(&self) -> PathBuf {
+        self.directory.join("openssl/usr")
+    }
+
+    /// Returns `LLVM_PROFDATA`, or else installs the `llvm-profdata` of the LLVM in `rustc`.
+    pub fn profdata(&self) -> TaskResult<PathBuf> {
+        if let Some(path) = std::env::var_os("LLVM_PROFDATA") {
+            return Ok(path.into());
+        }
+        let rustc = ExternalProgram::new("rustc", LIMIT).arg("-vV").run_for_stdout()?;
+        let version = rustc.lines().find_map(|line| line.strip_prefix("LLVM version: "));
+        let version = version.ok_or_else(|| TaskError::new("rustc names no LLVM version"))?;
+        let advice = format!("set LLVM_PROFDATA to the llvm-profdata of LLVM {version}");
+        let prefix = self.conda("llvm", &format!("llvm-tools={version}"));
+        Ok(prefix.map_err(TaskError::context(advice))?.join("bin/llvm-profdata"))
+    }
+
+    /// Returns the program `helm`.
+    pub fn helm(&self) -> TaskResult<PathBuf> {
+        Ok(self.conda("helm", "kubernetes-helm=4.2.0")?.join("bin/helm"))
+    }
+
+    /// Returns the root directory of a minimal Debian system that can boot.
+    pub fn debian(&self) -> TaskResult<PathBuf> {
+        const OPTIONS: [&str; 3] =
+            ["--variant=minbase", "--include=systemd,systemd-sysv,procps", "bookworm"];
+        let directory = self.directory.join("debian");
+        let root = directory.join("root");
+        packages::install_unless_marked(&directory, OPTIONS.concat().as_bytes(), || {
+            ExternalProgram::new("debootstrap", LIMIT).args(OPTIONS).arg(&root).run_for_stdout()
+        })?;
+        Ok(root)
+    }
+
+    fn conda(&self, name: &str, package: &str) -> TaskResult<PathBuf> {
+        packages::conda(&self.directory.join(name), package)
+    }
+
+    fn write_c_compiler(&self) -> TaskResult {
+        let (sysroot, libgcc) = (self.sysroot()?, self.libgcc()?);
+        let (sysroot, libgcc) = (sysroot.display(), libgcc.display());
+        // Despite --sysroot, GCC searches the directory of the machine's own libraries first.
+        let script = format!(
+            "#!/bin/sh\nexec cc --sysroot='{sysroot}' -B'{sysroot}/usr/lib64' \
+             -L'{sysroot}/usr/lib64' -L'{sysroot}/lib64' -L'{libgcc}' \"$@\"\n"
+        );
+        let (directory, mode) = (self.directory.join("bin"), Permissions::from_mode(0o755));
+        let path = directory.join(C_COMPILER);
+        fs::create_dir_all(&directory)
+            .and_then(|()| fs::write(&path, script))
+            .and_then(|()| fs::set_permissions(&path, mode))
+            .map_err(cannot("write", &path))
+    }
+
+    /// Builds OpenSSL outside Cargo, whose build would record its directory in the binary.
+    fn build_openssl(&self) -> TaskResult {
+        let directory = self.directory.join("openssl");
+        let wanted = format!("{} {GLIBC_VERSION} {OPENSSL_OPTIONS}", openssl_src::version());
+        packages::install_unless_marked(&directory, wanted.as_bytes(), || {
+            println!("building OpenSSL {}", openssl_version());
+            let build = directory.join("build");
+            fs::create_dir_all(&build).map_err(cannot("create", &build))?;
+            // A build beside the sources records only relative file names.
+            let sources = openssl_src::source_dir().join(".");
+            let copy = ExternalProgram::new("cp", LIMIT).arg("-R").arg(sources).arg(&build);
+            copy.run_for_stdout()?;
+            let tool = |name| {
+                ExternalProgram::new(name, LIMIT)
+                    .env("PATH", self.search_path())
+                    .env("CC", C_COMPILER)
+                    .env("SOURCE_DATE_EPOCH", "1")
+                    .current_dir(&build)
+            };
+            let configure = tool("perl").args(["Configure", &format!("linux-{ARCH}")]);
+            configure.args(OPENSSL_OPTIONS.split_whitespace()).run_for_stdout()?;
+            let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+            tool("make").args([&format!("--jobs={jobs}"), "build_libs"]).run_for_stdout()?;
+            let destination = format!("DESTDIR={}", directory.display());
+            tool("make").args(["install_dev", &destination]).run_for_stdout()
+        })
+    }
+}
+
+/// Returns the version of the OpenSSL in the binary.
+pub fn openssl_version() -> &'static str {
+    openssl_src::version().rsplit('+').next().unwrap_or_default()
+}
