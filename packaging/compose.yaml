@@ -1,4 +1,8 @@
-# Three nodes for development: docker compose up --wait
+# Three nodes for development. The image is not published, and is never pulled, so build and load it:
+#
+#   cargo xtask dist
+#   docker load -i target/dist/milena-0.4.0-image-amd64.tar
+#   docker compose -f packaging/compose.yaml up --wait
 #
 # Clients on this machine connect to localhost:9092, and containers in the same network to
 # milena-1:19092. The console is at http://localhost:9644. Nothing is encrypted or authenticated,
@@ -9,7 +13,8 @@
 name: milena
 
 x-node: &node
-  image: milena:0.1.0
+  image: localhost/milena:0.4.0
+  pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s
   healthcheck:

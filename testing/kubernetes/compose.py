@@ -10,7 +10,7 @@ from pathlib import Path
 
 from kubelet import in_background
 from load import PARTITIONS, TOPIC, Load
-from machine import REPOSITORY, Json, Machine, Sandbox, run, until, user_directory
+from machine import IMAGE, REPOSITORY, Json, Machine, Sandbox, run, until, user_directory
 
 IMAGE_COMMAND = ["/etc/kafka/docker/run"]
 
@@ -42,6 +42,10 @@ def compose(machine: Machine, tools: Path) -> None:
     os.environ["MILENA_SCHEMA_REGISTRY"] = "true"
     parsed = run(tools / "docker-compose", "--file", file, "config", "--format", "json")
     services: dict[str, Json] = json.loads(parsed)["services"]
+    for name, service in services.items():
+        assert service["image"] == IMAGE, f"{name} runs {service['image']}"
+        assert service.get("pull_policy") == "never", f"{name} may pull its image"
+    print("ok: no service pulls the image")
     nodes = {name: Sandbox(machine, name) for name in services}
     machine.publish((node.address, name) for name, node in nodes.items())
     for name, node in nodes.items():

@@ -13,11 +13,16 @@ import shutil
 import signal
 import subprocess
 import time
+import tomllib
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
 REPOSITORY = Path(__file__).resolve().parents[2]
+VERSION: str = tomllib.loads((REPOSITORY / "cli/Cargo.toml").read_text())["package"]["version"]
+# What `cargo xtask dist` calls the image, and its file.
+IMAGE = f"localhost/milena:{VERSION}"
+IMAGE_FILE = f"target/dist/milena-{VERSION}-image-amd64.tar"
 USER = 1000
 IMAGE_ENV = {"PATH": "/usr/bin:/usr/sbin"}
 HOSTS_BYTES = 4096

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from compose import compose
 from control_plane import CHART, Helm
+from image import check_image
 from machine import REPOSITORY, Json, Machine, run
 from operations import outages, rolls, scaling, single
 from release import NAME, Release
@@ -58,6 +59,7 @@ def values(helm: Helm) -> None:
         status, output = helm.attempt("template", NAME, CHART, values=invalid)
         assert status != 0 and message in output, f"{invalid}: {output[:500]}"
     print("ok: valid values render the same each time, and invalid ones are rejected")
+    check_image(helm)
     check_job_pods(helm)
     check_registry(helm)
     schema = json.loads((CHART / "values.schema.json").read_text())

@@ -1,7 +1,15 @@
+# The default image is not published, and is never pulled. Build it with `cargo xtask dist`, and
+# load target/dist/milena-0.4.0-image-amd64.tar on every machine with one of these commands:
+#
+#   kind load image-archive FILE
+#   minikube image load FILE
+#   ctr --namespace k8s.io images import FILE
+#
+# Or push it to your own registry, and set image.repository.
 apiVersion: v2
 name: milena
 description: Milena, an event-streaming broker that speaks the Apache Kafka protocol
 type: application
-version: 0.1.0
-appVersion: 0.1.0
+version: 0.4.0
+appVersion: 0.4.0
 keywords: [kafka, streaming]

@@ -1,10 +1,20 @@
+# The default image is not published, and is never pulled. Build it with `cargo xtask dist`, and
+# load target/dist/milena-0.4.0-image-amd64.tar on every machine with one of these commands:
+#
+#   kind load image-archive FILE
+#   minikube image load FILE
+#   ctr --namespace k8s.io images import FILE
+#
+# Or push it to your own registry, and set image.repository.
+#
 # docs/start/kubernetes.md explains these values. Those marked "fixed" cannot change after the
 # installation.
 
 image:
-  repository: milena
+  repository: localhost/milena
   # The chart's appVersion if empty.
   tag: ""
+  # Applies only to a repository of your own.
   pullPolicy: IfNotPresent
   pullSecrets: []
 

@@ -15,9 +15,23 @@ imagePullSecrets: {{ toJson . }}
 {{- end }}
 {{- end }}
 
+{{/*
+The project publishes no image, so whatever a registry has under a default name is not Milena's.
+`milena` is the default of 0.3.0, which --reuse-values keeps and runtimes look up in Docker Hub.
+*/}}
+{{- define "milena.image" -}}
+{{- $repository := .Values.image.repository }}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion }}
+{{- $isDefault := has $repository (list "localhost/milena" "milena") }}
+{{- if and $isDefault (eq $tag .Chart.AppVersion) }}
+{{- $repository = "localhost/milena" }}
+{{- end -}}
+image: {{ printf "%s:%s" $repository $tag | quote }}
+imagePullPolicy: {{ ternary "Never" .Values.image.pullPolicy $isDefault }}
+{{- end }}
+
 {{- define "milena.containerSettings" -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "milena.image" . }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false
