@@ -1,0 +1,25 @@
+name: Install the tools
+description: Installs what .ci/run and .ci/nightly need into the image rust:1.95-bookworm.
+
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-go@v5
+      with:
+        go-version: stable
+        cache: false
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 20
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none
+    - shell: bash
+      run: |
+        git config --global --add safe.directory "$GITHUB_WORKSPACE"
+        rustup component add clippy rustfmt
+        apt-get update
+        apt-get install -y --no-install-recommends \
+          binutils btrfs-progs default-jdk-headless iproute2 libssl-dev make maven nftables perl \
+          pkg-config procps python3-venv strace xfsprogs

@@ -1,0 +1,93 @@
+# Runs each step of .ci/nightly as a job, because together they exceed the six hours of one job.
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+
+defaults:
+  run:
+    shell: bash
+
+env:
+  # The image's toolchain, with which the optimization profile is recorded.
+  RUSTUP_TOOLCHAIN: 1.95.0
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      steps: ${{ steps.list.outputs.steps }}
+    steps:
+      - uses: actions/checkout@v4
+      - name: List the steps, except the packages and those that need Karapace
+        id: list
+        run: |
+          steps=$(.ci/nightly --list |
+            grep -vxE 'packages|registry-(suites-karapace|takeover|benchmark)' |
+            jq --raw-input --null-input --compact-output '[inputs]')
+          echo "steps=$steps" >> "$GITHUB_OUTPUT"
+
+  packages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    # The packages are installed into clean root file systems, which requires root.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    outputs:
+      artifact: ${{ steps.upload.outputs.artifact-id }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/tools
+      - run: .ci/nightly packages
+      # Also after a failed trial, so that the other steps can test the binary.
+      - uses: actions/upload-artifact@v4
+        id: upload
+        if: ${{ !cancelled() }}
+        with:
+          name: packages
+          path: |
+            target/dist/milena*
+            target/dist/SHA256SUMS
+          retention-days: 7
+
+  step:
+    name: ${{ matrix.step }}
+    needs: [list, packages]
+    if: ${{ !cancelled() && needs.list.result == 'success' }}
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list.outputs.steps) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+      # Fast writes need ext4 or XFS, and the container's own /tmp is an overlay.
+      volumes: ["/tmp:/tmp"]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build earlier releases.
+          fetch-depth: 0
+      - uses: ./.github/actions/tools
+      - uses: actions/download-artifact@v4
+        if: needs.packages.outputs.artifact
+        with:
+          name: packages
+          path: target/dist
+      - name: Restore the mode that artifacts lose
+        if: needs.packages.outputs.artifact
+        run: chmod +x target/dist/milena
+      - run: .ci/nightly "$STEP"
+        env:
+          STEP: ${{ matrix.step }}

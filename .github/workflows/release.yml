@@ -1,0 +1,105 @@
+# Builds and tries the packages of a tag, and attaches them to a GitHub release.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions: {}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    permissions:
+      contents: read
+    # The packages are installed into clean root file systems, which requires root.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    env:
+      # The image's toolchain, with which the optimization profile is recorded.
+      RUSTUP_TOOLCHAIN: 1.95.0
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check the tag against the sources
+        run: |
+          version=$(sed -n 's/^version = "\(.*\)"$/\1/p' cli/Cargo.toml)
+          if [[ $GITHUB_REF_NAME != "v$version" ]]; then
+            echo "the tag is $GITHUB_REF_NAME, but cli/Cargo.toml has $version" >&2
+            exit 1
+          fi
+          for key in version appVersion; do
+            if ! grep -qxF "$key: $version" packaging/helm/milena/Chart.yaml; then
+              echo "the chart's $key is not $version" >&2
+              exit 1
+            fi
+          done
+          echo "VERSION=$version" >> "$GITHUB_ENV"
+      - name: Take the release notes from the changelog
+        # A release page keeps line breaks, and does not resolve relative links.
+        run: |
+          mkdir -p target/release-page
+          FILES=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME perl -0777 -ne '
+            /^## \Q$ENV{VERSION}\E \([\d-]+\)\n+(\S.*?)(?=^## |\z)/ms
+              or die "CHANGELOG.md has no dated section for $ENV{VERSION}\n";
+            print $1 =~ s/\n +(?=[^ -])/ /gr =~ s{\]\((?!https?:)}{]($ENV{FILES}/}gr;
+          ' CHANGELOG.md > target/release-page/notes.md
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Install the tools
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update
+          apt-get install -y --no-install-recommends \
+            binutils iproute2 libssl-dev make perl pkg-config procps
+      - name: Build and try the packages
+        run: cargo xtask dist --try 2>&1 | tee target/dist.log
+      - name: Check the binary
+        run: |
+          if grep 'without profile-guided optimization' target/dist.log >&2; then
+            exit 1
+          fi
+          reported=$(target/dist/milena --version)
+          if [[ $reported != "milena $VERSION" ]]; then
+            echo "the tag is $GITHUB_REF_NAME, but the binary reports $reported" >&2
+            exit 1
+          fi
+      - name: Collect the files
+        run: |
+          mkdir target/release-page/files
+          cd target/dist
+          cp "milena-$VERSION"{-linux-x86_64.tar.gz,-image-amd64.tar,-chart.tgz,.cdx.json} \
+            "milena_${VERSION}_amd64.deb" SHA256SUMS ../release-page/files
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-page
+          path: target/release-page
+          if-no-files-found: error
+
+  # Only this job can write to the repository, and it runs none of the project's dependencies.
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release-page
+      - name: Create the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          (cd files && sha256sum --check --strict SHA256SUMS)
+          gh release create "$GITHUB_REF_NAME" files/* --repo "$GITHUB_REPOSITORY" --verify-tag \
+            --title "Milena ${GITHUB_REF_NAME#v}" --notes-file notes.md
