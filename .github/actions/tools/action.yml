@@ -17,7 +17,8 @@ runs:
         init-shell: none
     - shell: bash
       run: |
-        git config --global --add safe.directory "$GITHUB_WORKSPACE"
+        # The runner owns the checkout, which some steps also clone.
+        git config --global --add safe.directory '*'
         rustup component add clippy rustfmt
         apt-get update
         apt-get install -y --no-install-recommends \
