@@ -72,8 +72,12 @@ impl LogRelocation {
         target: Arc<LogDirectory>,
     ) -> Result<Self, MoveError> {
         let source = log.state();
-        source.begin_copy();
         let (topic, partition) = (&*source.topic, source.partition);
+        if target.has_log(topic, partition) {
+            let cause = "its directory has a former log of the partition; restart the node";
+            return Err(MoveError::Copy(cause.to_owned()));
+        }
+        source.begin_copy();
         if !target.has_future_log(topic, source.topic_id, partition) {
             target.remove_future_log(topic, partition).map_err(MoveError::Target)?;
         }

@@ -124,6 +124,23 @@ fn a_log_moves_while_it_is_written_to() {
     assert_eq!(values(&node.log), sent.values);
 }
 
+/// The rename of the copy would fail, which takes a healthy directory offline.
+#[test]
+fn a_log_does_not_move_back_before_its_former_files_are_deleted() {
+    let root = tempfile::tempdir().unwrap();
+    let (_, mut node, _) = begin(root.path());
+    let [first, second] = [0, 1].map(|index| Arc::clone(&node.directories[index]));
+    let mut moving =
+        LogRelocation::begin(&node.log.reader(), Arc::clone(&first), Arc::clone(&second)).unwrap();
+    while moving.copy(4096, NOW).unwrap() > 0 {}
+    moving.settle().unwrap();
+    assert!(moving.take_over(&mut node.log, NOW).unwrap());
+    let back = || LogRelocation::begin(&node.log.reader(), Arc::clone(&second), Arc::clone(&first));
+    assert!(back().is_err_and(|error| error.to_string().contains("a former log")));
+    moving.finish().unwrap();
+    assert!(back().is_ok());
+}
+
 /// A log of a few segments on a disk, and what it has.
 fn begin(root: &Path) -> (Arc<FaultDisk>, Node, Sent) {
     let disk = Arc::new(FaultDisk::new());

@@ -125,18 +125,20 @@ impl ReplicaMove {
     /// Prepares the copy to take over. Call it once the copy has caught up and the controller knows
     /// the new directory. Blocks.
     pub fn settle(&self) -> Result<(), MoveError> {
-        self.in_copy(LogRelocation::settle)
+        in_copy(&mut self.stage.lock(), LogRelocation::settle)
     }
 
     /// Replaces the partition's log by the copy. Returns false if records were appended that have
     /// to be copied first. Blocks.
     pub fn take_over(&self, now: Timestamp) -> Result<bool, MoveError> {
         let target = self.target.id();
-        if !self.in_copy(|copy| self.partition.move_log(copy, target, now))? {
+        // Held until the old log is gone. A move back, or a new topic of that name, cancels this
+        // move first, and then needs the old log's name.
+        let mut stage = self.stage.lock();
+        if !in_copy(&mut stage, |copy| self.partition.move_log(copy, target, now))? {
             return Ok(false);
         }
-        let stage = std::mem::replace(&mut *self.stage.lock(), MoveStage::Ended);
-        if let MoveStage::Copying(relocation) = stage
+        if let MoveStage::Copying(relocation) = std::mem::replace(&mut *stage, MoveStage::Ended)
             && let Err(error) = relocation.finish()
         {
             let partition = &*self.partition;
@@ -146,19 +148,6 @@ impl ReplicaMove {
             );
         }
         Ok(true)
-    }
-
-    fn in_copy<T: Default>(
-        &self,
-        work: impl FnOnce(&mut LogRelocation) -> Result<T, MoveError>,
-    ) -> Result<T, MoveError> {
-        let mut stage = self.stage.lock();
-        let MoveStage::Copying(relocation) = &mut *stage else { return Ok(T::default()) };
-        let done = work(relocation);
-        if done.is_err() {
-            *stage = MoveStage::Waiting;
-        }
-        done
     }
 
     /// Cancels the move and removes the copy. Returns false if it had already ended. Blocks for up
@@ -185,4 +174,17 @@ impl ReplicaMove {
     pub fn target_id(&self) -> Uuid {
         self.target.id()
     }
+}
+
+/// Runs a step of a move that is copying. After an error the move starts over.
+fn in_copy<T: Default>(
+    stage: &mut MoveStage,
+    work: impl FnOnce(&mut LogRelocation) -> Result<T, MoveError>,
+) -> Result<T, MoveError> {
+    let MoveStage::Copying(relocation) = stage else { return Ok(T::default()) };
+    let done = work(relocation);
+    if done.is_err() {
+        *stage = MoveStage::Waiting;
+    }
+    done
 }

@@ -87,7 +87,8 @@ impl RequestedDirectories {
     }
 }
 
-fn parse(text: &str) -> Option<BTreeMap<TopicIdPartition, Uuid>> {
+/// Reads the text of the file; `None` if a line is malformed.
+pub fn parse(text: &str) -> Option<BTreeMap<TopicIdPartition, Uuid>> {
     let mut requests = BTreeMap::new();
     for line in text.strip_prefix("0\n")?.lines().skip(1) {
         let mut fields = line.split(' ');
