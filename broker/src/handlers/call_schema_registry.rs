@@ -7,6 +7,7 @@ use milena_protocol::api::call_schema_registry::{
     CallSchemaRegistryRequest, CallSchemaRegistryResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::release;
 use milena_replication::request::RequestContext;
 use milena_replication::system::blocking::run_in_place_if;
 use milena_schemas::registry::{HttpRequest, MAX_BODY_BYTES, RegistryError, code};
@@ -45,7 +46,7 @@ async fn serve(
     }
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let request = run_in_place_if(body.len() > INLINE_BYTES, || {
-        HttpRequest { method, path, query, body }.parse(&broker.cluster_id)
+        HttpRequest { method, path, query, body }.parse(&broker.cluster_id, release::VERSION)
     })?;
     let response = broker.started_registry().call(&context.peer.requester, request).await?;
     Ok(run_in_place_if(response.is_large(), || response.body()))

@@ -13,6 +13,7 @@ use bytes::{Bytes, BytesMut};
 use milena_broker::admission::MemoryReservation;
 use milena_broker::api::Broker;
 use milena_broker::os::blocking::run_in_place_if;
+use milena_protocol::release;
 use milena_schemas::registry::{HttpRequest, MAX_BODY_BYTES, RegistryError};
 
 use super::media_types;
@@ -69,7 +70,7 @@ async fn serve(broker: &Arc<Broker>, head: &Parts, body: Body) -> Result<Bytes, 
         let request = run_in_place_if(bytes.len() > INLINE_BYTES, || {
             let (method, path) = (head.method.as_str(), head.uri.path());
             let (query, body) = (head.uri.query().unwrap_or_default(), &*body::in_utf8(&bytes));
-            HttpRequest { method, path, query, body }.parse(&broker.cluster_id)
+            HttpRequest { method, path, query, body }.parse(&broker.cluster_id, release::VERSION)
         })?;
         let response = broker.started_registry().call(caller.requester(), request).await?;
         Ok::<_, RegistryError>(run_in_place_if(response.is_large(), || response.body()))

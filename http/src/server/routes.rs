@@ -37,17 +37,19 @@ use milena_broker::api::Broker;
             v3. All paths under /v3 are also available under /kafka/v3.",
     ),
     components(schemas(ErrorBody)),
-    modifiers(&SecuritySchemes),
+    modifiers(&Completion),
     // The empty entry allows anonymous access, where `http.authentication` does not require
     // authentication.
     security(("password" = []), ("token" = []), ("certificate" = []), ())
 )]
 struct OpenApiDocument;
 
-struct SecuritySchemes;
+/// Adds the version and the security schemes.
+struct Completion;
 
-impl Modify for SecuritySchemes {
+impl Modify for Completion {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
+        milena_protocol::release::VERSION.clone_into(&mut document.info.version);
         let description = "The credentials of a SASL PLAIN or SCRAM user.".to_owned();
         let password =
             HttpBuilder::new().scheme(HttpAuthScheme::Basic).description(Some(description));

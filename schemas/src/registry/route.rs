@@ -34,6 +34,7 @@ struct Arguments<'a> {
     parameters: Vec<(String, String)>,
     body: &'a [u8],
     cluster_id: &'a str,
+    release: &'a str,
 }
 
 #[derive(Deserialize)]
@@ -53,11 +54,11 @@ struct SchemaJson {
 type Parsed<T> = Result<T, RegistryError>;
 
 impl HttpRequest<'_> {
-    /// Returns the request to the registry of a cluster.
+    /// Returns the request to the registry of a cluster, whose node runs `release`.
     ///
     /// # Errors
     /// If there is no such route, or a parameter or the body is not valid.
-    pub fn parse(self, cluster_id: &str) -> Parsed<Request> {
+    pub fn parse(self, cluster_id: &str, release: &str) -> Parsed<Request> {
         let segments = self.path.split('/').filter(|segment| !segment.is_empty());
         let segments = segments.map(decode).collect::<Parsed<Vec<_>>>()?;
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
@@ -75,7 +76,7 @@ impl HttpRequest<'_> {
         };
         let pairs = self.query.split('&').filter(|pair| !pair.is_empty());
         let parameters = pairs.map(parameter).collect::<Parsed<_>>()?;
-        let arguments = Arguments { context, parameters, body: self.body, cluster_id };
+        let arguments = Arguments { context, parameters, body: self.body, cluster_id, release };
         if let Some(request) = arguments.request(self.method, path)? {
             return Ok(request);
         }
@@ -137,7 +138,7 @@ impl Arguments<'_> {
                 Query::Constant(json!({"scope": {"path": [], "clusters": ids}}))
             }
             ("GET", ["v1", "metadata", "version"]) => {
-                Query::Constant(json!({"version": env!("CARGO_PKG_VERSION"), "commitId": ""}))
+                Query::Constant(json!({"version": self.release, "commitId": ""}))
             }
             _ => return Ok(None),
         }))

@@ -115,7 +115,7 @@ impl Fixture {
 pub fn parse(line: &str, body: &Value) -> Result<crate::registry::Request, RegistryError> {
     let (method, target) = line.split_once(' ').unwrap();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    HttpRequest { method, path, query, body: body.to_string().as_bytes() }.parse("cluster")
+    HttpRequest { method, path, query, body: body.to_string().as_bytes() }.parse("cluster", "1.0.0")
 }
 
 /// Returns an Avro schema as the registry prints it. All of them are compatible.
