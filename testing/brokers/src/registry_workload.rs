@@ -90,7 +90,7 @@ impl RegistryWorkload {
         query: &str,
         body: &str,
     ) -> Result<Response, RegistryError> {
-        let request = HttpRequest { method, path, query, body: body.as_bytes() }.parse("")?;
+        let request = HttpRequest { method, path, query, body: body.as_bytes() }.parse("", "")?;
         let requester = Requester::anonymous(Ipv4Addr::LOCALHOST.into());
         self.broker.started_registry().call(&requester, request).await
     }

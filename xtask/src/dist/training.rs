@@ -2,8 +2,8 @@
 //! binary.
 //!
 //! The compiler optimizes code that the training never runs for size, so the loads cover everything
-//! that a record passes through. None of them is a load of `benches/RESULTS.md`, whose figures would
-//! otherwise show how well the compiler has fitted the benchmark.
+//! that a record passes through. None of them is a load of `benches/RESULTS.md`, whose figures
+//! would otherwise show how well the compiler has fitted the benchmark.
 
 use std::fs;
 use std::path::{Path, PathBuf};
