@@ -1,0 +1,96 @@
+// Soak is the franz-go producer and group member of testing/soak, which checks what it prints.
+// Arguments: the brokers, the CA's file, the user, and the topics to read.
+// SOAK_PASSWORD has the password.
+//
+// It produces each input line "TOPIC PARTITION VALUE", and prints "acked" or "read" followed by
+// "TOPIC PARTITION OFFSET VALUE".
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+func main() {
+	go consume()
+	producer := connect(
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerLinger(200*time.Millisecond),
+		kgo.UnknownTopicRetries(-1),
+		kgo.StopProducerOnDataLossDetected(),
+	)
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		var record kgo.Record
+		_, err := fmt.Sscan(lines.Text(), &record.Topic, &record.Partition, &record.Value)
+		if err != nil {
+			log.Fatal(err)
+		}
+		producer.Produce(context.Background(), &record, func(record *kgo.Record, err error) {
+			if err != nil {
+				log.Fatal(err)
+			}
+			report("acked", record)
+		})
+	}
+}
+
+func connect(options ...kgo.Opt) *kgo.Client {
+	authority, err := os.ReadFile(os.Args[2])
+	if err != nil {
+		log.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(authority)
+	user := scram.Auth{User: os.Args[3], Pass: os.Getenv("SOAK_PASSWORD")}
+	client, err := kgo.NewClient(append(options,
+		kgo.SeedBrokers(strings.Split(os.Args[1], ",")...),
+		kgo.DialTLSConfig(&tls.Config{RootCAs: roots}),
+		kgo.SASL(user.AsSha512Mechanism()),
+	)...)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return client
+}
+
+func consume() {
+	client := connect(
+		kgo.ConsumeTopics(os.Args[4:]...),
+		kgo.ConsumerGroup("soak-franz-go"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		// Otherwise the client passes a marker without noting its leader epoch, and reports a loss
+		// at the next election if that marker began an epoch.
+		kgo.KeepControlRecords(),
+		kgo.FetchMinBytes(64<<10),
+		kgo.FetchMaxWait(time.Second),
+	)
+	for {
+		fetches := client.PollFetches(context.Background())
+		fetches.EachRecord(func(record *kgo.Record) {
+			if !record.Attrs.IsControl() {
+				report("read", record)
+			}
+		})
+		fetches.EachError(func(topic string, partition int32, err error) {
+			if _, isLoss := errors.AsType[*kgo.ErrDataLoss](err); isLoss {
+				log.Fatal(err)
+			}
+			log.Println(topic, partition, err)
+		})
+	}
+}
+
+func report(event string, record *kgo.Record) {
+	fmt.Println(event, record.Topic, record.Partition, record.Offset, string(record.Value))
+}

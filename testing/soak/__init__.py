@@ -1,0 +1,1 @@
+"""Every feature at once, for hours, under faults. `run` starts it."""
