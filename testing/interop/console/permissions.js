@@ -113,8 +113,13 @@ async function checkGuest(user) {
     }
   });
 
+  await check("without ACLs, the overview leads to the topics", async () => {
+    assert.equal(await user.visit(""), 200);
+    assert.match(user.page.url(), /\/console\/topics$/);
+  });
+
   await check("without ACLs, every other page names the missing permission", async () => {
-    const others = PAGES.filter((path) => !LISTS.includes(path));
+    const others = PAGES.filter((path) => path !== "" && !LISTS.includes(path));
     for (const path of [...others, "/topics/orders/records/export"]) {
       assert.equal(await user.visit(path), 403, path);
       assertContains(await user.text(), "Permission denied", /User:guest.*(DESCRIBE|READ)/i);

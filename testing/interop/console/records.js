@@ -72,9 +72,9 @@ async function checkReading(user, cluster) {
     assertContains(await user.text(user.page.locator(".record .record-offset").first()), /\b7$/);
   });
 
-  await check("a search for a key reads only its partition", async () => {
+  await check("a search for a key reads only the partitions where clients put it", async () => {
     await search(user, { "Key is": "ann" });
-    await user.sees("Searched only partition");
+    await user.sees("Searched only where", "put this key: partitions 0, 2.");
     assert.deepEqual(await orderIds(user), descending(119, 0).filter((id) => (id - 1000) % 7 === 0));
   });
 
