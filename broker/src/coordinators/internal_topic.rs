@@ -53,9 +53,9 @@ impl InternalTopic {
 
     fn new_topic(&self, image: &MetadataImage) -> NewTopic {
         // Groups must also work in a cluster with fewer brokers than the default replication
-        // factor. Those that are down count, or a topic that is created during a restart would keep
-        // too few replicas. The controller uses them only if the live ones are too few.
-        let brokers = image.brokers().filter(|broker| broker.takes_new_replicas()).count();
+        // factor. Those that are down or cordoned count, or a topic that is created meanwhile would
+        // keep too few replicas. The controller uses them only if the others are too few.
+        let brokers = image.brokers().count();
         let brokers = i16::try_from(brokers.max(1)).unwrap_or(i16::MAX);
         NewTopic {
             name: Text::from_static(self.name),

@@ -132,6 +132,17 @@ fn a_cordoned_broker_gets_nothing_new() {
     assert_eq!(topic(&mut connection, "both").partitions[0].replica_nodes.len(), 2);
 }
 
+#[test]
+fn a_cordoned_broker_costs_no_topic_a_replica() {
+    let mut cluster = Cluster::grown(2, &[]);
+    cluster.grow(1, &["cordoned.log.dirs=*"]);
+    cluster.until_live(&[1, 2, 3]);
+    cluster.assert_fails("topic create default", &["replication factor of 3", "cordoned"]);
+    cluster.create("two", 1, 2, &[]);
+    cluster.run("group seek readers --topic two --to end");
+    cluster.until_in_sync("__consumer_offsets", 3);
+}
+
 /// A single-broker cluster can get separate voters, which continue without the broker.
 #[test]
 fn controllers_join_a_broker_and_vote() {

@@ -10,7 +10,7 @@ use super::key::ConfigKey;
 use super::source::ConfigValueSource;
 use super::static_values::StaticValues;
 use super::values::ConfigValue;
-use crate::metadata::image::{BrokerImage, ConfigResource, MetadataImage};
+use crate::metadata::image::{ConfigResource, MetadataImage};
 
 /// With this many replicas a topic survives the loss of one broker while another restarts.
 pub const SAFE_REPLICATION_FACTOR: usize = 3;
@@ -46,10 +46,8 @@ impl<'a> ConfigResolver<'a> {
         if declaration.name != broker_keys::DEFAULT_REPLICATION_FACTOR.name() {
             return None;
         }
-        let takes_replicas = |broker: &&BrokerImage| {
-            broker.log_dirs.is_empty() || broker.open_directories().next().is_some()
-        };
-        let brokers = self.image.brokers().filter(takes_replicas).count();
+        // Cordoned and fenced brokers count, or a topic would keep one replica for good.
+        let brokers = self.image.brokers().count();
         (brokers >= SAFE_REPLICATION_FACTOR).then_some(SAFE_REPLICATION_FACTOR_TEXT)
     }
 

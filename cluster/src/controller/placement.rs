@@ -6,9 +6,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
 use super::machine::{Controller, ControllerError};
+use super::schema_validation::REGISTRY_TOPIC;
 use crate::balance::ledger::BalanceOrders;
 use crate::configs::{BalanceMode, broker_keys};
-use crate::metadata::image::BrokerImage;
+use crate::metadata::image::{BrokerImage, INTERNAL_TOPICS};
 use crate::placement::{BrokerState, PlacementError, emptiest_position, place_partitions};
 
 impl Controller {
@@ -49,11 +50,22 @@ impl Controller {
     /// Places new partitions; `start` is the number of partitions that the topic has already.
     pub(super) fn place(
         &self,
+        topic: &str,
         partitions: usize,
         factor: usize,
         start: usize,
     ) -> Result<Vec<Vec<NodeId>>, ControllerError> {
-        let brokers = self.placement_brokers();
+        let mut brokers = self.placement_brokers();
+        // A cordon must neither stop groups and transactions, nor cost their state a replica.
+        if INTERNAL_TOPICS.contains(&topic) || topic == REGISTRY_TOPIC {
+            let cordoned = self.image.brokers().filter(|broker| !broker.takes_new_replicas());
+            let spare = cordoned.map(|broker| BrokerState {
+                id: broker.id,
+                rack: broker.rack.clone(),
+                is_live: false,
+            });
+            brokers.extend(spare.take(factor.saturating_sub(brokers.len())));
+        }
         let registered = brokers.len();
         place_partitions(&brokers, start..start + partitions, factor).map_err(|error| {
             let why = match error {

@@ -9,7 +9,7 @@ use crate::configs::{schema_validation, topic_keys};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, INTERNAL_TOPICS};
 
 /// The registry could not be changed if its own topic were validated.
-const REGISTRY_TOPIC: &str = "_schemas";
+pub(super) const REGISTRY_TOPIC: &str = "_schemas";
 
 impl Controller {
     /// Checks a change of a topic's overrides.

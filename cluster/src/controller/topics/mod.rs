@@ -319,7 +319,7 @@ impl Controller {
         let factor =
             topic.partition(PartitionIndex(0)).map_or(1, |it| it.target_replicas().count());
         let assignments = match &wanted.assignments {
-            None => self.place(more, factor, current as usize)?,
+            None => self.place(topic.name(), more, factor, current as usize)?,
             Some(assignments) => {
                 if assignments.len() != more {
                     return Err(ControllerError::new(
@@ -530,7 +530,7 @@ impl TopicCreation<'_> {
         };
         let partitions = usize::try_from(partitions).unwrap_or(0);
         let factor = usize::try_from(factor).unwrap_or(usize::MAX);
-        let placed = self.controller.place(partitions, factor, self.next_broker)?;
+        let placed = self.controller.place(&topic.name, partitions, factor, self.next_broker)?;
         self.next_broker += partitions;
         Ok(placed)
     }

@@ -57,9 +57,10 @@ impl Controller {
         &self,
         topic: &SavedTopic,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
-        let brokers = self.image.brokers().filter(|broker| broker.takes_new_replicas()).count();
+        let brokers = self.image.brokers().count();
         let factor = topic.replication_factor.min(brokers).max(1);
-        let assignments = self.place(topic.partition_count, factor, usize::from(topic.id.0[15]))?;
+        let assignments =
+            self.place(&topic.name, topic.partition_count, factor, usize::from(topic.id.0[15]))?;
         let record = TopicRecord { name: topic.name.clone(), topic_id: topic.id };
         let mut records = vec![MetadataRecord::Topic(record)];
         let resolver = self.resolver();
