@@ -1,9 +1,11 @@
 //! The address that this node advertises: the configured one, or else the bound one. If all
-//! interfaces are bound, it is the address from which this machine reaches the cluster.
+//! interfaces are bound, it is the address from which this machine reaches the cluster, or
+//! without such a route, the address of an interface.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use milena_replication::config::{Config, HostPort};
+use milena_replication::system::local_hosts::local_addresses;
 
 use crate::network::listener::BoundListener;
 
@@ -33,7 +35,18 @@ fn reachable(config: &Config, ip: IpAddr) -> IpAddr {
     let towards = server.and_then(|places| places.first().copied()).unwrap_or(UNROUTABLE_ADDRESS);
     local_address(towards)
         .or_else(|| local_address(UNROUTABLE_ADDRESS))
+        .or_else(|| external_address(ip, local_addresses()))
         .unwrap_or(Ipv4Addr::LOCALHOST.into())
+}
+
+/// The lowest of these addresses at which other machines reach a listener that is bound to `any`.
+/// IPv4 comes first, which a listener on all IPv6 addresses accepts too.
+fn external_address(any: IpAddr, addresses: Vec<IpAddr>) -> Option<IpAddr> {
+    let is_external = |ip: &IpAddr| match ip {
+        IpAddr::V4(ip) => !ip.is_loopback() && !ip.is_link_local(),
+        IpAddr::V6(ip) => !ip.is_loopback() && any.is_ipv6(),
+    };
+    addresses.into_iter().filter(is_external).min()
 }
 
 /// The address of this machine from which it reaches another one. Nothing is sent.
@@ -61,5 +74,17 @@ mod tests {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 9092));
         assert_eq!(local_address(loopback), Some(Ipv4Addr::LOCALHOST.into()));
         assert!(is_local(Ipv4Addr::LOCALHOST.into()) && !is_local(UNROUTABLE_ADDRESS.ip()));
+    }
+
+    #[test]
+    fn without_a_route_an_interface_is_chosen_that_other_machines_reach() {
+        let choose = |any: &str, addresses: &str| {
+            let addresses = addresses.split(' ').map(|ip| ip.parse().unwrap()).collect();
+            external_address(any.parse().unwrap(), addresses).map(|ip| ip.to_string())
+        };
+        let all = "fd00::2 127.0.0.1 169.254.0.7 192.168.0.5 ::1";
+        assert_eq!(choose("::", all).as_deref(), Some("192.168.0.5"));
+        assert_eq!(choose("::", "127.0.0.1 ::1 fd00::2").as_deref(), Some("fd00::2"));
+        assert_eq!(choose("0.0.0.0", "127.0.0.1 ::1 fd00::2"), None);
     }
 }

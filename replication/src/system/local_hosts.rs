@@ -1,18 +1,24 @@
 //! The names and addresses of this machine.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Returns the host name and all addresses except link-local ones.
 pub fn local_hosts() -> Vec<String> {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let always = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let v4 = v4_addresses(&read("/proc/net/fib_trie")).into_iter().map(|ip| ip.to_string());
-    let v6 = v6_addresses(&read("/proc/net/if_inet6")).into_iter().map(|ip| ip.to_string());
-    let mut hosts: Vec<String> = [name].into_iter().chain(always).chain(v4).chain(v6).collect();
+    let addresses = local_addresses().into_iter().map(|ip| ip.to_string());
+    let mut hosts: Vec<String> = [name].into_iter().chain(always).chain(addresses).collect();
     hosts.sort_unstable();
     hosts.dedup();
     hosts
+}
+
+/// Returns the IPv4 addresses, then the IPv6 addresses that are not link-local.
+pub fn local_addresses() -> Vec<IpAddr> {
+    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+    let v4 = v4_addresses(&read("/proc/net/fib_trie")).into_iter().map(IpAddr::V4);
+    let v6 = v6_addresses(&read("/proc/net/if_inet6")).into_iter().map(IpAddr::V6);
+    v4.chain(v6).collect()
 }
 
 /// The addresses in the routing table that stand for this machine.
