@@ -233,6 +233,15 @@ pub(super) const LAGGING_VOTERS: FindingKind = FindingKind {
     command: Some("milena cluster voters remove NODE"),
 };
 
+pub(super) const LOOPBACK_VOTERS: FindingKind = FindingKind {
+    id: "voters that advertise a loopback address",
+    one: "1 voter advertises a loopback address, which other machines cannot reach",
+    many: "voters advertise loopback addresses, which other machines cannot reach",
+    advice: "Restart each with listeners and advertised.listeners that the other nodes can reach. \
+             Until then, the quorum may fail to elect a leader.",
+    command: Some("milena cluster voters"),
+};
+
 pub(super) const LOST_RECORDS: FindingKind = FindingKind {
     id: "partitions that have lost records",
     one: "1 partition has lost records",
@@ -247,8 +256,9 @@ pub(super) const WAITING_FOR_REPLICAS: FindingKind = FindingKind {
     id: "partitions waiting for the best replica",
     one: "1 partition is waiting for the best replica",
     many: "partitions are waiting for the best replica",
-    advice: "The last in-sync replica has lost records, so all replicas are compared before one \
-             becomes leader. Start the listed brokers. If one is permanently lost, set \
+    advice: "The elected replica may lack records that another one has, so their logs are compared \
+             first. Start the listed brokers. After an unclean election, the wait ends by itself \
+             within 30 seconds. If it lasts and a broker is permanently lost, set \
              unclean.leader.election.enable=true on the topic to elect the best remaining replica.",
     command: None,
 };

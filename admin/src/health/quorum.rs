@@ -1,13 +1,14 @@
 //! The health of the metadata quorum.
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
-use milena_client::admin::QuorumStatus;
+use milena_client::admin::{Listener, QuorumStatus};
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
-use super::catalog::{LAGGING_VOTERS, QUORUM};
+use super::catalog::{LAGGING_VOTERS, LOOPBACK_VOTERS, QUORUM};
 use super::finding::Finding;
 use super::survey::RESPONSE_TIMEOUT;
 use crate::format::node_ids::join_ids;
@@ -39,4 +40,23 @@ pub(super) fn quorum_finding(quorum: Option<&QuorumStatus>) -> Finding {
         return Finding::new(&QUORUM, vec![detail]);
     }
     Finding::new(&LAGGING_VOTERS, lagging_voters(quorum).iter().map(ToString::to_string).collect())
+}
+
+/// Returns the voters that advertise only loopback addresses, if another voter has the IP address
+/// of another machine. A host name is no evidence, because it may stand for this machine.
+pub(super) fn loopback_finding(quorum: &QuorumStatus) -> Finding {
+    let ip = |listener: &Listener| listener.host.parse::<IpAddr>().ok().map(|ip| ip.to_canonical());
+    let is_loopback =
+        |it: &Listener| it.host == "localhost" || ip(it).is_some_and(|ip| ip.is_loopback());
+    let voters = quorum.listeners.iter().filter(|(_, all)| all.iter().all(is_loopback));
+    let mut voters: Vec<String> = voters
+        .filter_map(|(node, all)| Some(format!("node {node} at {}", all.first()?.address())))
+        .collect();
+    let mut others = quorum.listeners.values().flatten().filter(|it| !is_loopback(it));
+    // Only an address of this machine can be bound.
+    let is_remote = |it: &Listener| ip(it).is_some_and(|ip| UdpSocket::bind((ip, 0)).is_err());
+    if !voters.is_empty() && !others.any(is_remote) {
+        voters.clear();
+    }
+    Finding::new(&LOOPBACK_VOTERS, voters)
 }

@@ -188,7 +188,16 @@ impl<'a> RootCauses<'a> {
         };
         let stopped = with(&[NodeFailure::Down, NodeFailure::SilentVoter]);
         let running = with(&[NodeFailure::Hung, NodeFailure::Fenced]);
-        let start = format!("Start {}.", name_nodes(&stopped));
+        // A recovery does not record the lost nodes, but they are neither voters nor observers.
+        let may_be_given_up = self.quorum.is_some_and(|quorum| {
+            let replicas = || quorum.voters.iter().chain(&quorum.observers);
+            stopped.iter().any(|node| replicas().all(|it| it.node_id != *node))
+        });
+        let exception = match may_be_given_up {
+            true => ", but never a node that was given up as lost in a quorum recovery",
+            false => "",
+        };
+        let start = format!("Start {}{exception}.", name_nodes(&stopped));
         let (step, command) = match stopped[..] {
             [] => {
                 let nodes = name_nodes(&running);
@@ -206,6 +215,10 @@ impl<'a> RootCauses<'a> {
             [node] => (
                 format!("{start} Only if it is permanently lost, decommission it."),
                 format!("milena cluster remove {node}"),
+            ),
+            _ if may_be_given_up => (
+                format!("{start} Decommission those that are permanently lost."),
+                "milena cluster remove NODE".to_owned(),
             ),
             _ => return (start, None),
         };

@@ -9,6 +9,7 @@ use milena_admin::reassignment::{ClusterSnapshot, build_snapshot};
 use milena_client::admin::{Admin, Election, Move};
 use milena_client::metadata::Partition;
 use milena_client::settings::ProfileName;
+use milena_cluster::replica::incomplete::POWER_LOSS_WAIT;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 
@@ -102,7 +103,16 @@ pub async fn elect(
     let places: Vec<_> =
         lost.iter().map(|one| (one.place.topic.to_string(), one.place.partition)).collect();
     let elected = admin.elect_leaders(Election::Unclean, Some(&places));
-    report_elections(&await_controller(admin, elected).await?, "a leader", json, out)
+    report_elections(&await_controller(admin, elected).await?, "a leader", json, out)?;
+    if !json && lost.iter().any(|one| one.moves_to.is_none()) {
+        writeln!(
+            out,
+            "A new leader may wait up to {} seconds for the replicas that are down before it \
+             serves clients.",
+            POWER_LOSS_WAIT.as_secs()
+        )?;
+    }
+    Ok(())
 }
 
 /// Returns the phrase that the operator must type to accept data loss. It includes the profile

@@ -450,11 +450,14 @@ fn a_survivor_recovers_without_a_majority() {
     cluster.kill_all();
     let (done, said) = outcome(recover(""));
     assert!(!done && said.contains("is lost") && said.contains("in a terminal"), "{said}");
-    assert_contains(&succeeded(recover(accepted)), &["node 3 is the only voter now"]);
+    let advice = ["node 3 is the only voter now", "other surviving nodes WITH their data"];
+    assert_contains(&succeeded(recover(accepted)), &advice);
     cluster.node(3).forget_join_address();
     cluster.node(3).start();
     cluster.until_voters(&[3]);
     assert_eq!(cluster.write("kept", batch(&[1])), 1, "the earlier record is there");
+    let health = outcome(cluster.output("cluster health")).1;
+    assert_contains(&health, &["never a node that was given up as lost"]);
     let hint = "milena cluster leaders elect --unclean";
     cluster.assert_fails("cluster remove 1 --fewer-replicas", &[hint]);
     let (elect, accepted) =
@@ -471,6 +474,24 @@ fn a_survivor_recovers_without_a_majority() {
     cluster.run("cluster remove 1 --fewer-replicas");
     cluster.run("cluster remove 2 --fewer-replicas");
     cluster.assert_prints("cluster health", &["healthy"]);
+}
+
+#[test]
+fn an_unclean_election_and_the_health_check_explain_the_new_leaders_wait() {
+    let mut cluster = Cluster::alone(&[]);
+    cluster.grow(2, &["process.roles=broker"]);
+    cluster.create("two", 1, 2, &[]);
+    cluster.run("topic move two --partition 0 --to 2,3");
+    cluster.node(3).stop();
+    until("node 3 is out of sync", || cluster.partition("two").isr_nodes.len() == 1);
+    cluster.node(2).kill();
+    cluster.node(3).start();
+    cluster.until_live(&[1, 3]);
+    let elect = "cluster leaders elect two --unclean --i-accept-that-records-may-be-lost";
+    cluster.assert_prints(elect, &["may wait up to 30 seconds"]);
+    until("the advice", || {
+        outcome(cluster.output("cluster health")).1.contains("ends by itself within 30 seconds")
+    });
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::diagnosis::Diagnosis;
 use super::node_check::{NodeCheck, ObservedName};
 use super::partition::PartitionState;
 use super::partition_check::PartitionCheck;
-use super::quorum::quorum_finding;
+use super::quorum::{loopback_finding, quorum_finding};
 use super::root_causes::RootCauses;
 use super::survey::BrokerSurvey;
 
@@ -67,6 +67,7 @@ impl<'a> ClusterHealthCheck<'a> {
         findings.extend(partitions.findings());
         findings.push(nodes.full_disks);
         findings.extend((!survey.is_controller_pending).then(|| quorum_finding(quorum)));
+        findings.extend(quorum.map(loopback_finding));
         findings.extend(nodes.losses);
         findings.retain(|finding| finding.count > 0);
         let mut warnings = nodes.warnings;

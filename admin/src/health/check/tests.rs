@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::admin::QuorumReplica;
+use milena_client::admin::{Listener, QuorumReplica};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 
 use super::*;
@@ -228,6 +228,21 @@ fn lagging_voters_and_a_silent_majority_are_reported() {
     assert_eq!(lagging.causes[0].details, ["Node 3 has not caught up with the leader"]);
     let silent = "the metadata quorum: the leader has lost its majority: voters 2, 3";
     assert_eq!(findings(&diagnose([0, 1_001, 1_001], [0; 3])), [silent]);
+}
+
+#[test]
+fn a_loopback_voter_is_a_problem_if_another_voter_is_remote() {
+    let diagnose = |hosts: [&str; 3]| {
+        let listener = |host: &str| Listener { name: "A".to_owned(), host: host.into(), port: 1 };
+        let listeners = (1..).map(NodeId).zip(hosts.map(|host| vec![listener(host)]));
+        let mut cluster = Cluster::healthy();
+        cluster.quorum.as_mut().unwrap().listeners.extend(listeners);
+        findings(&cluster.diagnose(&[]))
+    };
+    let expected = "voters that advertise a loopback address: node 1 at 127.0.0.1:1";
+    assert_eq!(diagnose(["127.0.0.1", "203.0.113.2", "node3"]), [expected]);
+    assert!(diagnose(["127.0.0.1", "localhost", "node3"]).is_empty());
+    assert!(diagnose(["203.0.113.1", "203.0.113.2", "node3"]).is_empty());
 }
 
 #[test]
