@@ -1,6 +1,7 @@
 //! Partition reassignment: planning, throttling and running it to completion. The command line and
 //! the console share this code, through a cluster client.
 
+mod leftover_throttle;
 mod plan;
 mod run;
 mod throttle;

@@ -14,6 +14,7 @@ use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 
+use super::leftover_throttle::LeftoverThrottle;
 use super::plan::build_snapshot;
 use super::throttle::ReplicationThrottle;
 use crate::balance;
@@ -69,7 +70,8 @@ pub struct ReplicaMigration {
 
 impl ReplicaMigration {
     /// Runs the reassignment to completion and returns the number of partitions moved. `throttle`
-    /// limits its rate; the previous limits are restored at the end.
+    /// limits its rate; the previous limits are restored at the end, except those that an
+    /// interrupted run has left.
     ///
     /// # Errors
     /// [`MigrationError`]. Moves that have started continue, and keep their limit.
@@ -82,7 +84,11 @@ impl ReplicaMigration {
         let mut course = MigrationState::default();
         let ended = self.execute(admin, &mut course, &mut throttle, observer).await;
         let begun = course.begun.len();
-        let Some(throttle) = throttle else { return ended.map(|()| begun) };
+        let Some(throttle) = throttle else {
+            ended?;
+            course.remove_leftover(admin, observer).await;
+            return Ok(begun);
+        };
         let left_behind =
             |error| MigrationError::LeftBehind(Box::new(error), throttle.left_behind());
         match ended {
@@ -95,7 +101,9 @@ impl ReplicaMigration {
             },
             Ok(()) => {
                 throttle.restore(admin).await.map_err(|error| left_behind(error.into()))?;
-                throttle.brought_back().iter().for_each(|line| observer.notify(line));
+                if !course.remove_leftover(admin, observer).await {
+                    throttle.brought_back().iter().for_each(|line| observer.notify(line));
+                }
                 Ok(begun)
             }
         }
@@ -113,8 +121,17 @@ impl ReplicaMigration {
             PlacementGoal::ReplicationFactor(..) => drained_brokers(admin).await?,
             _ => Vec::new(),
         };
+        let mut is_first = true;
         loop {
             let (mut seen, moving) = take_snapshot(admin).await?;
+            if std::mem::take(&mut is_first) && self.may_be_throttled() {
+                // A reassignment without a throttle does not depend on reading the settings.
+                let found = LeftoverThrottle::find(admin, &self.goal, &seen).await;
+                course.leftover = found.unwrap_or_default();
+                if course.leftover.is_some() && throttle.is_none() {
+                    observer.notify("the throttle of an earlier run applies until the end");
+                }
+            }
             seen.brokers.retain(|broker| !drained.contains(&broker.id));
             let left: Vec<_> =
                 seen.partitions.iter().filter(|it| self.goal.is_pending(it)).collect();
@@ -141,6 +158,10 @@ impl ReplicaMigration {
             }
             observer.report(admin, &course.reported, &under_way).await;
         }
+    }
+
+    fn may_be_throttled(&self) -> bool {
+        matches!(self.goal, PlacementGoal::Replicas(_) | PlacementGoal::DrainBroker(_))
     }
 
     /// A drain that began after this plan may have ended before the new replicas were assigned.
@@ -234,9 +255,25 @@ struct MigrationState {
     /// The fenced brokers that the reassignment waits for.
     fenced: BTreeSet<NodeId>,
     reported: String,
+    leftover: Option<LeftoverThrottle>,
 }
 
 impl MigrationState {
+    /// Removes the throttle of an interrupted run, if any. Returns whether the rates are gone.
+    async fn remove_leftover(&self, admin: &Admin, observer: &mut impl MigrationObserver) -> bool {
+        let Some(leftover) = &self.leftover else { return false };
+        let removed = leftover.remove(admin).await;
+        match &removed {
+            Ok(true) => observer.notify("removed the throttle of an earlier run"),
+            Ok(false) => observer.notify(
+                "removed the throttle of an earlier run from these partitions; the brokers keep \
+                 their rates, because other partitions are throttled or being reassigned",
+            ),
+            Err(error) => observer.warn(&format!("the throttle of an earlier run stays: {error}")),
+        }
+        removed.unwrap_or(false)
+    }
+
     /// Fails if a partition has no leader: it could not be copied, however long this waits.
     fn check_leaders(&mut self, left: &[&PartitionPlacement]) -> Result<(), MigrationError> {
         let mut lost = left.iter().filter(|found| found.leader.is_none()).map(|found| &found.id);

@@ -26,7 +26,7 @@ pub const RATE_KEYS: [&str; 2] =
 /// Throttled replicas of a topic, as partition and broker.
 type ThrottledReplicas = BTreeSet<(PartitionIndex, NodeId)>;
 /// The previous values of two settings, if they were set.
-type PreviousSettings = [Option<String>; 2];
+pub(super) type PreviousSettings = [Option<String>; 2];
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ThrottledSides {
@@ -233,7 +233,7 @@ fn set_by(entries: &[ConfigEntry], names: [&str; 2], source: ConfigSource) -> Pr
 }
 
 /// The changes that restore previous values.
-fn restoring_changes(names: [&str; 2], before: &PreviousSettings) -> [ConfigChange; 2] {
+pub(super) fn restoring_changes(names: [&str; 2], before: &PreviousSettings) -> [ConfigChange; 2] {
     let [first, second] = before;
     let change = |name: &str, before: &Option<String>| match before {
         Some(value) => ConfigChange::Set(name.to_owned(), value.clone()),

@@ -7,13 +7,15 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use milena_admin::balance::{self, BalanceCommand, Drain};
+use milena_admin::brokers::RESPONSE_TIMEOUT;
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::reassignment::{
     MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle, build_snapshot,
 };
 use milena_client::admin::{Admin, Reassignment};
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::json;
+use tokio::time::timeout;
 
 use super::balancer_client::{self, ReportPoller, remaining};
 use crate::confirmation::Confirmation;
@@ -160,9 +162,15 @@ async fn follow_drain(
         }
         let blocked = report.blocked.iter().find(|it| it.broker_id == node.0 && it.goal == "drain");
         let is_stuck = broker.now.replicas == broker.after.replicas;
-        let failure = match blocked {
+        let incoming =
+            if report.moves_in_progress > 0 { incoming_move(admin, node).await } else { None };
+        let failure = match (blocked, &incoming) {
             _ if broker.state != "draining" => Some("the drain was cancelled".to_owned()),
-            Some(blocked) if is_stuck => Some(format!(
+            (_, Some(IncomingMove { topic, partition, is_target_down: true })) => Some(format!(
+                "broker {node} is down, and {topic}-{partition} is being reassigned to it. Start \
+                 the broker, or choose others with `milena topic move {topic} --to BROKERS`"
+            )),
+            (Some(blocked), _) if is_stuck => Some(format!(
                 "broker {node} cannot be drained: {}. The drain continues once that is fixed, \
                  unless you run `milena cluster drain {node} --cancel`",
                 blocked.rule
@@ -180,11 +188,15 @@ async fn follow_drain(
             balancer_client::execute(admin, &command).await?;
             return Err(error.with_next_step("the node stays until you remove it again"));
         }
-        let line = match broker.now.replicas {
-            0 if removes => {
+        let line = match (broker.now.replicas, incoming) {
+            (0, Some(IncomingMove { topic, partition, .. })) => {
+                let copy = remaining(&report);
+                format!("broker {node}: waiting for the reassignment of {topic}-{partition}{copy}")
+            }
+            (0, None) if removes => {
                 format!("node {node} leaves once a majority of the other voters is live")
             }
-            left => {
+            (left, _) => {
                 let mut down = report.brokers_in("down");
                 down.extend(report.brokers_in("dead"));
                 let label = if down.is_empty() { "" } else { "; brokers that are down: " };
@@ -196,6 +208,23 @@ async fn follow_drain(
             progress.notify(&line);
         }
     }
+}
+
+/// A reassignment to a draining broker. The balancer cancels its own, but waits for an operator's.
+struct IncomingMove {
+    topic: String,
+    partition: PartitionIndex,
+    is_target_down: bool,
+}
+
+/// Returns the first reassignment that adds a replica to a broker; `None` also if a request fails.
+async fn incoming_move(admin: &Admin, node: NodeId) -> Option<IncomingMove> {
+    let moving = timeout(RESPONSE_TIMEOUT, admin.reassignments()).await.ok()?.ok()?;
+    let Reassignment { topic, partition, .. } =
+        moving.into_iter().find(|it| it.adding.contains(&node))?;
+    let brokers = admin.describe_cluster().await.ok()?.brokers;
+    let is_target_down = !brokers.iter().any(|it| it.node_id == node && !it.is_fenced);
+    Some(IncomingMove { topic, partition, is_target_down })
 }
 
 /// Reports progress in text mode. JSON output contains only the result.

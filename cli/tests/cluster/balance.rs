@@ -274,3 +274,36 @@ fn a_slow_move_reports_its_partitions_and_bytes() {
     until("the remaining bytes", || moving.stdout().contains("MiB to copy"));
     assert_contains(&moving.stdout(), &["1 partition to move, "]);
 }
+
+/// Starts moving partition 0 from node 1 to node 3 too slowly to finish, and kills the command.
+fn with_an_interrupted_move() -> Nodes {
+    let nodes = Nodes::upgraded(1);
+    nodes.run("topic delete orders");
+    nodes.run("topic create single -p 1 -r 1");
+    nodes.run("topic move single --to 1");
+    nodes.write_large("single", [0; 8]);
+    let _moving = nodes.spawn("topic move single --to 3 --throttle 1");
+    nodes.until_report("the move", |it| it["moves_in_progress"] == 1);
+    nodes
+}
+
+#[test]
+fn a_removal_names_the_reassignment_that_waits_for_the_dead_node() {
+    let mut nodes = with_an_interrupted_move();
+    nodes.cluster.node(3).kill();
+    nodes.until_report("the fencing", |it| it["brokers"][2]["state"] == "down");
+    nodes.assert_fails("cluster remove 3", &["single-0 is being reassigned to it"]);
+    nodes.run("topic move single --to 1");
+    nodes.assert_prints("cluster remove 3", &["node 3 is removed"]);
+}
+
+#[test]
+fn a_second_run_removes_the_throttle_of_an_interrupted_move() {
+    let nodes = with_an_interrupted_move();
+    let line = "topic move single --to 3 --throttle 100000000";
+    nodes.assert_prints(line, &["removed the throttle of an earlier run"]);
+    until("no throttle", || {
+        let lines = ["topic describe single", "cluster config list --broker 1"];
+        lines.iter().all(|line| !nodes.run(line).contains("throttled"))
+    });
+}
