@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_tier::TierError;
 use milena_tier::backup::{
     ManifestRebuilder, RebuildReport, load_checkpoints, load_cluster, stored_partitions,
@@ -72,9 +72,14 @@ async fn rebuild(store: &dyn Store, arguments: &Rebuild) -> CliResult<Results> {
     };
     let mut results = Results::new();
     for topic in &topics {
-        for partition in stored_partitions(store, topic.id).await.map_err(failure)? {
-            let result = rebuilder.rebuild(topic, partition.index).await.transpose();
-            results.extend(result.map(|it| (format!("{}-{}", topic.name, partition.index), it)));
+        // A partition without objects loses its folder with its manifest, and one that is newer
+        // than the saved metadata has only a folder.
+        let stored = stored_partitions(store, topic.id).await.map_err(failure)?;
+        let count = topic.partition_count as i32;
+        let newer = stored.iter().map(|it| it.index).filter(|index| index.0 >= count);
+        for index in (0..count).map(PartitionIndex).chain(newer) {
+            let result = rebuilder.rebuild(topic, index).await.transpose();
+            results.extend(result.map(|it| (format!("{}-{index}", topic.name), it)));
         }
     }
     Ok(results)

@@ -37,6 +37,11 @@ impl Checkpoints {
         self.0.entry(checkpoint.partition).or_default().push(checkpoint);
     }
 
+    /// Whether a leader has noted the partition, which then has had a manifest.
+    pub fn contains(&self, partition: TierPartition) -> bool {
+        self.0.contains_key(&partition)
+    }
+
     /// An offset below which the records of a partition are known to be deleted.
     pub fn log_start(&self, partition: TierPartition) -> Offset {
         let notes = self.0.get(&partition).into_iter().flatten();

@@ -40,10 +40,12 @@ pub struct RebuildReport {
 }
 
 impl ManifestRebuilder<'_> {
-    /// Rebuilds a partition's manifest; `None` if that is intact, or the partition has nothing.
+    /// Rebuilds a partition's manifest; `None` if that is intact, or the partition has left no
+    /// trace in the bucket.
     ///
     /// # Errors
-    /// If a request fails, an object is from a later release, or the manifest changes meanwhile.
+    /// If a request fails, an object is from a later release, all objects are lost, or the manifest
+    /// changes meanwhile.
     pub async fn rebuild(
         &self,
         topic: &SavedTopic,
@@ -53,8 +55,16 @@ impl ManifestRebuilder<'_> {
         let Some(condition) = self.condition_if_lost(partition).await? else { return Ok(None) };
         let listing = self.store.list(&layout::partition_folder(partition)).await?;
         let ids: Vec<_> = object_sizes(&listing).into_keys().collect();
+        let log_start = self.checkpoints.log_start(partition);
         if ids.is_empty() && condition == Condition::Absent {
-            return Ok(None);
+            if !self.checkpoints.contains(partition) {
+                return Ok(None);
+            }
+            // An empty manifest would hide the loss of the whole folder.
+            if self.checkpoints.end_offset(partition) > log_start {
+                let reason = "it is missing, and so are all of its objects";
+                return Err(TierError::damaged(&layout::manifest_key(partition), reason));
+            }
         }
         let (mut found, mut unused) = (Vec::new(), Vec::new());
         let copies = listing.objects.iter().filter_map(|(name, _)| name.strip_suffix(KEPT_COPY));
@@ -76,7 +86,6 @@ impl ManifestRebuilder<'_> {
         }
         // Brokers remember the lost manifest's sequence and generation, which the time exceeds.
         let time = self.now.0.unsigned_abs();
-        let log_start = self.checkpoints.log_start(partition);
         let empty = Manifest {
             topic: topic.name.to_string(),
             sequence: time,

@@ -119,6 +119,24 @@ fn a_rebuild_names_the_offsets_of_a_lost_last_object() {
     assert!(is_gap_reported(&tiered, 1));
 }
 
+#[test]
+fn a_lost_folder_is_rebuilt_only_if_its_partition_was_empty() {
+    for is_empty in [true, false] {
+        let mut tiered = Tiered::with_topic(&OFFLOADED);
+        if !is_empty {
+            tiered.offload(batch(&[0]));
+        }
+        tiered.run("tier flush");
+        let folder = tiered.folder();
+        tiered.cluster.node(1).stop();
+        std::fs::remove_dir_all(folder).unwrap();
+        for command in ["rebuild", "verify"] {
+            let output = tiered.on_bucket(command);
+            assert_eq!(output.status.success(), is_empty, "{command}: {}", stderr(&output));
+        }
+    }
+}
+
 fn is_gap_reported(tiered: &Tiered, offset: i64) -> bool {
     let output = tiered.on_bucket("rebuild --dry-run");
     let report = format!("offsets {offset} to {offset}; unless compaction");
