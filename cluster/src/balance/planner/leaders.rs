@@ -31,8 +31,12 @@ pub(super) fn even_out(layout: &mut Layout<'_>, tolerance: Tolerance) {
     {
         let hosted = layout.brokers[most].hosted.iter().copied();
         let led = hosted.filter(|partition| layout.replicas[*partition].first() == Some(&most));
-        let rule = led.filter_map(|it| layout.may_change(it, MoveReason::Leaders).err()).max();
-        layout.block(MoveReason::Leaders, most, rule.unwrap_or(BalanceRule::TooFewBrokers));
+        let goal = MoveReason::Leaders;
+        let rule = led.clone().filter_map(|it| layout.may_change(it, goal).err()).max();
+        // A broker leads nothing if a rule keeps replicas from it.
+        let moves = led.filter_map(|it| layout.may_move(it, (most, fewest), goal).err());
+        let rule = rule.or_else(|| moves.max());
+        layout.block(goal, most, rule.unwrap_or(BalanceRule::TooFewBrokers));
     }
 }
 

@@ -134,8 +134,11 @@ pub(super) fn relieve_full_disks(layout: &mut Layout<'_>) {
                 layout.shift(partition, (from, Some(to)), goal);
             }
         }
-        if usage(layout, from) > limit + FULL_DISK_MARGIN {
-            let others = layout.open.iter().copied().filter(|it| *it != from);
+        let hosted = &layout.brokers[from].hosted;
+        if usage(layout, from) > limit + FULL_DISK_MARGIN && !hosted.is_empty() {
+            // A broker that has all of the same partitions says nothing about the others.
+            let lacks_one = |to: &usize| hosted.iter().any(|it| !layout.replicas[*it].contains(to));
+            let others = layout.open.iter().copied().filter(lacks_one);
             match others.min_by(|a, b| usage(layout, *a).total_cmp(&usage(layout, *b))) {
                 Some(emptiest) => layout.block_pair(goal, (from, emptiest)),
                 None => layout.block(goal, from, BalanceRule::TooFewBrokers),

@@ -102,6 +102,19 @@ fn a_full_disk_is_relieved_even_if_that_makes_the_counts_uneven() {
 }
 
 #[test]
+fn an_empty_broker_with_a_full_disk_is_not_reported_as_a_lack_of_brokers() {
+    let partitions = (0..8).map(|index| (vec![index % 2, 1 - index % 2], GIB));
+    let mut model = cluster(&[None; 3], partitions.collect());
+    for broker in &mut model.brokers {
+        broker.disk = Some(DiskSpace { total: 100 * GIB, used: 90 * GIB, leaving: 0 });
+    }
+    let rules = rules(&plan(&model, PlanScope::Thorough));
+    for goal in [MoveReason::FullDisk, MoveReason::Leaders] {
+        assert!(rules.contains(&(goal, BalanceRule::DiskLimit)), "{rules:?}");
+    }
+}
+
+#[test]
 fn hot_partitions_are_spread_over_the_brokers() {
     let mut model = cluster(&[None; 2], (0..8).map(|index| (vec![index / 4], GIB)).collect());
     model.partitions[..4].iter_mut().for_each(|partition| partition.rate = 10_000_000);
