@@ -84,7 +84,8 @@ start() {
     for file in "$data/$1"-*.properties; do
         if [[ $1 == kafka ]]; then
             # The options of kafka-server-start.sh.
-            java -Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:MaxInlineLevel=15 \
+            "${node_wrapper[@]}" java -Xms1g -Xmx1g \
+                -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:MaxInlineLevel=15 \
                 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent \
                 -cp "$jars/*" kafka.Kafka "$file" >"$file.log" 2>&1 &
         else

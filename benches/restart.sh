@@ -1,11 +1,15 @@
 #!/usr/bin/env bash
 # Measures start time and idle memory, and the time to serve again after kill -9 under load.
 #   benches/restart.sh milena|kafka PARTITIONS GIB
-# See brokers.sh for the variables.
+# Each start is in a new mount, as in a container, which needs root. See brokers.sh for the
+# variables.
 set -euo pipefail
 broker=$1 partitions=$2 gib=$3
 # shellcheck source=benches/brokers.sh
 . "$(dirname "$0")/brokers.sh"
+
+# shellcheck disable=SC2016 # The inner shell expands them.
+node_wrapper=(unshare --mount sh -c 'mount --bind "$0" "$0" && exec "$@"' "$data")
 
 timed_start() {
     local began=${EPOCHREALTIME/[.,]/}
