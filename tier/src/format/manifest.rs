@@ -11,6 +11,8 @@ use crate::error::TierError;
 
 const MANIFEST: Magic = *b"MLTM";
 pub(super) const PAGE: Magic = *b"MLTP";
+/// Far more than any object holds. The limit keeps sums of sizes from overflowing.
+const MAX_RECORDS_BYTES: u64 = 1 << 36;
 
 pub(crate) fn encode(manifest: &Manifest) -> Bytes {
     envelope::seal(MANIFEST, |out| {
@@ -117,7 +119,7 @@ fn read_object(fields: &mut Fields<'_>) -> Option<TierObject> {
         base_offset: fields.offset()?,
         end_offset: fields.offset()?,
         max_timestamp: Timestamp(fields.i64()?),
-        records_bytes: fields.u64()?,
+        records_bytes: fields.u64().filter(|bytes| *bytes <= MAX_RECORDS_BYTES)?,
         block_count: fields.u32()?,
         index_bytes: fields.u32()?,
         producers_bytes: fields.u32()?,
