@@ -146,3 +146,14 @@ pub mod os {
         blocking, descriptors, private_file, service_manager, tasks,
     };
 }
+
+/// Private parsers, for the fuzzer.
+#[doc(hidden)]
+pub mod parsers {
+    pub use crate::ca::identity::shared_join::parse_line as parse_used_token;
+    pub use crate::controller::known_voters::KnownVoters;
+    pub use crate::membership::FormationBallot;
+    pub use crate::zookeeper::messages::{
+        ClientInput, read_inputs, read_outputs, write_counters, write_input, write_output,
+    };
+}

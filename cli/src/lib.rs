@@ -87,6 +87,21 @@ use crate::user::UserCommand;
 use crate::watch::Watch;
 use crate::zookeeper::ZooKeeperCommand;
 
+/// Private parsers, for the fuzzer.
+#[doc(hidden)]
+pub mod parsers {
+    pub use crate::log_dump::{LogCommand, run as run_log_command};
+    pub use crate::manifest::file::parse as parse_manifest;
+    pub use crate::topic::json_record::parse as parse_json_record;
+    pub use crate::topic::lines::{InputLine, LineReader, detect_line_end};
+    pub use crate::topic::text_input::TextInput;
+
+    /// Returns the definition of the command line.
+    pub fn command() -> clap::Command {
+        <super::Line as clap::CommandFactory>::command()
+    }
+}
+
 #[cfg(target_env = "musl")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -20,7 +20,7 @@ pub fn has_several_voters(directory: &Path) -> bool {
 
 /// The voters as last persisted.
 #[derive(Debug)]
-pub(super) struct KnownVoters {
+pub struct KnownVoters {
     path: PathBuf,
     disk: Arc<dyn Disk>,
     node: NodeId,
@@ -32,7 +32,7 @@ pub(super) struct KnownVoters {
 
 impl KnownVoters {
     /// Reads the file; one that is missing or damaged names no voters.
-    pub(super) fn read(directory: &LogDirectory, node: NodeId) -> Self {
+    pub fn read(directory: &LogDirectory, node: NodeId) -> Self {
         let path = directory.path().join(NAME);
         let disk = Arc::clone(directory.disk());
         let parse = |text: &str| -> Option<Vec<NodeId>> {
@@ -45,7 +45,7 @@ impl KnownVoters {
         Self { path, disk, node, ids, is_damaged, is_checked }
     }
 
-    pub(super) fn is_damaged(&self) -> bool {
+    pub fn is_damaged(&self) -> bool {
         self.is_damaged
     }
 

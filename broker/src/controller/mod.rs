@@ -19,7 +19,7 @@ mod error;
 pub mod failure_detection;
 mod full_disk;
 mod handle;
-mod known_voters;
+pub mod known_voters;
 mod leader_duties;
 mod lost_metadata;
 pub mod metadata_log;

@@ -18,7 +18,7 @@ const NAME: &str = "formation";
 
 /// A new node's vote, and whether the node has bootstrapped the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FormationBallot {
+pub struct FormationBallot {
     pub(super) vote: FormationVote,
     pub(super) has_begun: bool,
 }
@@ -28,7 +28,7 @@ impl FormationBallot {
     ///
     /// # Errors
     /// When the file cannot be read. The node must not start then, because it could vote twice.
-    pub(super) fn read(directory: &Path) -> io::Result<Option<Self>> {
+    pub fn read(directory: &Path) -> io::Result<Option<Self>> {
         let advice = "if the other controllers have formed the cluster, empty this node's \
                       directories and start it again; otherwise empty those of all";
         property_file::read(directory, (NAME, advice), |text| {

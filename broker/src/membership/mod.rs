@@ -21,6 +21,7 @@ mod voter_search;
 pub use bootstrap_record::BootstrapRecord;
 pub use controller_registration::keep_registered;
 pub use discovery::JoinError;
+pub use formation_ballot::FormationBallot;
 pub use internal_topic_replication::replicate_internal_topics;
 pub use resolve_cluster::{JoinContext, listen_towards, resolve_cluster};
 pub use voter_candidacy::{VoterCandidacy, run_candidacy};

@@ -15,7 +15,7 @@ pub enum ClientInput {
     Close,
 }
 
-pub(super) fn write_input(connection: u64, input: &ClientInput, out: &mut BytesMut) {
+pub fn write_input(connection: u64, input: &ClientInput, out: &mut BytesMut) {
     let mut writer = Writer::new(out);
     let writer = writer.long(connection.cast_signed());
     match input {
@@ -29,7 +29,7 @@ pub(super) fn write_input(connection: u64, input: &ClientInput, out: &mut BytesM
     };
 }
 
-pub(super) fn read_inputs(bytes: &Bytes) -> Result<Vec<(u64, ClientInput)>, DecodeError> {
+pub fn read_inputs(bytes: &Bytes) -> Result<Vec<(u64, ClientInput)>, DecodeError> {
     let (mut reader, mut inputs) = (Reader::new(bytes), Vec::new());
     while !reader.rest().is_empty() {
         let connection = reader.long()?.cast_unsigned();
@@ -49,7 +49,7 @@ pub(super) fn read_inputs(bytes: &Bytes) -> Result<Vec<(u64, ClientInput)>, Deco
 }
 
 /// Writes the counters that the four-letter words and the health check need.
-pub(super) fn write_counters(counters: &ServerCounters, out: &mut BytesMut) {
+pub fn write_counters(counters: &ServerCounters, out: &mut BytesMut) {
     let ServerCounters { zxid, nodes, ephemeral_nodes, tree_bytes, sessions, watches, .. } =
         *counters;
     let mut writer = Writer::new(out);
@@ -59,13 +59,13 @@ pub(super) fn write_counters(counters: &ServerCounters, out: &mut BytesMut) {
     }
 }
 
-pub(super) fn write_output(output: &Output, out: &mut BytesMut) {
+pub fn write_output(output: &Output, out: &mut BytesMut) {
     let mut writer = Writer::new(out);
     writer.long(output.connection.cast_signed()).buffer(Some(&output.frames));
     writer.length(output.completed_bytes).bool(output.is_last);
 }
 
-pub(super) fn read_outputs(bytes: &Bytes) -> Result<(ServerCounters, Vec<Output>), DecodeError> {
+pub fn read_outputs(bytes: &Bytes) -> Result<(ServerCounters, Vec<Output>), DecodeError> {
     let (mut reader, mut outputs) = (Reader::new(bytes), Vec::new());
     let counters = ServerCounters {
         zxid: reader.long()?,

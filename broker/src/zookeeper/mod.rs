@@ -21,7 +21,7 @@ pub mod connection;
 mod four_letter_words;
 mod leader;
 mod log;
-mod messages;
+pub mod messages;
 mod metrics;
 mod relay;
 mod report;

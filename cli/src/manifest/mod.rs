@@ -6,7 +6,7 @@
 pub mod apply;
 mod change;
 pub mod export;
-mod file;
+pub mod file;
 mod plan;
 mod problem;
 mod quote;

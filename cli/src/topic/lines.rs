@@ -82,7 +82,10 @@ pub fn read(
 
 /// Returns the whole input again, and its line end: CR if there is one, but no LF within the length
 /// of a record.
-fn detect_line_end(input: Box<dyn Read>, max_bytes: usize) -> io::Result<(Box<dyn Read>, Vec<u8>)> {
+pub fn detect_line_end(
+    input: Box<dyn Read>,
+    max_bytes: usize,
+) -> io::Result<(Box<dyn Read>, Vec<u8>)> {
     let (mut input, mut start) = (BufReader::new(input), Vec::new());
     let limit = max_bytes + b"\r\n".len();
     (&mut input).take(limit as u64).read_until(b'\n', &mut start)?;
@@ -93,19 +96,19 @@ fn detect_line_end(input: Box<dyn Read>, max_bytes: usize) -> io::Result<(Box<dy
     Ok((Box::new(io::Cursor::new(start).chain(rest)), line_end.to_vec()))
 }
 
-struct LineReader<'a, R> {
+pub struct LineReader<'a, R> {
     input: BufReader<R>,
     delimiter: &'a [u8],
     max_bytes: usize,
 }
 
 impl<'a, R: Read> LineReader<'a, R> {
-    fn new(input: R, delimiter: &'a [u8], max_bytes: usize) -> Self {
+    pub fn new(input: R, delimiter: &'a [u8], max_bytes: usize) -> Self {
         Self { input: BufReader::with_capacity(64 * 1024, input), delimiter, max_bytes }
     }
 
     /// Returns the available records, waiting only for the first. `None` at the end of the input.
-    fn chunk(&mut self) -> io::Result<Option<Vec<InputLine>>> {
+    pub fn chunk(&mut self) -> io::Result<Option<Vec<InputLine>>> {
         let mut chunk = Vec::new();
         let mut bytes = 0;
         while let Some(line) = self.line()? {

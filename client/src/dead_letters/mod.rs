@@ -28,7 +28,8 @@ pub use self::notes::NOTES_TOPIC;
 use self::notes::Sent;
 pub use self::origin::Origin;
 use self::origin::SHARE_PREFIX;
-use self::ranges::SentRanges;
+#[doc(hidden)]
+pub use self::ranges::SentRanges;
 use crate::client::Client;
 use crate::consumer::{ConsumedRecord, ConsumerOptions, Start};
 use crate::error::ClientError;

@@ -6,23 +6,23 @@ use milena_protocol::ids::Offset;
 
 /// A set of offsets, stored as disjoint, non-adjacent ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct SentRanges {
+pub struct SentRanges {
     /// The start and exclusive end of each range.
     ranges: BTreeMap<i64, i64>,
 }
 
 impl SentRanges {
     /// Parses the text of a note, such as `0-11,15`.
-    pub(super) fn of_text(text: &str) -> Self {
+    pub fn of_text(text: &str) -> Self {
         let ranges = text.split(',').filter_map(|range| {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
-            Some((first.parse().ok()?, last.parse::<i64>().ok()? + 1))
+            Some((first.parse().ok()?, last.parse::<i64>().ok()?.checked_add(1)?))
         });
         Self { ranges: ranges.collect() }
     }
 
     /// Formats the ranges as the text of a note.
-    pub(super) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let ranges = self.ranges.iter().map(|(first, end)| match end - 1 {
             last if last == *first => first.to_string(),
             last => format!("{first}-{last}"),

@@ -39,4 +39,6 @@ pub mod tier_link;
 mod transaction_gate;
 pub mod unreachable_leaders;
 
+#[doc(hidden)]
+pub use removed_logs::parse as parse_removed_logs;
 pub use replica_manager::ReplicaManager;

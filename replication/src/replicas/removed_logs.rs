@@ -157,7 +157,8 @@ impl RemovedLogs {
     }
 }
 
-fn parse(text: &str) -> Option<BTreeSet<TopicIdPartition>> {
+/// Reads the text of the file; `None` if a line is malformed.
+pub fn parse(text: &str) -> Option<BTreeSet<TopicIdPartition>> {
     let mut listed = BTreeSet::new();
     for line in text.lines() {
         let (topic_id, index) = line.split_once(' ')?;

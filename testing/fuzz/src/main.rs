@@ -6,6 +6,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use clap::Parser;
+use clap::builder::PossibleValuesParser;
 use milena_fuzz::runner::{self, FuzzFinding, FuzzReport};
 use milena_fuzz::target::TargetKind;
 use milena_fuzz::{corpus, security};
@@ -13,32 +14,42 @@ use milena_seeds::Rng;
 
 /// The number of executions within which a canary's bug must be found.
 const CANARY_EXECUTIONS: u64 = 200_000;
+/// The stack of a broker's threads. Unoptimized code needs several times as much.
+const STACK_BYTES: usize = if cfg!(debug_assertions) { 16 << 20 } else { 2 << 20 };
 
-/// Fuzzes the decoders. Fails if it finds a bug, or misses a planted one.
+/// Fuzzes the parsers. Fails if it finds a bug, or misses a planted one.
 #[derive(Parser)]
 struct Arguments {
-    /// The total number of executions, divided among targets and threads.
+    /// The number of executions that the decoders and the security parsers share. Each other
+    /// parser runs a fraction of it that depends on its speed.
     #[arg(long, default_value_t = 1_000_000)]
     execs: u64,
     /// The random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Run only this target: frame, requests, responses, metadata-records, other-records, batches,
-    /// codecs, login-frames, login-messages, login-files, canary-panic, canary-memory or
-    /// canary-change.
-    #[arg(long)]
+    /// Run only this target, for all executions.
+    #[arg(long, value_parser = target_names())]
     target: Option<String>,
-    /// Only the security parsers. --target also takes their names: jks, pkcs12, pkcs12-encrypted,
-    /// pem, subject, jaas, properties, join-token, plain, scram-first, scram-proof, oauthbearer,
-    /// jwt, jwt-signed and jwks.
-    #[arg(long, conflicts_with = "target")]
+    /// Only the decoders of Kafka's and ZooKeeper's protocols.
+    #[arg(long, conflicts_with_all = ["target", "security", "parsers"])]
+    decoders: bool,
+    /// Only the parsers of keystores, tokens and SASL messages.
+    #[arg(long, conflicts_with_all = ["target", "parsers"])]
     security: bool,
+    /// Only the parsers of schemas, stored data, settings and user input.
+    #[arg(long, conflicts_with = "target")]
+    parsers: bool,
     /// The number of threads. Defaults to one per CPU.
     #[arg(long)]
     threads: Option<usize>,
     /// Run a single input, given in the format in which findings are printed.
     #[arg(long, requires = "target")]
     replay: Option<String>,
+}
+
+fn target_names() -> PossibleValuesParser {
+    let kinds = TargetKind::without_canaries().chain(TargetKind::CANARIES);
+    PossibleValuesParser::new(kinds.map(TargetKind::name))
 }
 
 fn main() -> ExitCode {
@@ -54,13 +65,7 @@ fn main() -> ExitCode {
 }
 
 fn fuzz(arguments: &Arguments) -> Result<(), String> {
-    let only = match &arguments.target {
-        Some(name) => Some(
-            TargetKind::from_name(name)
-                .ok_or_else(|| format!("there is no target {name}; see --help"))?,
-        ),
-        None => None,
-    };
+    let only = arguments.target.as_deref().and_then(TargetKind::from_name);
     if let (Some(kind), Some(line)) = (only, &arguments.replay) {
         let input = corpus::parse(line).ok_or("the input is not a number and hex digits")?;
         let accepted = runner::replay(kind, &input).map_err(|finding| describe(&finding))?;
@@ -72,23 +77,44 @@ fn fuzz(arguments: &Arguments) -> Result<(), String> {
     }
     check_canaries(arguments.seed)?;
     let started = Instant::now();
-    let mut total = 0;
-    let mut security_executions = arguments.execs;
-    if !arguments.security {
-        security_executions /= 10;
-        let others = arguments.execs - security_executions;
-        for kind in TargetKind::DECODERS {
-            total += run(kind, arguments, execution_budget(kind, others))?;
+    let (mut total, mut failed) = (0, Vec::new());
+    for (kind, executions) in plan(arguments) {
+        match run(kind, arguments, executions) {
+            Ok(executions) => total += executions,
+            Err(message) => {
+                eprintln!("{message}");
+                failed.push(kind.name());
+            }
         }
     }
-    let weights: u64 = security::PARSERS.iter().map(|parser| parser.weight).sum();
-    for parser in &security::PARSERS {
-        let executions = security_executions.saturating_mul(parser.weight).div_ceil(weights);
-        total += run(TargetKind::Security(parser), arguments, executions)?;
+    if !failed.is_empty() {
+        return Err(format!("failed with seed {}: {}", arguments.seed, failed.join(", ")));
     }
     let seconds = started.elapsed().as_secs_f64();
     println!("{total} executions in {seconds:.1} s, seed {}, nothing found", arguments.seed);
     Ok(())
+}
+
+/// Returns the selected targets, with the number of executions of each.
+fn plan(arguments: &Arguments) -> Vec<(TargetKind, u64)> {
+    let Arguments { execs, decoders, security, parsers, .. } = *arguments;
+    let is_all = !(decoders || security || parsers);
+    let security_executions = if is_all { execs / 10 } else { execs * u64::from(security) };
+    let weights: u64 = security::PARSERS.iter().map(|parser| parser.weight).sum();
+    let executions = |kind| match kind {
+        TargetKind::Security(parser) => {
+            security_executions.saturating_mul(parser.weight).div_ceil(weights)
+        }
+        TargetKind::Parser(parser) if is_all || parsers => {
+            execs.saturating_mul(parser.weight).div_ceil(1000)
+        }
+        _ if is_all || decoders && TargetKind::DECODERS.contains(&kind) => {
+            execution_budget(kind, execs - security_executions)
+        }
+        _ => 0,
+    };
+    let all = TargetKind::without_canaries().map(|kind| (kind, executions(kind)));
+    all.filter(|(_, executions)| *executions > 0).collect()
 }
 
 /// Returns a target's share of the executions. The codecs get few, because they are slow and come
@@ -126,7 +152,7 @@ fn check_canaries(seed: u64) -> Result<(), String> {
                 kind.name()
             ));
         }
-        println!("{:<17} found, as expected", kind.name());
+        println!("{:<19} found, as expected", kind.name());
     }
     Ok(())
 }
@@ -145,7 +171,9 @@ fn run(kind: TargetKind, arguments: &Arguments, executions: u64) -> Result<u64, 
         let runs: Vec<_> = (0..threads)
             .map(|_| {
                 let seed = seeds.draw();
-                scope.spawn(move || runner::run(kind, seed, executions.div_ceil(threads as u64)))
+                let run = move || runner::run(kind, seed, executions.div_ceil(threads as u64));
+                let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+                thread.spawn_scoped(scope, run).expect("a thread can be started")
             })
             .collect();
         // A thread that panicked has printed its input.
@@ -162,7 +190,7 @@ fn run(kind: TargetKind, arguments: &Arguments, executions: u64) -> Result<u64, 
     }
     let seconds = started.elapsed().as_secs_f64();
     println!(
-        "{:<17} {:>11} executions, {:>3} % accepted, {:>9.0} per second",
+        "{:<19} {:>11} executions, {:>3} % accepted, {:>9.0} per second",
         kind.name(),
         total.executions,
         total.accepted * 100 / total.executions.max(1),

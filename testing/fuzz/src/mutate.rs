@@ -3,7 +3,8 @@
 
 use milena_seeds::Rng;
 
-const MAX_BYTES: usize = 4096;
+/// The size of the largest input.
+pub const MAX_BYTES: usize = 4096;
 /// The encoded numbers at which length checks are most likely to fail.
 const EXTREMES: &[&[u8]] = &[
     &[0xff],

@@ -8,6 +8,7 @@ use milena_seeds::Rng;
 
 use crate::input::FuzzInput;
 use crate::mutate::mutate;
+use crate::mutate_text::mutate_text;
 use crate::target::{FuzzTarget, TargetKind};
 
 /// The maximum number of inputs that a pool keeps in addition to the initial ones.
@@ -93,6 +94,8 @@ pub fn run(kind: TargetKind, seed: u64, executions: u64) -> Result<FuzzReport, F
     let mut pool = target.seeds(seed);
     let seeds = pool.len();
     let mut random = Rng::from_state(seed);
+    let is_text = matches!(kind, TargetKind::Parser(parser) if parser.is_text);
+    let mutate = if is_text { mutate_text } else { mutate };
     let mut report = FuzzReport::default();
     let mut input = FuzzInput { message_index: 0, bytes: Vec::new() };
     while report.executions < executions {

@@ -19,6 +19,8 @@ use milena_seeds::Rng;
 
 use crate::input::FuzzInput;
 use crate::login::{self, LoginState};
+use crate::parser::{Harness, Parser};
+use crate::parsers;
 use crate::sample;
 use crate::security::{self, SecurityParser};
 use crate::zookeeper;
@@ -79,6 +81,8 @@ pub enum TargetKind {
     ZooKeeper,
     /// One parser of secrets, credentials or certificates.
     Security(&'static SecurityParser),
+    /// One parser of schemas, stored data, settings or user input.
+    Parser(&'static Parser),
     /// A planted bug: a slice out of bounds.
     CanaryPanic,
     /// A planted bug: memory is allocated for an unchecked declared length.
@@ -122,6 +126,7 @@ impl TargetKind {
             Self::LoginFiles => "login-files",
             Self::ZooKeeper => "zookeeper",
             Self::Security(parser) => parser.name,
+            Self::Parser(parser) => parser.name,
             Self::CanaryPanic => "canary-panic",
             Self::CanaryMemory => "canary-memory",
             Self::CanaryChange => "canary-change",
@@ -132,9 +137,10 @@ impl TargetKind {
         Self::without_canaries().chain(Self::CANARIES).find(|kind| kind.name() == name)
     }
 
-    /// The decoders, and the security parsers one by one.
+    /// The decoders, and the other parsers one by one.
     pub fn without_canaries() -> impl Iterator<Item = Self> {
-        Self::DECODERS.into_iter().chain(security::PARSERS.iter().map(Self::Security))
+        let security = security::PARSERS.iter().map(Self::Security);
+        Self::DECODERS.into_iter().chain(security).chain(parsers::PARSERS.iter().map(Self::Parser))
     }
 }
 
@@ -144,6 +150,7 @@ pub struct FuzzTarget {
     scratch: Scratch,
     accepted_messages: usize,
     login: Option<LoginState>,
+    harness: Option<Harness>,
 }
 
 impl FuzzTarget {
@@ -168,7 +175,9 @@ impl FuzzTarget {
         let messages = shapes.into_iter().flat_map(every_version).collect();
         let login = matches!(kind, TargetKind::LoginMessages | TargetKind::Security(_))
             .then(LoginState::new);
-        Self { kind, messages, scratch: Scratch::default(), accepted_messages: 0, login }
+        let harness =
+            if let TargetKind::Parser(parser) = kind { Some((parser.start)()) } else { None };
+        Self { kind, messages, scratch: Scratch::default(), accepted_messages: 0, login, harness }
     }
 
     /// Returns the initial inputs, which are all valid.
@@ -190,6 +199,9 @@ impl FuzzTarget {
             TargetKind::ZooKeeper => zookeeper::conversations(),
             TargetKind::Security(parser) => {
                 self.login.as_ref().map(parser.seeds).unwrap_or_default()
+            }
+            TargetKind::Parser(_) => {
+                self.harness.as_ref().map(|harness| harness.seeds.clone()).unwrap_or_default()
             }
             TargetKind::MetadataRecords => metadata_records(&mut random),
             TargetKind::Batches => batches(&mut random).into_iter().map(plain).collect(),
@@ -237,6 +249,10 @@ impl FuzzTarget {
             TargetKind::Security(parser) => {
                 let Some(login) = &self.login else { return Ok(false) };
                 with_text_allocation_limit(input, || (parser.read)(login, input))?
+            }
+            TargetKind::Parser(parser) => {
+                let Some(harness) = &mut self.harness else { return Ok(false) };
+                with_allocation_limit(parser.memory_bytes, || (harness.execute)(input))?
             }
             TargetKind::MetadataRecords => metadata_record(&input.bytes),
             TargetKind::Batches => run_of_batches(&input.bytes, &mut self.scratch),

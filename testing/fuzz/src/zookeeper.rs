@@ -106,7 +106,8 @@ pub fn serve(bytes: &[u8]) -> Result<(), String> {
     if sent.is_empty() { Ok(()) } else { Err("the output ends inside a frame".to_owned()) }
 }
 
-fn settings() -> ServerSettings {
+/// Returns the settings of the server, whose superuser the conversations authenticate as.
+pub fn settings() -> ServerSettings {
     ServerSettings {
         min_session_timeout_ms: 4000,
         max_session_timeout_ms: 40_000,

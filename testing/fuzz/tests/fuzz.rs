@@ -7,7 +7,7 @@ use bytes::Bytes;
 use milena_fuzz::input::FuzzInput;
 use milena_fuzz::runner::{replay, run};
 use milena_fuzz::sample;
-use milena_fuzz::target::TargetKind;
+use milena_fuzz::target::{FuzzTarget, TargetKind};
 use milena_fuzz::{corpus, runner};
 use milena_protocol::api;
 use milena_protocol::codec::{MEMORY_FACTOR, MEMORY_SLACK_BYTES};
@@ -39,14 +39,21 @@ fn the_same_seed_does_the_same() {
 /// Mutations of invalid inputs would not get past the first checks.
 #[test]
 fn valid_inputs_are_accepted() {
+    let mut rejected = Vec::new();
     for kind in TargetKind::without_canaries() {
-        let seeds = milena_fuzz::target::FuzzTarget::new(kind).seeds(1);
-        assert!(!seeds.is_empty());
+        let mut target = FuzzTarget::new(kind);
+        let mut seeds = target.seeds(1);
+        assert!(!seeds.is_empty(), "{}", kind.name());
+        seeds.dedup();
         for input in seeds {
-            let accepted = replay(kind, &input).unwrap();
-            assert!(accepted, "{}: {}", kind.name(), runner::format_input(&input));
+            let outcome = target.run(&input);
+            if outcome != Ok(true) {
+                let line = runner::format_input(&input);
+                rejected.push(format!("{}: {outcome:?}: {line}", kind.name()));
+            }
         }
     }
+    assert!(rejected.is_empty(), "{}", rejected.join("\n"));
 }
 
 #[test]
@@ -67,6 +74,21 @@ fn the_corpus_is_harmless() {
             assert_eq!(replay(kind, &input), Ok(false), "{}", runner::format_input(&input));
         }
     }
+}
+
+/// Guards against regressions of fixed bugs. Some of these inputs are valid.
+#[test]
+fn the_corpus_of_the_other_parsers_is_harmless() {
+    let (mut count, mut findings) = (0, Vec::new());
+    for kind in milena_fuzz::parsers::PARSERS.iter().map(TargetKind::Parser) {
+        for input in corpus::corpus_inputs(kind) {
+            findings.extend(replay(kind, &input).err());
+            count += 1;
+        }
+    }
+    assert_eq!(findings, []);
+    let lines = include_str!("../corpus/parsers.txt").lines();
+    assert_eq!(count, lines.filter(|line| !line.starts_with('#')).count(), "an unused line");
 }
 
 /// Writes wrong lengths to every position of every request. A few bytes must not make the broker

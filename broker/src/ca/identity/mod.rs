@@ -11,7 +11,7 @@ mod join;
 mod meta_properties;
 pub mod protocol;
 mod recovery;
-mod shared_join;
+pub mod shared_join;
 mod store;
 mod token;
 

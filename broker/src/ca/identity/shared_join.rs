@@ -88,7 +88,8 @@ fn mark_used(
     Ok(true)
 }
 
-fn parse_line(line: &str) -> Option<(u64, u64)> {
+/// Reads the id and the expiry of a used token.
+pub fn parse_line(line: &str) -> Option<(u64, u64)> {
     let (id, expires_at) = line.split_once(' ')?;
     Some((u64::from_str_radix(id, 16).ok()?, expires_at.parse().ok()?))
 }

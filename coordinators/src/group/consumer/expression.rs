@@ -19,10 +19,7 @@ const CLASSES: [&str; 14] = [
 ];
 
 /// Compiles an expression that matches whole topic names.
-pub(super) fn compile(
-    expression: &str,
-    budget: &mut StepBudget,
-) -> Result<NamePattern, PatternError> {
+pub fn compile(expression: &str, budget: &mut StepBudget) -> Result<NamePattern, PatternError> {
     let mut translation = RegexTranslator {
         rest: expression.chars().peekable(),
         written: String::with_capacity(expression.len()),

@@ -29,6 +29,8 @@ mod subscription_counts;
 mod timers;
 mod topics;
 
+#[doc(hidden)]
+pub use expression::compile as compile_expression;
 pub use group::{ConsumerGroup, ConsumerGroupState};
 pub use member::{ClassicMember, ClassicProtocol, ConsumerGroupMember, OwnedPartitions};
 pub use migrate::{NeutralGroup, NeutralMember};

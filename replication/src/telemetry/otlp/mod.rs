@@ -8,7 +8,8 @@ mod environment;
 pub mod exporter;
 pub mod logs;
 mod protobuf;
-mod response;
+#[doc(hidden)]
+pub mod response;
 pub mod sampler;
 pub mod settings;
 pub mod span;

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// What a collector reports about a request that it has accepted. The default is full success.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct PartialSuccess {
+pub struct PartialSuccess {
     /// The number of spans, data points or log records that it has rejected.
     pub rejected: u64,
     /// The reason, or a warning if nothing was rejected.
@@ -13,7 +13,7 @@ pub(super) struct PartialSuccess {
 }
 
 /// Reads an `Export…ServiceResponse`. An empty or malformed body is full success.
-pub(super) fn partial_success(body: &[u8]) -> PartialSuccess {
+pub fn partial_success(body: &[u8]) -> PartialSuccess {
     if let Ok(response) = serde_json::from_slice::<Value>(body) {
         let partial = &response["partialSuccess"];
         let count = partial.get("rejectedSpans").or(partial.get("rejectedLogRecords"));
@@ -28,7 +28,7 @@ pub(super) fn partial_success(body: &[u8]) -> PartialSuccess {
 }
 
 /// The message of a `google.rpc.Status`, or else the body as text: a proxy may have written it.
-pub(super) fn error_message(body: &[u8]) -> String {
+pub fn error_message(body: &[u8]) -> String {
     let message = match serde_json::from_slice::<Value>(body) {
         Ok(status) => status["message"].as_str().map(str::to_owned),
         Err(_) => text_field(body, 2),
