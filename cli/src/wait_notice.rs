@@ -8,7 +8,7 @@ use milena_client::admin::Admin;
 use tokio::time::timeout;
 
 use crate::outage;
-use crate::output::{CliResult, print_failure};
+use crate::output::{CliResult, print_failure, print_stderr};
 
 /// How long to wait before printing a notice.
 const NOTICE_DELAY: Duration = Duration::from_millis(1500);
@@ -16,6 +16,18 @@ const NOTICE_DELAY: Duration = Duration::from_millis(1500);
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(12);
 /// The interval between such checks.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a step may take without being named.
+const SLOW_STEP: Duration = Duration::from_secs(5);
+
+/// Awaits an operation whose first step can take long, and names that step if it does.
+pub async fn await_step<T>(step: &str, operation: impl Future<Output = T>) -> T {
+    let mut operation = pin!(operation);
+    if let Ok(result) = timeout(SLOW_STEP, &mut operation).await {
+        return result;
+    }
+    print_stderr(step);
+    operation.await
+}
 
 /// Waits for an operation of the replicas.
 ///

@@ -7,6 +7,7 @@ use milena_admin::acls::{check_denials, find_mistake, parse_principal};
 
 use super::arguments::Rights;
 use crate::connect::{Connect, block_on};
+use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, next_step_of, print_failure, print_stderr};
 
 /// The arguments of `milena acl add`.
@@ -33,7 +34,7 @@ pub fn run(arguments: &Add, out: &mut impl Write) -> CliResult {
     }
     let results = block_on(async {
         let admin = arguments.connect.admin().await?;
-        Ok(admin.create_acls(&acls).await?)
+        await_controller(&admin, admin.create_acls(&acls)).await
     })?;
     let mut refusals = Vec::new();
     for (acl, result) in acls.iter().zip(results) {

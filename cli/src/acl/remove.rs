@@ -9,6 +9,7 @@ use milena_client::admin::{AclFilter, AclOperation, AclPatternFilter};
 use super::arguments::Rights;
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
+use crate::outage::await_controller;
 use crate::output::{CliError, CliResult};
 
 /// The arguments of `milena acl remove`.
@@ -33,7 +34,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let results = block_on(async {
         let admin = arguments.connect.admin().await?;
-        Ok(admin.delete_acls(&filters).await?)
+        await_controller(&admin, admin.delete_acls(&filters)).await
     })?;
     let mut removed = Vec::new();
     for result in results {

@@ -21,6 +21,7 @@ use super::arguments::ClusterArguments;
 use super::ca_client;
 use crate::connect::block_on;
 use crate::local_node;
+use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, print_stderr, write_json};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -151,8 +152,13 @@ async fn rotate(admin: &Admin, mut status: CaStatus, finish: bool) -> CliResult<
             print_stderr(format_args!("{progress}"));
             (shown, deadline) = (progress, Instant::now() + STALL_TIMEOUT);
         }
+        let executed = await_controller(admin, ca_client::execute(admin, &command)).await;
+        // Only a rotation that has begun outlasts the lack of a controller.
+        if ca.stage == RotationStage::Stable && matches!(executed, Err(CliError::Cannot(_))) {
+            return executed.map(|()| status);
+        }
         let polled = async {
-            ca_client::execute(admin, &command).await?;
+            executed?;
             sleep(POLL_INTERVAL).await;
             ca_client::status(admin).await
         };

@@ -14,6 +14,7 @@ use super::ca_client;
 use crate::address::with_port;
 use crate::connect::{Connect, block_on};
 use crate::local_node;
+use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, print_stderr};
 use crate::time::span;
 
@@ -55,7 +56,7 @@ pub fn run(arguments: &InviteNode, out: &mut impl Write) -> CliResult {
         let command = CaCommand::AddJoinToken { hash: token.secret.hash(), expires_at_ms };
         block_on(async {
             let admin = Connect::with_file(files.local_client()).admin().await?;
-            ca_client::execute(&admin, &command).await
+            await_controller(&admin, ca_client::execute(&admin, &command)).await
         })?;
     }
     if *valid_for > LONG_LIFETIME {

@@ -21,6 +21,7 @@ use crate::schema::registry::Registry;
 use crate::schema::transport::RegistryOption;
 use crate::table::printable;
 use crate::text_file::read_text;
+use crate::wait_notice::await_step;
 
 /// The maximum number of problems printed; further ones are only counted.
 const MAX_REPORTED_PROBLEMS: usize = 50;
@@ -71,7 +72,8 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> CliResult {
     }
     block_on(async {
         let admin = arguments.connect.admin().await?;
-        let mut plan = Plan::new(&admin, &manifest, &arguments.prune).await?;
+        let plan = Plan::new(&admin, &manifest, &arguments.prune);
+        let mut plan = await_step("waiting for the cluster's current state", plan).await?;
         if !manifest.schemas.is_empty() {
             let Apply { registry, connect, new_ids, .. } = arguments;
             let registry = Registry::open(registry, connect, Some(admin.client())).await?;

@@ -36,16 +36,6 @@ impl ProgressNotice {
             print_stderr(&self.last);
         }
     }
-
-    /// Awaits an operation whose first step can take long, and names that step if it does.
-    pub async fn during<T>(step: &str, operation: impl Future<Output = T>) -> T {
-        let mut operation = std::pin::pin!(operation);
-        if let Ok(result) = tokio::time::timeout(NOTICE_INTERVAL, &mut operation).await {
-            return result;
-        }
-        print_stderr(step);
-        operation.await
-    }
 }
 
 pub fn warn(text: &str) {

@@ -11,11 +11,12 @@ use milena_admin::mirror::status::{LinkStatus, MirrorState};
 use milena_admin::mirror::torn::AbortedTransaction;
 
 use super::arguments::{LinkTarget, TopicSelection};
-use super::display::{ProgressNotice, failover_loss, losses, some_names, warn, write_section};
+use super::display::{failover_loss, losses, some_names, warn, write_section};
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliResult, counted, write_json};
+use crate::wait_notice::await_step;
 
 /// The arguments of `milena mirror failover`.
 #[derive(Args, Clone, Debug)]
@@ -41,7 +42,7 @@ pub fn run(arguments: &Failover, out: &mut impl Write) -> CliResult {
             confirmation.confirm(&link.connect, &question)?;
         }
         let switch = await_controller(&admin, fail_over(&admin, &link.name, &selection.topics));
-        ProgressNotice::during("waiting for the leaders and their transactions", switch).await
+        await_step("waiting for the leaders and their transactions", switch).await
     })?;
     Ok(if link.json { write_json(&report, out) } else { write_report(&report, out) }?)
 }

@@ -10,8 +10,10 @@ use super::arguments::{LinkArguments, LinkTarget, source_address};
 use super::display::{ProgressNotice, reasons, some_names, warn, write_section};
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
+use crate::outage::await_controller;
 use crate::output::{CliResult, counted, write_json};
 use crate::table::printable;
+use crate::wait_notice::await_step;
 
 /// The arguments of `milena mirror create`.
 #[derive(Args, Clone, Debug)]
@@ -118,7 +120,8 @@ fn run(
                 }
             }
         };
-        Ok(ProgressNotice::during("waiting for the brokers and the source", operation).await?)
+        let operation = await_controller(&admin, operation);
+        await_step("waiting for the brokers and the source", operation).await
     })?;
     if link.json {
         return Ok(write_json(&setup, out)?);

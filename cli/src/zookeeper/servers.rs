@@ -10,6 +10,7 @@ use super::session::{Session, SessionOptions};
 use crate::address::with_default_port;
 use crate::output::CliResult;
 use crate::time::timeout_seconds;
+use crate::wait_notice::await_step;
 
 const PORT: u16 = 2181;
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,7 +46,7 @@ impl ServerList {
 
 impl Servers {
     pub async fn open(&self) -> CliResult<Session> {
-        Ok(Session::open(self.options()?).await?)
+        Ok(await_step("waiting for a ZooKeeper session", Session::open(self.options()?)).await?)
     }
 
     pub fn options(&self) -> CliResult<SessionOptions> {

@@ -1,7 +1,7 @@
 //! `milena cluster ca rotate`.
 
-use milena_harness::command::CommandLine;
-use milena_harness::process::broker::until;
+use milena_harness::command::{CommandLine, assert_exit};
+use milena_harness::process::broker::{in_parallel, until};
 use milena_harness::process::secure_node::{SecureNode, SteadyProducer};
 
 pub fn three_voters() -> [SecureNode; 3] {
@@ -78,4 +78,20 @@ fn a_lost_ca_key_is_reported_and_replaced() {
     node.run("cluster ca rotate --finish");
     node.await_ca(2);
     assert!(node.succeeds_as("admin.properties", "topic list"));
+}
+
+#[test]
+fn without_a_majority_the_commands_of_a_secure_cluster_say_so() {
+    const NO_CONTROLLER: &str = "no controller is active";
+    let first = SecureNode::founder(&[]);
+    let mut second = first.invite(&[]);
+    first.await_healthy(2, 2);
+    first.await_ca(1);
+    second.kill();
+    until("the leader resigns", || first.log().contains("no longer leading the metadata quorum"));
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_exit(&first.try_token(&[]), 1, &[NO_CONTROLLER]));
+        let lines = ["cluster ca rotate", "acl add alice read --topic t", "acl remove alice"];
+        in_parallel(lines, |line| first.assert_fails(line, &[NO_CONTROLLER]));
+    });
 }
