@@ -36,7 +36,8 @@ impl LoggedCause {
 
 impl RejectedClients {
     /// Logs why a client was not admitted, unless that was logged recently.
-    pub fn log(&self, client: SocketAddr, listener: &str, error: &dyn Display) {
+    pub fn log(&self, mut client: SocketAddr, listener: &str, error: &dyn Display) {
+        client.set_ip(client.ip().to_canonical());
         if let Some(repeated) = self.news(client.ip(), &error.to_string()) {
             info!(%client, listener, %error, repeated, "rejected a client connection");
         } else {

@@ -11,7 +11,7 @@ use milena_cluster::configs::broker_keys;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::BrokerEpoch;
 use milena_protocol::sort::StableSort;
-use milena_replication::config::check_stored_settings;
+use milena_replication::config::{ListenerSecurity, check_stored_settings};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::fetcher::{self, FetchRules};
 use milena_replication::replicas::isr_changes;
@@ -92,6 +92,7 @@ impl Node {
         on_ready: impl FnOnce(&StartupBanner),
     ) -> Result<(), ServeError> {
         let mut banner = self.banner();
+        self.warn_of_open_listeners();
         let Self {
             broker,
             lifecycle,
@@ -233,6 +234,22 @@ impl Node {
         tokio::select! {
             () = orderly_stop => Ok(()),
             again = stop() => again.map_err(ServeError::System),
+        }
+    }
+
+    /// Names the listeners that other machines can use without TLS or SASL. The bound address
+    /// counts, because `advertised.listeners` and `--join` can choose it.
+    fn warn_of_open_listeners(&self) {
+        for BoundListener { name, address, .. } in &self.bound {
+            let security = self.broker.config.listener_security.get(&**name);
+            let is_open = security.is_none_or(ListenerSecurity::is_open);
+            if is_open && !address.ip().to_canonical().is_loopback() {
+                warn!(
+                    listener = &**name, %address,
+                    "this node is open to the network without encryption or authentication; unless \
+                     the network is trusted, use --secure or set listeners to a loopback address"
+                );
+            }
         }
     }
 

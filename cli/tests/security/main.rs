@@ -11,6 +11,7 @@ mod http_authentication;
 mod node_connections;
 mod nodes;
 mod oauth;
+mod open_listeners;
 mod revocation;
 mod sasl;
 mod schema_registry;

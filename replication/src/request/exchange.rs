@@ -100,8 +100,10 @@ impl ConnectionPeer {
         listener: Arc<str>,
         scope: ListenerScope,
         local: SocketAddr,
-        remote: SocketAddr,
+        mut remote: SocketAddr,
     ) -> Self {
+        // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`.
+        remote.set_ip(remote.ip().to_canonical());
         let requester = Requester::anonymous(remote.ip());
         Self {
             listener,

@@ -93,7 +93,7 @@ impl AuditLog {
         decision: &Decision<'_>,
     ) {
         let principal = shortened(origin.requester.principal.to_string());
-        let host = origin.requester.address;
+        let host = origin.requester.address.to_canonical();
         let (operation, resource) = (request.operation, shortened(request.resource()));
         // Names come from clients: `?` escapes them.
         let rule = shortened(decision.reason.to_string());
@@ -117,14 +117,16 @@ impl AuditLog {
 
     /// Records that a requester changed something. Changes are never suppressed.
     pub fn changed(&self, origin: RequestOrigin<'_>, changed: AuditedChange) {
-        let (principal, host) = (origin.requester.principal.to_string(), origin.requester.address);
+        let principal = origin.requester.principal.to_string();
+        let host = origin.requester.address.to_canonical();
         let (api, AuditedChange { resource, change }) = (origin.api, &changed);
         info!(?principal, %host, %api, ?resource, ?change, "changed");
         self.enqueue(AuditEvent::new(WallClock.now(), origin, AuditedDeed::Changed(changed)));
     }
 
     pub fn authentication_failed(&self, failure: &AuthenticationFailure<'_>) {
-        let AuthenticationFailure { address: host, listener, mechanism, .. } = *failure;
+        let AuthenticationFailure { address, listener, mechanism, .. } = *failure;
+        let host = address.to_canonical();
         if let Some(metrics) = &self.0.metrics {
             metrics.security.failed_authentications.add(1);
         }
