@@ -3,6 +3,8 @@
 use std::sync::OnceLock;
 
 use clap::ArgMatches;
+use milena_client::ClientError;
+use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::error_code::ErrorCode;
 
 /// The running command, such as `topic create`. It is global because errors arise in many places.
@@ -72,6 +74,19 @@ pub fn next_step(code: ErrorCode) -> Option<String> {
     let unknown = "an administrator can allow it with `milena acl add`; the audit log names the \
                    missing permission";
     is_denial(code).then(|| row.map_or_else(|| unknown.to_owned(), |row| step_for(row.2)))
+}
+
+/// As [`next_step`], but for an error that may concern records which no ACL can open.
+pub fn next_step_after(error: &ClientError) -> Option<String> {
+    let ClientError::Refused { what, refused } = error else { return None };
+    let records = what.strip_prefix("reading ").or_else(|| what.strip_prefix("writing to "));
+    let topic = records.and_then(|records| records.split(' ').next());
+    if refused.code == TOPIC && topic == Some(ZOOKEEPER_TOPIC) {
+        let step = "no client may read or write this topic, whatever its ACLs; `milena zookeeper` \
+                    reads and changes znodes";
+        return Some(step.to_owned());
+    }
+    next_step(refused.code)
 }
 
 /// Returns the next step for a permission, such as `READ on the topic`.

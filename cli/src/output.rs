@@ -183,7 +183,7 @@ fn next_step(error: &ClientError) -> Option<String> {
         | ClientError::Disconnected { .. }
         | ClientError::TimedOut { .. }
         | ClientError::GaveUp { .. } => Some(LOOK_AT_HEALTH.to_owned()),
-        _ => next_step_of(error.code()?),
+        _ => denial::next_step_after(error).or_else(|| next_step_of(error.code()?)),
     }
 }
 

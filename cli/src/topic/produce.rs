@@ -555,7 +555,7 @@ impl<W: Write> RecordWriter<'_, W> {
                 Err(error) => {
                     self.rejected(number, &error);
                     if self.counts.refused == 1
-                        && let Some(step) = error.code().and_then(denial::next_step)
+                        && let Some(step) = denial::next_step_after(&error)
                     {
                         print_stderr(format_args!("        {step}"));
                     }

@@ -123,6 +123,10 @@ fn znodes_survive_every_change_of_their_topic_and_its_deletion_warns() {
         let output = node.output(&format!("echo a:b | milena {command} __milena_zookeeper"));
         assert_exit(&output, code, &[]);
     }
+    for command in ["topic consume -e", "topic produce"] {
+        let output = node.output(&format!("echo a | milena {command} __milena_zookeeper"));
+        assert_exit(&output, 1, &["whatever its ACLs"]);
+    }
     node.restart();
     assert_eq!(node.run("milena zk get /a").trim(), "kept");
     node.run("milena zk set /b written");
