@@ -65,16 +65,17 @@ pub fn run(arguments: &Verify, out: &mut impl Write) -> CliResult {
 
 /// The environment and the profile are left out: their credentials are for the destination.
 fn source_settings(arguments: &Verify, link: &LinkOptions) -> CliResult<ClientSettings> {
-    let read = |path: PathBuf| ClientSettings::read(PropertiesFile { profile: None, path });
+    let file = |path: PathBuf| PropertiesFile { profile: None, path };
     let link_address = link.bootstrap.clone().unwrap_or_default();
     let mut settings = match (&arguments.source_command_config, &link.config_file) {
-        (Some(path), _) => read(path.clone())?,
+        (Some(path), _) => ClientSettings::read(file(path.clone()))?,
         (None, None) => ClientSettings::default(),
         (None, Some(name)) => {
             let path = Path::new(CONFIG_DIRECTORY).join(name);
             let is_inside = path.starts_with(CONFIG_DIRECTORY)
                 && path.components().all(|part| part != Component::ParentDir);
-            let found = is_inside.then(|| read(path).ok()).flatten();
+            let read = || ClientSettings::read_with_relative_paths(file(path)).ok();
+            let found = is_inside.then(read).flatten();
             found.ok_or_else(|| {
                 CliError::Cannot(format!(
                     "the link connects with {name:?}, which cannot be read in {CONFIG_DIRECTORY} \

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use milena_auth::{properties, text};
 
@@ -65,7 +65,8 @@ impl PropertiesFile {
         }
     }
 
-    fn read(&self) -> Result<BTreeMap<String, String>, SettingsError> {
+    /// Relative paths in the file start at `directory`, or else at the working directory.
+    fn read(&self, directory: Option<&Path>) -> Result<BTreeMap<String, String>, SettingsError> {
         let bytes =
             text::read_bytes(&self.path).map_err(|error| SettingsError::about(self, error))?;
         let mut entries = match librdkafka::parse(&bytes) {
@@ -76,6 +77,16 @@ impl PropertiesFile {
                 entries.into_iter().map(|entry| (entry.key, entry.value)).collect()
             }
         };
+        if let Some(directory) = directory {
+            for (key, value) in &mut entries {
+                if key.ends_with(".location")
+                    && !librdkafka::selects_system_cas(key, value)
+                    && !value.trim().is_empty()
+                {
+                    *value = directory.join(value.trim()).display().to_string();
+                }
+            }
+        }
         librdkafka::translate(&mut entries).map_err(|error| SettingsError::about(self, error))?;
         Ok(entries)
     }
@@ -104,7 +115,16 @@ impl ClientSettings {
     /// # Errors
     /// When it cannot be read.
     pub fn read(file: PropertiesFile) -> Result<Self, SettingsError> {
-        Ok(Self { properties: file.read()?, file: Some(file) })
+        Ok(Self { properties: file.read(None)?, file: Some(file) })
+    }
+
+    /// As [`Self::read`], but relative paths in the `*.location` properties start at the file's
+    /// directory instead of the working directory.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub fn read_with_relative_paths(file: PropertiesFile) -> Result<Self, SettingsError> {
+        Ok(Self { properties: file.read(file.path.parent())?, file: Some(file) })
     }
 
     /// Resolves the settings from options, the environment and profiles. They are empty if none of
@@ -309,6 +329,22 @@ mod tests {
         for name in ["", "..", "../prod", "a b", "a/b", "-a", "_", ".a", "é", &"a".repeat(65)] {
             assert!(name.parse::<ProfileName>().is_err(), "{name:?}");
         }
+    }
+
+    #[test]
+    fn relative_paths_can_start_at_the_directory_of_the_file() {
+        let home = Home::new();
+        let read = |text: &str, key: &str| {
+            fs::write(home.path("link"), text).unwrap();
+            let file = PropertiesFile { profile: None, path: home.path("link") };
+            ClientSettings::read_with_relative_paths(file).unwrap().properties.remove(key)
+        };
+        let (truststore, beside) = ("ssl.truststore.location", home.path("ca.pem"));
+        assert_eq!(read("ssl.ca.location=ca.pem", truststore).as_deref(), beside.to_str());
+        assert_eq!(read("ssl.truststore.location=/ca.pem", truststore).unwrap(), "/ca.pem");
+        assert_eq!(read("ssl.ca.location=probe", truststore), None);
+        fs::write(home.path("own.key"), "key").unwrap();
+        assert_eq!(read("ssl.key.location=own.key", "ssl.keystore.key").unwrap().trim(), "key");
     }
 
     #[test]

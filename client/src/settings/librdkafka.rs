@@ -50,8 +50,7 @@ pub(super) fn parse(bytes: &[u8]) -> Option<Properties> {
 /// # Errors
 /// When a file with a key or a certificate cannot be read.
 pub(super) fn translate(properties: &mut Properties) -> Result<(), SettingsError> {
-    // This value selects the system's CAs, which are the default.
-    properties.retain(|key, value| key != "ssl.ca.location" || value != "probe");
+    properties.retain(|key, value| !selects_system_cas(key, value));
     for (own, kafkas) in RENAMED {
         if let Some(value) = properties.remove(own) {
             properties.entry(kafkas.to_owned()).or_insert(value);
@@ -72,6 +71,11 @@ pub(super) fn translate(properties: &mut Properties) -> Result<(), SettingsError
         properties.entry("sasl.jaas.config".to_owned()).or_insert(jaas);
     }
     Ok(())
+}
+
+/// Whether an entry selects the system's CAs, which are the default, instead of naming a file.
+pub(super) fn selects_system_cas(key: &str, value: &str) -> bool {
+    key == "ssl.ca.location" && value == "probe"
 }
 
 /// Removes librdkafka's SASL credentials, and returns them as `sasl.jaas.config`.

@@ -59,8 +59,8 @@ impl SourceConnector {
 /// Adds where a link takes the settings that a client's error asks for.
 fn with_remedy(error: String, settings: &LinkSettings) -> String {
     let remedy = if error.contains("UnknownIssuer") {
-        "In the link's --source-config file, set ssl.ca.location to the absolute path of the \
-         source's CA certificate"
+        "In the link's --source-config file, set ssl.ca.location to the path of the source's CA \
+         certificate"
     } else if error.contains("security.protocol") && settings.config_file.is_none() {
         "Put those properties in a file on every broker, and name it with --source-config"
     } else {
@@ -79,7 +79,7 @@ fn read_security(directory: &Path, file: &str, bootstrap: &[String]) -> Result<S
             directory.display()
         ));
     }
-    let settings = ClientSettings::read(PropertiesFile { profile: None, path });
+    let settings = ClientSettings::read_with_relative_paths(PropertiesFile { profile: None, path });
     let settings = settings.map_err(|error| error.to_string())?;
     if let Some(listed) = settings.bootstrap() {
         let is_listed = |address: &String| {
