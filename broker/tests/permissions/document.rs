@@ -48,7 +48,9 @@ fn row(case: &Case, need: &Need) -> String {
         Rejection::IfExists(error) => format!("{} if it exists", code(error)),
         Rejection::IfMissing(error) => format!("{} if it is new", code(error)),
         Rejection::Hidden(_) => "omitted from the response".to_owned(),
+        Rejection::Other(result) => (*result).to_owned(),
     };
+    assert!(!rejection.is_empty(), "{:?} has no result; use Rejection::Other", need.any_of);
     format!("{} | {} | {rejection}", case.when, permissions.collect::<Vec<_>>().join(", "))
 }
 

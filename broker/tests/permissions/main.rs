@@ -247,7 +247,7 @@ fn faults(
         let names = if exists { fixture.existing.clone() } else { fixture.missing() };
         let missed = case.needs.iter().find(|need| {
             let concerns = match need.rejection {
-                Rejection::Errors(_) => true,
+                Rejection::Errors(_) | Rejection::Other(_) => true,
                 Rejection::IfExists(_) | Rejection::Hidden(_) => exists,
                 Rejection::IfMissing(_) => !exists,
             };
@@ -263,6 +263,10 @@ fn faults(
             Some(Rejection::Errors(errors)) => {
                 rejected_alike.push(nameless(&response, &names));
                 errors.iter().cloned().collect()
+            }
+            Some(Rejection::Other(_)) => {
+                rejected_alike.push(nameless(&response, &names));
+                BTreeSet::new()
             }
             Some(Rejection::IfExists(error) | Rejection::IfMissing(error)) => {
                 BTreeSet::from([error.clone()])

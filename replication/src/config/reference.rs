@@ -77,22 +77,16 @@ pub fn markdown() -> String {
     );
     inheriting(&mut page, of_client_metrics());
     page.push_str("\n## Unsupported\n\n");
-    page.push_str("A node does not start if one of these keys has a non-default value.\n\n");
+    page.push_str("These keys select plug-ins that affect security, so a node starts only if ");
+    page.push_str("each is unset or has an accepted value.\n\n");
+    page.push_str("| Key | Accepted values | With another value |\n| --- | --- | --- |\n");
     for declaration in of_brokers() {
         if let ConfigEffect::Refused(advice) = declaration.effect {
-            // Writing to a String cannot fail.
-            let _ = writeln!(page, "- {}: {advice}", code(declaration.name));
-        }
-    }
-    page.push_str("\n## Plug-ins\n\n");
-    page.push_str("Java classes cannot be loaded. These keys affect security, so a node does not ");
-    page.push_str("start with any value other than the default and those listed.\n\n");
-    for declaration in of_brokers() {
-        if matches!(declaration.effect, ConfigEffect::Refused(_)) {
             let values = declaration.default.iter().chain(declaration.built_in);
             let values: Vec<String> = values.map(|value| code(value)).collect();
             let values = if values.is_empty() { "none".to_owned() } else { values.join(", ") };
-            let _ = writeln!(page, "- `{}`: {values}", declaration.name);
+            // Writing to a String cannot fail.
+            let _ = writeln!(page, "| {} | {values} | {advice} |", code(declaration.name));
         }
     }
     page.push_str("\n## Ignored\n\n");

@@ -76,6 +76,8 @@ pub enum Rejection {
     IfMissing(String),
     /// No error: the response omits the existing name.
     Hidden(fn(&Names) -> &str),
+    /// No error for this request. The text says what other requests get.
+    Other(&'static str),
 }
 
 impl Case {

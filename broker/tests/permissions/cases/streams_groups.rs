@@ -25,11 +25,10 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 }),
                 ..Default::default()
             };
-            vec![
-                heartbeat(request)
-                    // Which internal topics are missing, and why, is in the status of the group.
-                    .or(&[(Create, Cluster), (Create, Topic)], Rejection::Errors(Vec::new())),
-            ]
+            vec![heartbeat(request).or(
+                &[(Create, Cluster), (Create, Topic)],
+                Rejection::Other("internal topics are not created, and the status says why"),
+            )]
         }
         ApiKey::StreamsGroupDescribe => {
             // Anyone who may describe the group can learn whether another group has the name.
@@ -41,7 +40,10 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 Case::new(1, request)
                     .needs(&[(Describe, Group)], "groups.error_code", GROUP)
                     // This group has no topology with a topic to hide.
-                    .or(&[(Describe, Topic)], Rejection::Errors(Vec::new())),
+                    .or(
+                        &[(Describe, Topic)],
+                        Rejection::Other("TOPIC_AUTHORIZATION_FAILED if the topology has it"),
+                    ),
             ]
         }
         ApiKey::StreamsGroupTopologyDescriptionUpdate => {

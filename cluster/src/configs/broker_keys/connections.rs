@@ -38,7 +38,8 @@ keys! { CONNECTIONS_KEYS =>
     /// The security protocol of each listener, as NAME:PROTOCOL.
     LISTENER_SECURITY_PROTOCOL_MAP: String = string("listener.security.protocol.map")
         .default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT");
-    /// The addresses on which this node listens, as NAME://host:port.
+    /// The addresses on which this node listens, as NAME://host:port. If it is unset, a node that
+    /// advertises another address than loopback or joins another machine listens on the network.
     LISTENERS: Vec<String> = list("listeners").default("PLAINTEXT://127.0.0.1:9092");
     /// The maximum number of new connections per second, averaged over ten seconds.
     MAX_CONNECTION_CREATION_RATE: usize = int("max.connection.creation.rate").default("2147483647")
