@@ -25,7 +25,7 @@ impl Site {
         Self::in_directory(tempfile::tempdir().unwrap())
     }
 
-    fn in_directory(root: tempfile::TempDir) -> Self {
+    pub fn in_directory(root: tempfile::TempDir) -> Self {
         fs::create_dir_all(root.path().join("bucket")).unwrap();
         Self { url: format!("file://{}/bucket", root.path().display()), root }
     }
