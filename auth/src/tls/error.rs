@@ -12,8 +12,10 @@ pub enum TlsError {
     NoAuthorities,
     /// There is no truststore, and the system has none either.
     NoSystemAuthorities,
-    /// The certificates or revocation lists of the truststore cannot be used.
+    /// The certificates of the truststore cannot be used.
     Verifier(String),
+    /// The file of revocation lists cannot be used.
+    RevocationLists(ReloadError),
 }
 
 impl fmt::Display for TlsError {
@@ -31,6 +33,7 @@ impl fmt::Display for TlsError {
                  ssl.truststore.certificates",
             ),
             Self::Verifier(reason) => write!(f, "the truststore cannot be used: {reason}"),
+            Self::RevocationLists(error) => write!(f, "milena.ssl.crl.location={error}"),
         }
     }
 }

@@ -109,7 +109,7 @@ impl LiveTruststore {
         if let Some(crl) = &mut crl {
             crl.load_if_changed(|bytes| store.read_revocations(bytes));
             if let Some(error) = &crl.error {
-                return Err(TlsError::Verifier(format!("milena.ssl.crl.location={error}")));
+                return Err(TlsError::RevocationLists(error.clone()));
             }
         }
         let truststore = files.truststore.as_deref().map(WatchedFile::new);

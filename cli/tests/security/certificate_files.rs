@@ -127,6 +127,19 @@ fn a_revocation_list_of_an_untrusted_ca_stops_the_start() {
 }
 
 #[test]
+fn a_missing_file_is_reported_once_under_its_own_key() {
+    let files = Files::new();
+    for key in ["milena.ssl.crl.location", "ssl.keystore.location", "ssl.truststore.location"] {
+        let missing = format!("{key}={}", files.path("missing"));
+        let peers = "inter.broker.listener.name=SSL".to_owned();
+        let message = files.failed_start(&[files.stores(), vec![peers, missing.clone()]].concat());
+        let problems: Vec<&str> = message.lines().filter(|it| it.contains("not valid")).collect();
+        let start = format!("milena: {missing} ");
+        assert!(matches!(problems[..], [only] if only.starts_with(&start)), "{message}");
+    }
+}
+
+#[test]
 fn the_command_line_rejects_a_revoked_broker() {
     let files = Files::new();
     let (_broker, address) = files.start(&files.stores());

@@ -12,7 +12,8 @@ use milena_auth::rustls::ServerConfig;
 use milena_auth::rustls::pki_types::CertificateDer;
 use milena_auth::tls::{
     CertificateStore, ClientAuth, Identity, KeyStoreFile, LiveIdentity, LiveTruststore,
-    PrincipalRules, StorePasswords, TlsVersions, TruststoreFiles, Validity, live_server_config,
+    PrincipalRules, StorePasswords, TlsError, TlsVersions, TruststoreFiles, Validity,
+    live_server_config,
 };
 use milena_auth::token::{KeySetSchedule, TokenRules};
 use milena_cluster::configs::{ConfigKey, ConfigValue, Secret, broker_keys};
@@ -244,7 +245,13 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
             crl: crl.filter(|path| !path.is_empty()).map(PathBuf::from),
         };
         let truststore = LiveTruststore::new(Some(&certificates), files);
-        truststore.map(Some).map_err(|error| (key, format!("CA certificates: {error}")))
+        truststore.map(Some).map_err(|error| match error {
+            TlsError::RevocationLists(error) => {
+                let key = broker_keys::MILENA_SSL_CRL_LOCATION.name();
+                (key, format!("revocation lists of trusted CAs: {error}"))
+            }
+            error => (key, format!("CA certificates: {error}")),
+        })
     }
 
     /// Returns the client certificate policy. As in Kafka, a SASL listener requests certificates

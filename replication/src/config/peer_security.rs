@@ -89,13 +89,22 @@ pub(super) fn read(
         set("sasl.mechanism", Some(mechanism));
     }
     Security::from_properties(&properties).unwrap_or_else(|error| {
-        let key = if protocol.is_encrypted() {
-            broker_keys::SSL_TRUSTSTORE_LOCATION.name()
-        } else {
-            mechanism_key.name()
+        let name_of = |key: &str| {
+            let own = format!("{prefix}{key}");
+            if reading.is_set(&own) { own } else { key.to_owned() }
+        };
+        // The listener has the same TLS settings, and reports their errors more precisely.
+        if TLS_KEYS.iter().any(|key| reading.is_refused(&name_of(key))) {
+            return Security::default();
+        }
+        let error = error.to_string();
+        let key = match TLS_KEYS.iter().find(|key| error.starts_with(&format!("{key}="))) {
+            Some(key) => name_of(key),
+            None if protocol.is_encrypted() => name_of(broker_keys::SSL_TRUSTSTORE_LOCATION.name()),
+            None => mechanism_key.name().to_owned(),
         };
         let expected = format!("settings with which this node can connect to {listener}: {error}");
-        reading.reject(key, expected);
+        reading.reject(&key, expected);
         Security::default()
     })
 }

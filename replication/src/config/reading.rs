@@ -71,6 +71,14 @@ impl<'a> ConfigReader<'a> {
 
     /// Records that a key's value is invalid, with a description of the valid values.
     pub fn reject(&mut self, name: &str, valid: String) {
+        // Several listeners may read the same setting.
+        let is_same = |problem: &ConfigProblem| match problem {
+            ConfigProblem::Invalid { key, valid: other, .. } => key == name && *other == valid,
+            _ => false,
+        };
+        if self.problems.iter().any(is_same) {
+            return;
+        }
         let (shown, source) = match self.settings.get(name) {
             Some(setting) => (setting.value.display().to_owned(), setting.source.clone()),
             None => {
