@@ -4,14 +4,13 @@ import contextlib
 import itertools
 import json
 import logging
-import ssl
 import time
 from functools import partial
 from typing import Any
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError, ConnectionLoss, NodeExistsError, SessionExpiredError
-from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandler
+from kazoo.handlers.threading import KazooTimeoutError
 
 from .deployment import REGISTRY_PORT, ZOOKEEPER_PORT, Cluster, Deployment
 from .ledger import require
@@ -81,14 +80,6 @@ class Registry:
         self.soak.count("schemas deleted")
 
 
-class TlsHandler(SequentialThreadingHandler):  # type: ignore[misc]
-    """Without this, kazoo overlooks a response that shares a TLS record with a watch event."""
-
-    def select(self, readers: list[Any], *arguments: Any) -> Any:
-        pending = [it for it in readers if isinstance(it, ssl.SSLSocket) and it.pending()]
-        return (pending, [], []) if pending else super().select(readers, *arguments)
-
-
 class Tree:
     """Counts in persistent znodes with compare-and-set, and checks the life of ephemeral ones."""
 
@@ -110,7 +101,6 @@ class Tree:
         client = KazooClient(
             self.deployment.source.addresses(ZOOKEEPER_PORT),
             timeout=TIMEOUT_SECONDS,
-            handler=TlsHandler(),
             connection_retry={"max_tries": -1, "max_delay": 2},
             use_ssl=True,
             ca=str(self.deployment.source.authority),

@@ -5,7 +5,7 @@
 //! response, and the leader pauses a connection until its responses are reported as sent.
 
 use std::collections::VecDeque;
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -70,6 +70,8 @@ struct ZooKeeperConnection<'a> {
     pending: VecDeque<PendingRequests>,
     pending_bytes: usize,
     unsent: VecDeque<Bytes>,
+    /// With TLS, the unsent bytes of the frame that is being written.
+    frame_bytes_left: usize,
     /// The bytes that were written, and not yet reported to the leader.
     unreported_bytes: usize,
     /// The bytes of this node's own responses at the front of `unsent`, which are never reported.
@@ -97,6 +99,7 @@ pub async fn serve(
         pending: VecDeque::new(),
         pending_bytes: 0,
         unsent: VecDeque::new(),
+        frame_bytes_left: 0,
         unreported_bytes: 0,
         own_unsent_bytes: 0,
         follower: None,
@@ -280,10 +283,7 @@ impl ZooKeeperConnection<'_> {
     /// Writes what the socket accepts, and returns whether that was everything.
     fn write(&mut self) -> Result<bool, Disconnect> {
         while !self.unsent.is_empty() {
-            let mut slices = [IoSlice::new(&[]); MAX_SLICES];
-            slices.iter_mut().zip(&self.unsent).for_each(|(slice, it)| *slice = IoSlice::new(it));
-            let count = self.unsent.len().min(MAX_SLICES);
-            let mut written = match self.stream.try_write_vectored(&slices[..count]) {
+            let mut written = match self.write_once() {
                 Err(error) if is_temporary(&error) => return Ok(false),
                 Ok(0) | Err(_) => return Err(Disconnect::Lost),
                 Ok(written) => written,
@@ -303,6 +303,24 @@ impl ZooKeeperConnection<'_> {
             Err(error) if is_temporary(&error) => Ok(false),
             Err(_) => Err(Disconnect::Lost),
         }
+    }
+
+    fn write_once(&mut self) -> io::Result<usize> {
+        if let (ClientStream::Tls(_), Some(chunk)) = (&self.stream, self.unsent.front()) {
+            // Each frame ends a TLS record, because kazoo waits for the socket after each frame,
+            // and overlooks what it has already decrypted.
+            if self.frame_bytes_left == 0 {
+                let length = frame_length(chunk, usize::MAX).ok().flatten();
+                self.frame_bytes_left = length.map_or(chunk.len(), |it| chunk.len().min(4 + it));
+            }
+            let frame = IoSlice::new(&chunk[..self.frame_bytes_left]);
+            let written = self.stream.try_write_vectored(&[frame])?;
+            self.frame_bytes_left -= written;
+            return Ok(written);
+        }
+        let mut slices = [IoSlice::new(&[]); MAX_SLICES];
+        slices.iter_mut().zip(&self.unsent).for_each(|(slice, it)| *slice = IoSlice::new(it));
+        self.stream.try_write_vectored(&slices[..self.unsent.len().min(MAX_SLICES)])
     }
 
     async fn flush(&mut self) -> Result<(), Disconnect> {

@@ -1,6 +1,7 @@
 //! The broker and the command line use the certificates that Kafka's tutorials produce.
 
 use std::fs;
+use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -195,4 +196,26 @@ fn a_zookeeper_client_is_known_by_its_certificate_until_that_is_revoked() {
     assert_eq!(anonymous.set("/own", b"", -1), Err(ErrorCode::NoAuth));
     files.revocation_list(Some("own.pem"));
     until("the connection closes", || client.call(&Request::Ping).is_err());
+}
+
+/// kazoo would not see the second response until its next ping.
+#[test]
+fn zookeeper_responses_do_not_share_a_tls_record() {
+    let files = Files::new();
+    let listener = "milena.zookeeper.listeners=127.0.0.1:0,SSL://127.0.0.1:0".to_owned();
+    let (broker, _) = files.start(&[files.stores(), vec![listener]].concat());
+    // Waits until the service is available.
+    ZooKeeperConnection::open(&broker);
+    let mut tls = SslConnector::builder(SslMethod::tls_client()).unwrap();
+    tls.set_ca_file(files.path("ca.pem")).unwrap();
+    let socket = socket(&broker.listeners["ZOOKEEPER_SSL"], Duration::from_secs(20)).unwrap();
+    let stream = tls.build().connect("localhost", socket).unwrap();
+    let mut stream = ZooKeeperConnection::handshake(Box::new(stream), None).unwrap().stream;
+    let mut pings = bytes::BytesMut::new();
+    (0..3).for_each(|_| Request::Ping.encode(-2, &mut pings));
+    stream.write_all(&pings).unwrap();
+    // OpenSSL reads one record at a time.
+    let mut record = [0; 1024];
+    let length = stream.read(&mut record).unwrap();
+    assert_eq!(record[..4], u32::try_from(length - 4).unwrap().to_be_bytes());
 }
