@@ -232,7 +232,11 @@ fn open_directory(
     let directory = LogDirectory::open(path, options, environment.disk.clone())?;
     for name in directory.quarantined() {
         let path = path.display();
-        warn!(%path, name, "ignoring an unknown entry in the data directory");
+        if name.ends_with("-stray") {
+            warn!(%path, name, "a log belongs to no topic; delete it unless you need its records");
+        } else {
+            warn!(%path, name, "ignoring an unknown entry in the data directory");
+        }
     }
     if directory.has_lost_buffer() {
         error!(
