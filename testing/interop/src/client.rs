@@ -43,7 +43,7 @@ pub fn groups(
     checks: &mut CheckReporter,
 ) -> TaskResult {
     let cargo = || ExternalProgram::new("cargo", BUILD_LIMIT).current_dir(&place.root);
-    let example = ["--quiet", "--workspace", "--example", "groups_and_transactions"];
+    let example = ["--quiet", "--package=milena-client", "--example", "groups_and_transactions"];
     cargo().arg("build").args(example).run_for_stdout()?;
     let server = TestServer::start(place, subject, "client-groups")?;
     let program = place.root.join("target/debug/examples/groups_and_transactions");
