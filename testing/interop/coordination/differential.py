@@ -149,6 +149,9 @@ class Subject:
             self.sessions[index] = Session(40).connect(self.ports[index])
             # The events of a closing session are of no use to it.
             events_before_response = 0
+        # A follower may respond to a read of another znode before it has the events of this step.
+        for each in self.sessions:
+            each.call(Request(Op.SYNC, ("/",)))
         self.zxids.append(
             max(each.call(Request(Op.EXISTS, ("/", False))).zxid for each in self.sessions)
         )
