@@ -20,6 +20,8 @@ const GO_LIMIT: &str = "600s";
 const PACKAGE: &str = "github.com/twmb/franz-go/pkg/kgo";
 /// The number of records for each chain of groups; a tenth of the default.
 const RECORDS: &str = "50000";
+/// As in franz-go's CI. The consumers of `TestShareGroupETL` may release a record five times.
+const DELIVERY_LIMIT: &str = "group.share.delivery.count.limit=10";
 /// The tests that need a broker, without those that would be skipped: SASL, old brokers.
 const TESTS: [&str; 34] = [
     "Test848RegexBrokerResolves",
@@ -71,7 +73,7 @@ pub fn run(
     subject: TestedBroker,
     checks: &mut CheckReporter,
 ) -> TaskResult {
-    let server = TestServer::start(place, subject, "go-own")?;
+    let server = TestServer::start_with(place, subject, "go-own", &[DELIVERY_LIMIT])?;
     let words = ExternalProgram::new("go", LIMIT)
         .args(["test", "-mod=readonly", "-count=1", "-v", "-timeout", GO_LIMIT, "-run"])
         .arg(format!("^({})$", TESTS.join("|")))
