@@ -460,6 +460,42 @@ def large_sectors(run: Run) -> None:
     load.check_nothing_is_lost()
 
 
+def move_back(run: Run) -> None:
+    """A replica moves back to a slow disk, which has not deleted its old log yet."""
+    if not shutil.which("strace"):
+        raise UnavailableError("strace is not installed")
+    first, second = run.root / "data", run.disk.path / "data"
+    node = run.add_node([first, second])
+    until("the node is healthy", lambda: node.is_healthy(1))
+    node.call("topic produce orders", "kept\n")
+
+    def move_to(target: Path) -> None:
+        def has_arrived() -> bool:
+            report = node.call("cluster disks --json")
+            check(bool(report.stdout), f"the node reports no disks: {report.stderr}")
+            disks = json.loads(report.stdout)["brokers"][0]["directories"]
+            check(all(it["state"] == "in service" for it in disks), f"a disk has failed: {disks}")
+            return any(it["path"] == str(target) and it["replicas"] == 1 for it in disks)
+
+        node.call(f"cluster disks move orders --broker 1 --to {target}")
+        until(f"the replica is in {target}", has_arrived)
+
+    move_to(first)
+    pid = node.process.pid if node.process else 0
+    # The end of a move reads this file, and then deletes the old log.
+    delay = ["-e", "inject=openat:delay_enter=3s", "-P", f"{first}/orders-0/partition.metadata"]
+    with subprocess.Popen(["strace", "-qqf", "-o", os.devnull, *delay, "-p", str(pid)]) as tracer:
+        try:
+            status = Path(f"/proc/{pid}/status")
+            until("strace attaches", lambda: "TracerPid:\t0" not in status.read_text())
+            move_to(second)
+            move_to(first)
+        finally:
+            tracer.terminate()
+    until("the node is healthy again", lambda: node.is_healthy(1))
+    check(node.consume() == ["kept"], "the records differ after the moves")
+
+
 @dataclass(frozen=True)
 class Scenario:
     """What happens, and on which file systems and device."""
@@ -474,6 +510,7 @@ SCENARIOS = {
     "full": Scenario(full_disk),
     "shutdown": Scenario(lambda run: replace_disk(run, holds_metadata=False)),
     "metadata": Scenario(lambda run: replace_disk(run, holds_metadata=True)),
+    "move-back": Scenario(move_back, ("ext4",)),
     "thin": Scenario(lambda run: rejected_write_back(run, has_fast_writes=True), ("ext4",), THIN),
     "thin-without-fast-writes": Scenario(
         lambda run: rejected_write_back(run, has_fast_writes=False), ("ext4",), THIN

@@ -107,22 +107,6 @@ async fn create(admin: &Admin, topic: &str) {
     assert!(created.iter().all(|(_, result)| result.is_ok()), "{created:?}");
 }
 
-/// The request to move back arrives as soon as the copy has taken over, while the old log is being
-/// deleted.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_replica_moves_back_at_once() {
-    let fixture = Fixture::start(&[]);
-    let admin = Admin::new(fixture.client().await);
-    create(&admin, "t").await;
-    for name in ["a", "b"].into_iter().cycle().take(40) {
-        let target = fixture.path(name);
-        assert_eq!(ask(&admin, "t", &target).await, ErrorCode::NONE);
-        // Without a pause, because the old log is deleted within a millisecond.
-        let moved = async { while place(&admin, "t").await.0 != target {} };
-        tokio::time::timeout(Duration::from_secs(60), moved).await.expect("it moves");
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_do_not_notice_a_move() {
     let mut fixture = Fixture::start(&[]);
