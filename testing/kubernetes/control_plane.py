@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import os
 import secrets
 import ssl
 import subprocess
@@ -11,7 +12,8 @@ from pathlib import Path
 
 from machine import REPOSITORY, Json, run, until
 
-CHART = REPOSITORY / "packaging/helm/milena"
+CHART_SOURCES = REPOSITORY / "packaging/helm/milena"
+CHART = Path(os.environ.get("MILENA_CHART") or CHART_SOURCES).resolve()
 NAMESPACE = "streams"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 APPS = f"/apis/apps/v1/namespaces/{NAMESPACE}"

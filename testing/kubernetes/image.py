@@ -2,7 +2,7 @@
 
 import re
 
-from control_plane import CHART, Helm
+from control_plane import CHART, CHART_SOURCES, Helm
 from machine import IMAGE, IMAGE_FILE, REPOSITORY, VERSION, Json
 from release import NAME
 
@@ -32,13 +32,15 @@ def check_image(helm: Helm) -> None:
             assert found == [expected] * CONTAINERS, f"{given}: {field} is {found}"
     print("ok: pods and jobs pull only from a repository of the user")
     for file in [
-        CHART / "Chart.yaml",
-        CHART / "values.yaml",
+        CHART_SOURCES / "Chart.yaml",
+        CHART_SOURCES / "values.yaml",
         REPOSITORY / "packaging/compose.yaml",
     ]:
         head = "".join(file.read_text().splitlines()[:5])
         assert "cargo xtask dist" in head and IMAGE_FILE in head, f"{file} lacks the instructions"
-    assert f"\nversion: {VERSION}\n" in (CHART / "Chart.yaml").read_text(), "the chart's version"
+    assert f"\nversion: {VERSION}\n" in (CHART_SOURCES / "Chart.yaml").read_text(), (
+        "the chart's version"
+    )
     check_manual()
     print("ok: the chart, the Compose file and the manual name the image of this release")
 

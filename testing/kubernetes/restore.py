@@ -10,7 +10,7 @@ from release import NAME, Release
 from secure import PASSWORD, VALUES, create_prerequisites
 
 URL = VALUES["tieredStorage"]["url"]
-KEPT = ["tls", "auth", "tieredStorage", "extraVolumes", "extraVolumeMounts"]
+KEPT = ["tls", "auth", "tieredStorage", "schemaRegistry", "extraVolumes", "extraVolumeMounts"]
 COMMON: Json = {key: VALUES[key] for key in KEPT} | {
     "config": {"milena.zookeeper.listeners": "127.0.0.1:2181"}
 }
@@ -46,6 +46,7 @@ def restore(release: Release) -> None:
     )
     load.verify()
     release.milena("zookeeper set /limit 100")
+    subjects = release.report("schema list")
     release.milena("tier flush")
     old_id = saved_cluster_id(release)
     remove(release)
@@ -65,6 +66,7 @@ def restore(release: Release) -> None:
     release.install(COMMON | {"auth": auth, "restore": {"clusterId": old_id}})
     load.verify()
     assert release.milena("zookeeper get /limit", 1).strip() == "100"
+    assert release.report("schema list") == subjects, "the schemas differ"
 
     def has_all_replicas() -> bool:
         [topic] = json.loads(release.milena(f"topic describe {TOPIC} --json"))

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from compose import compose
-from control_plane import CHART, Helm
+from control_plane import CHART, CHART_SOURCES, Helm
 from image import check_image
 from machine import REPOSITORY, Json, Machine, run
 from operations import outages, rolls, scaling, single
@@ -62,8 +62,8 @@ def values(helm: Helm) -> None:
     check_image(helm)
     check_job_pods(helm)
     check_registry(helm)
-    schema = json.loads((CHART / "values.schema.json").read_text())
-    described = set(re.findall(r"(\w+):", (CHART / "values.yaml").read_text()))
+    schema = json.loads((CHART_SOURCES / "values.schema.json").read_text())
+    described = set(re.findall(r"(\w+):", (CHART_SOURCES / "values.yaml").read_text()))
     # Helm passes `global` to every subchart.
     missing = value_names(schema) - described - {"global"}
     assert not missing, f"values.yaml lacks {missing}"
