@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -17,8 +16,9 @@ import psycopg2
 
 from ensemble import Ensemble, check, free_port, until
 
-# PostgreSQL does not run as root. Its user must be able to run this Python and its packages.
-USER = "postgres" if os.geteuid() == 0 else None
+# PostgreSQL does not run as root, and its own user may be unable to read this Python. In a user
+# namespace, root only has that user's id.
+AS_POSTGRES = ["unshare", "--map-user=postgres", "--map-group=postgres"] * (os.geteuid() == 0)
 
 
 class Member:
@@ -54,10 +54,8 @@ class Member:
         file.write_text(json.dumps(config))
         self.pid_file = directory / name / "postmaster.pid"
         with file.with_suffix(".log").open("w") as log:
-            command = [sys.executable, "-m", "patroni", str(file)]
-            self.process = subprocess.Popen(
-                command, user=USER, cwd=directory, stdout=log, stderr=log
-            )
+            command = [*AS_POSTGRES, sys.executable, "-m", "patroni", str(file)]
+            self.process = subprocess.Popen(command, cwd=directory, stdout=log, stderr=log)
 
     def query(self, statement: str) -> Any:
         """Returns the first value of the result, or None if the statement fails."""
@@ -83,8 +81,6 @@ def run(ensemble: Ensemble) -> None:
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name,
         contextlib.ExitStack() as stack,
     ):
-        if USER:
-            shutil.chown(name, USER)
         first = Member("first", Path(name), ensemble.addresses)
         stack.callback(first.kill)
         until("the primary runs", lambda: first.query("create table t as select 7 n; select 1"))
