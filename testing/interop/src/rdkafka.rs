@@ -315,7 +315,7 @@ fn step(program: &str) -> ExternalProgram {
 /// Returns the directory in which Cargo keeps librdkafka's source, downloading it if necessary.
 fn sources(place: &TestEnvironment) -> TaskResult<PathBuf> {
     let described = ExternalProgram::new("cargo", BUILD_LIMIT)
-        .args(["metadata", "--locked", "--format-version", "1"])
+        .args(["metadata", "--all-features", "--locked", "--format-version", "1"])
         .current_dir(&place.root)
         .run_for_stdout()?;
     let described: Value = serde_json::from_str(&described)
