@@ -4,6 +4,7 @@ Restarts hide leaks. So one node is killed only during the warm-up and after the
 the mirror only in the first third of the run.
 """
 
+import faulthandler
 import time
 from collections.abc import Callable, Iterable
 
@@ -11,7 +12,7 @@ from launcher import Process
 
 from .containers import HUB
 from .deployment import Deployment, Node
-from .ledger import ViolationError, require
+from .ledger import ViolationError
 from .state import STALL_SECONDS, Soak
 from .verdict import WARM_UP_RETENTIONS
 
@@ -73,7 +74,10 @@ class Nemesis:
             if self.soak.failures:
                 raise ViolationError(self.soak.failures[0])
             stalled = [] if self.soak.stopping.is_set() else self.soak.stalled()
-            require(not stalled, f"no progress for {STALL_SECONDS} s: {', '.join(stalled)}")
+            if stalled:
+                # The stacks tell a client that retries from one that hangs in its library.
+                faulthandler.dump_traceback()
+                raise ViolationError(f"no progress for {STALL_SECONDS} s: {', '.join(stalled)}")
             if time.monotonic() >= deadline:
                 return
             time.sleep(0.5)
