@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import os
 import subprocess
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -69,6 +70,26 @@ def write_idempotently(soak: Soak, source: Cluster, ledgers: Ledgers) -> None:
     producer.flush()
 
 
+def send_offsets(producer: Producer, offsets: list[TopicPartition], group: Consumer) -> None:
+    """Enforces the timeout that librdkafka ignores while it seeks a coordinator (issue 5456)."""
+    errors: list[KafkaException] = []
+
+    def send() -> None:
+        try:
+            producer.send_offsets_to_transaction(offsets, group.consumer_group_metadata(), 30)
+        except KafkaException as error:
+            errors.append(error)
+        finally:
+            has_returned.set()
+
+    has_returned = threading.Event()
+    threading.Thread(target=send, daemon=True).start()
+    if not has_returned.wait(60):
+        raise KafkaException(KafkaError(KafkaError._TIMED_OUT, "librdkafka ignores its timeout"))
+    if errors:
+        raise errors[0]
+
+
 class TransactionalWriter:
     """Commits its next number as a group's offset in each transaction.
 
@@ -121,7 +142,7 @@ class TransactionalWriter:
             value = ABORTED if aborts else ledger.value(number)
             producer.produce(TRANSACTIONAL, value, partition=ledger.partition)
         offsets = [TopicPartition(TRANSACTIONAL, 0, end)]
-        producer.send_offsets_to_transaction(offsets, self.group.consumer_group_metadata(), 30)
+        send_offsets(producer, offsets, self.group)
         if aborts:
             # An abort discards the records that are not sent yet.
             producer.flush(30)
