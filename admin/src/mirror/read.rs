@@ -30,7 +30,8 @@ pub type Progress<'a> = dyn FnMut(&str) + Send + 'a;
 
 /// How long a read waits for slow brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Urgency {
+pub enum Urgency {
+    /// As long as a broker may take to respond.
     Patient,
     /// Only a little longer than for the first broker.
     Prompt,
@@ -41,7 +42,18 @@ pub(super) enum Urgency {
 /// # Errors
 /// When no broker responds, or the cluster does not support mirroring.
 pub async fn overview(admin: &Admin) -> Result<MirrorOverview, OperationError> {
-    Ok(reports(admin, "", Urgency::Patient).await?.overview())
+    overview_with(admin, Urgency::Patient).await
+}
+
+/// [`overview`] with a choice of how long to wait.
+///
+/// # Errors
+/// As [`overview`].
+pub async fn overview_with(
+    admin: &Admin,
+    urgency: Urgency,
+) -> Result<MirrorOverview, OperationError> {
+    Ok(reports(admin, "", urgency).await?.overview())
 }
 
 /// Returns the state of a link, over the named topics or over all.
@@ -53,7 +65,20 @@ pub async fn link_status(
     link: &str,
     topics: &[String],
 ) -> Result<LinkStatus, OperationError> {
-    let reports = reports(admin, link, Urgency::Patient).await?;
+    link_status_with(admin, link, topics, Urgency::Patient).await
+}
+
+/// [`link_status`] with a choice of how long to wait.
+///
+/// # Errors
+/// As [`link_status`].
+pub async fn link_status_with(
+    admin: &Admin,
+    link: &str,
+    topics: &[String],
+    urgency: Urgency,
+) -> Result<LinkStatus, OperationError> {
+    let reports = reports(admin, link, urgency).await?;
     Ok(require_link(admin, &reports, link, topics).await?.status(topics))
 }
 

@@ -1,5 +1,6 @@
 //! The actions on a whole link: pause, resume, promote and fail over.
 
+use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::status::{LinkStatus, MirrorState};
 use milena_admin::mirror::{control, failover, promote};
 use milena_client::admin::Admin;
@@ -138,7 +139,7 @@ pub async fn submit(context: HttpRequestContext, name: PathName, input: FormInpu
     Ok(match execute(&context, &admin, &name, action, &input).await {
         Ok(()) => redirect(&link_path(&name)),
         Err(error) => {
-            let link = context.link_status(&name).await?;
+            let link = context.link_status(&name, Urgency::Patient).await?;
             form(&context, &link, action, &input.rejected(error))
                 .respond(&context, link_page(&name))
         }

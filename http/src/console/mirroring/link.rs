@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::status::{LinkStatus, MirrorTopicStatus};
 use milena_protocol::ids::NodeId;
 
@@ -19,7 +20,7 @@ use crate::console::ui::{
 use crate::context::request_context::HttpRequestContext;
 
 pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
-    let link = context.link_status(&name).await?;
+    let link = context.link_status(&name, Urgency::Prompt).await?;
     let titled = |title: &str, table: Markup| section(title, &html! {}, &table);
     let skipped_groups = &link.group_offsets.skipped_groups;
     let content = html! {

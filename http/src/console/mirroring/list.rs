@@ -1,6 +1,7 @@
 //! The links of the cluster, and its topics that another cluster has taken over.
 
 use maud::{Markup, html};
+use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::status::{FencedTopic, LinkStatus};
 use milena_protocol::ids::NodeId;
 
@@ -12,7 +13,7 @@ use crate::console::ui::{PageResult, Table, TableQuery, prose, section, user_lin
 use crate::context::request_context::HttpRequestContext;
 
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
-    let overview = context.mirror_overview().await?;
+    let overview = context.mirror_overview(Urgency::Prompt).await?;
     let silent: Vec<NodeId> = overview.unresponsive_brokers.keys().copied().map(NodeId).collect();
     let content = html! {
         (unresponsive_alert(&silent, "The lag of its partitions is unknown."))

@@ -1,7 +1,7 @@
 //! Runs the operations on links as the caller, for the REST API and the console.
 
 use milena_admin::OperationError;
-use milena_admin::mirror::read;
+use milena_admin::mirror::read::{self, Urgency};
 use milena_admin::mirror::status::{LinkStatus, MirrorOverview};
 use milena_broker::access::RequestedApi;
 use milena_client::admin::Admin;
@@ -15,18 +15,18 @@ const ROUTE: RequestedApi = RequestedApi::Http("/v3/clusters/{cluster_id}/links"
 
 impl HttpRequestContext {
     /// Returns all links and fenced topics, with only the partitions that need attention.
-    pub async fn mirror_overview(&self) -> Result<MirrorOverview, Failure> {
+    pub async fn mirror_overview(&self, urgency: Urgency) -> Result<MirrorOverview, Failure> {
         self.check(ROUTE, DESCRIBE_CLUSTER)?;
-        let overview = read::overview(&self.admin()).await;
+        let overview = read::overview_with(&self.admin(), urgency).await;
         let mut overview = overview.map_err(|error| self.failure(error, DESCRIBE_CLUSTER))?;
         overview.links.iter_mut().for_each(LinkStatus::summarize);
         Ok(overview)
     }
 
     /// Returns a link with all its partitions.
-    pub async fn link_status(&self, link: &str) -> Result<LinkStatus, Failure> {
+    pub async fn link_status(&self, link: &str, urgency: Urgency) -> Result<LinkStatus, Failure> {
         self.check(ROUTE, DESCRIBE_CLUSTER)?;
-        let status = read::link_status(&self.admin(), link, &[]).await;
+        let status = read::link_status_with(&self.admin(), link, &[], urgency).await;
         status.map_err(|error| self.failure(error, DESCRIBE_CLUSTER))
     }
 

@@ -5,6 +5,7 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use milena_admin::mirror::control::{self, LinkUpdate};
 use milena_admin::mirror::options::LinkOptions;
+use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::setup::{self, LinkSetup};
 use milena_admin::mirror::status::{LinkStatus, MirrorOverview};
 use serde::Deserialize;
@@ -19,7 +20,7 @@ use crate::context::path::{ClusterPath, ClusterRequest, LinkPath};
     tag = "Links", params(ClusterPath),
     responses((status = 200, description = "The links.", body = MirrorOverview), Failure))]
 pub async fn list(request: ClusterRequest<ClusterPath>) -> Result<Json<MirrorOverview>, Failure> {
-    Ok(Json(request.mirror_overview().await?))
+    Ok(Json(request.mirror_overview(Urgency::Patient).await?))
 }
 
 /// Returns the state of a link, and what a failover would lose.
@@ -29,7 +30,7 @@ pub async fn list(request: ClusterRequest<ClusterPath>) -> Result<Json<MirrorOve
     tag = "Links", params(LinkPath),
     responses((status = 200, description = "The link.", body = LinkStatus), Failure))]
 pub async fn one(request: ClusterRequest<LinkPath>) -> Result<Json<LinkStatus>, Failure> {
-    let mut status = request.link_status(&request.path.link_name).await?;
+    let mut status = request.link_status(&request.path.link_name, Urgency::Patient).await?;
     status.summarize();
     Ok(Json(status))
 }

@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use milena_admin::mirror::control::{self, LinkUpdate};
 use milena_admin::mirror::failover::{self, FailoverReport};
 use milena_admin::mirror::promote;
+use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::repair::{self, Repair, RepairPlan};
 use milena_admin::mirror::status::MirrorTopicStatus;
 use milena_cluster::mirror::ledger::FenceMethod;
@@ -23,7 +24,7 @@ use crate::context::resource::List;
 pub async fn list(
     request: ClusterRequest<LinkPath>,
 ) -> Result<Json<List<MirrorTopicStatus>>, Failure> {
-    let status = request.link_status(&request.path.link_name).await?;
+    let status = request.link_status(&request.path.link_name, Urgency::Patient).await?;
     let path = format!("/links/{}/mirrors", status.name);
     Ok(Json(request.list("KafkaMirrorDataList", &path, status.topics)))
 }
