@@ -2,7 +2,7 @@
 //! binary.
 //!
 //! The compiler optimizes code that the training never runs for size, so the loads cover everything
-//! that a record passes through. None of them is a load of `benches/RESULTS.md`, whose figures
+//! that a record passes through. None of them is a load of `benches/RESULTS.md`, whose results
 //! would otherwise show how well the compiler has fitted the benchmark.
 
 use std::fs;
