@@ -465,6 +465,7 @@ const REMOVED_NODE_DELAY: Duration = Duration::from_secs(60);
 
 fn serve(line: Serve, began: Instant) -> Result<(), String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
+    milena_storage::limit_allocator_arenas();
     logging::init(line.log_format.into(), line.log_level.as_deref())
         .map_err(|error| text(&error))?;
     descriptors::raise_limit();

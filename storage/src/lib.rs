@@ -56,6 +56,7 @@ pub use directory::replay::salvage::SalvagedBatches;
 pub use directory::replay::undelivered::UndeliveredRecords;
 pub use directory::{DirectoryOptions, DirectoryUsage, FoundPartition, LogDirectory};
 pub use disk::checkpoint;
+pub use disk::map::arenas::limit_allocator_arenas;
 pub use disk::map::footprint::{Access, Footprint, FootprintRecorder};
 pub use disk::map::views::{ensure_intact, is_intact, send_views};
 pub use disk::{Disk, RealDisk};

@@ -177,3 +177,24 @@ fn the_screen_names_a_listener_for_clients_first() {
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(screen)).map_while(Result::ok);
     assert_contains(&lines.find(|line| line.contains("  kafka ")).unwrap(), &["OUTSIDE://"]);
 }
+
+/// Every arena keeps the memory of its largest demand, so their number decides how a node grows.
+#[test]
+fn a_node_has_at_most_one_arena_per_core() {
+    const HEAP_BYTES: u64 = 64 << 20;
+    let directory = tempfile::tempdir().unwrap();
+    let node = Process::start(directory.path(), &[]);
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", node.id())).unwrap();
+    // Each arena but the first reserves an aligned heap, whose unused end is inaccessible.
+    let is_unused_heap = |line: &&str| {
+        let [range, "---p", _, _, _] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+            return false;
+        };
+        let address = |text| u64::from_str_radix(text, 16).unwrap();
+        let (start, end) = range.split_once('-').unwrap();
+        address(end) % HEAP_BYTES == 0 && address(end) - address(start) > HEAP_BYTES / 2
+    };
+    let arenas = 1 + maps.lines().filter(is_unused_heap).count();
+    let cores = std::thread::available_parallelism().unwrap().get();
+    assert!(arenas <= cores, "{arenas} arenas on {cores} cores");
+}

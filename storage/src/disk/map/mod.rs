@@ -16,6 +16,7 @@
 //! take pages away. The map is then permanently marked as faulted, and those pages read as zeros
 //! (`sigbus`). So a result is valid only if the map is still intact after the read or write.
 
+pub(crate) mod arenas;
 pub(crate) mod budget;
 pub(crate) mod buffer;
 pub(crate) mod footprint;
