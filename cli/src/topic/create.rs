@@ -27,7 +27,8 @@ pub struct Create {
         value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A topic setting, such as retention.ms=7d or segment.bytes=512MiB.
-    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = log_setting)]
+    #[arg(short = 'c', long = "config", alias = "set", value_name = "KEY=VALUE",
+        value_parser = log_setting)]
     configs: Vec<(String, String)>,
     /// Does not fail if a topic already exists.
     #[arg(long)]

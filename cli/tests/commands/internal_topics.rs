@@ -80,7 +80,7 @@ fn attempt_every_change(shell: &Shell, name: &'static str) {
 
 /// Retention has passed over all logs once it has emptied a later topic twice.
 fn await_retention(shell: &Shell) {
-    shell.run("topic create expiring -c retention.ms=1ms");
+    shell.run("topic create expiring --set retention.ms=1ms");
     for _ in 0..2 {
         shell.run_with_input("topic produce expiring", "a\n");
         until("retention", || {
