@@ -2,8 +2,10 @@
 //!
 //! It listens only while the node does, so that connections to a dead node are refused.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::Ipv4Addr;
+use std::task::Poll;
 use std::time::Duration;
 
 use milena_seeds::Rng;
@@ -52,22 +54,34 @@ impl ListenerProxy {
         let address = (Ipv4Addr::LOCALHOST, self.endpoint.advertised);
         let listener = TcpListener::bind(address).await?;
         loop {
-            let (stream, peer) = listener.accept().await?;
-            let from = self.from(peer.port()).await?;
-            tokio::spawn(connect(
-                stream,
-                self.endpoint.port,
-                self.links.clone(),
-                (from, LinkEnd::Node(self.node)),
-                self.random.fork(),
-            ));
+            // One lookup for all waiting connections. With one each, a busy machine falls behind
+            // clients that time out and connect again, and never catches up.
+            let (streams, ports) = accept_waiting(&listener).await?;
+            for (stream, from) in streams.into_iter().zip(self.owners(ports).await?) {
+                tokio::spawn(connect(
+                    stream,
+                    self.endpoint.port,
+                    self.links.clone(),
+                    (from, LinkEnd::Node(self.node)),
+                    self.random.fork(),
+                ));
+            }
         }
     }
 
-    async fn from(&self, port: u16) -> io::Result<LinkEnd> {
+    async fn owners(&self, ports: Vec<u16>) -> io::Result<Vec<LinkEnd>> {
         let (ids, listener) = (self.ids.lock().clone(), self.endpoint.advertised);
-        Ok(spawn_blocking(move || owner::connection_owner(port, listener, &ids)).await?)
+        Ok(spawn_blocking(move || owner::connection_owners(&ports, listener, &ids)).await?)
     }
+}
+
+/// Accepts a connection and those that wait behind it. Returns them and their peers' ports.
+async fn accept_waiting(listener: &TcpListener) -> io::Result<(Vec<TcpStream>, Vec<u16>)> {
+    let mut accepted = vec![listener.accept().await?];
+    while let Poll::Ready(next) = poll_fn(|cx| Poll::Ready(listener.poll_accept(cx))).await {
+        accepted.push(next?);
+    }
+    Ok(accepted.into_iter().map(|(stream, peer)| (stream, peer.port())).unzip())
 }
 
 /// Waits until a node is up or down, as `wanted`. Returns false if the network was dropped.
