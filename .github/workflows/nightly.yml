@@ -71,7 +71,9 @@ jobs:
     timeout-minutes: 360
     container:
       image: rust:1.95-bookworm
-      options: --privileged
+      # The soak limits memory with cgroups, which it can create only in the host's namespace. The
+      # simulations keep their files in /dev/shm, which has 64 MB by default.
+      options: --privileged --cgroupns=host --shm-size=4g
       # Fast writes need ext4 or XFS, and the container's own /tmp is an overlay.
       volumes: ["/tmp:/tmp"]
     steps:
