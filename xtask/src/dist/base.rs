@@ -16,6 +16,8 @@ const LIMIT: Duration = Duration::from_secs(10);
 /// The parts of glibc that the binary loads. Name resolution by files and DNS is in `libc.so.6`.
 const LIBRARIES: [&str; 6] =
     ["libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1"];
+/// The licence texts to which the packages' copyright files refer.
+const COMMON_LICENCES: [&str; 3] = ["GPL-2", "GPL-3", "LGPL-2.1"];
 
 /// Adds the libraries, the shells, the tools, the CA bundle and their licences.
 pub fn add(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
@@ -32,9 +34,9 @@ pub fn add(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
             tree.link(&path, "/usr/bin/busybox");
         }
     }
-    for package in &packages.versions {
-        let copyright = format!("share/doc/{}/copyright", package.name);
-        tree.copy(&format!("usr/{copyright}"), 0o644, &packages.file(&copyright)?)?;
+    let copyrights = packages.versions.iter().map(|it| format!("share/doc/{}/copyright", it.name));
+    for path in copyrights.chain(COMMON_LICENCES.map(|it| format!("share/common-licenses/{it}"))) {
+        tree.copy(&format!("usr/{path}"), 0o644, &packages.file(&path)?)?;
     }
     add_libraries(tree, packages)?;
     add_ca_bundle(tree, packages)

@@ -13,13 +13,14 @@ use super::tree::sha256;
 /// Lists the components of the binary, and the Debian packages in the image.
 pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
     let mut components: Vec<Value> = product.components.iter().map(library).collect();
-    let packages: Vec<Value> = product.image_packages.versions.iter().map(package).collect();
+    let distribution = product.image_packages.distribution()?;
+    let packages = product.image_packages.versions.iter().map(|it| package(it, &distribution));
     components.push(json!({
         "type": "container",
         "name": "milena-image",
         "version": product.version,
         "description": "The image has files of these packages besides the binary.",
-        "components": packages,
+        "components": packages.collect::<Vec<Value>>(),
     }));
     // A serial number or a timestamp would make two builds differ.
     let document = json!({
@@ -49,8 +50,13 @@ fn library(component: &Component) -> Value {
     entry
 }
 
-fn package(package: &PackageVersion) -> Value {
-    entry("deb/debian", package.name, &package.version)
+/// Scanners skip a Debian package whose URL does not name its distribution.
+fn package(package: &PackageVersion, [id, release]: &[String; 2]) -> Value {
+    let kind = format!("deb/{id}");
+    let mut entry = entry(&kind, package.name, &package.version);
+    let url = url(&kind, package.name, &package.version);
+    entry["purl"] = json!(format!("{url}?distro={id}-{release}").trim_end_matches('-'));
+    entry
 }
 
 fn entry(kind: &str, name: &str, version: &str) -> Value {
@@ -75,5 +81,12 @@ mod tests {
     fn a_package_url_escapes_its_version_and_may_lack_one() {
         assert_eq!(url("cargo", "lz4-sys", "1.11.1+lz4"), "pkg:cargo/lz4-sys@1.11.1%2Blz4");
         assert_eq!(url("generic", "types", ""), "pkg:generic/types");
+    }
+
+    #[test]
+    fn the_url_of_a_debian_package_names_its_distribution() {
+        let libc = PackageVersion { name: "libc6", version: "2.36-9".to_owned() };
+        let entry = package(&libc, &["debian", "12"].map(str::to_owned));
+        assert_eq!(entry["purl"], "pkg:deb/debian/libc6@2.36-9?distro=debian-12");
     }
 }

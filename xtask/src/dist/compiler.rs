@@ -49,7 +49,7 @@ impl<'a> Compiler<'a> {
     /// Builds the binary with extra compiler flags, and returns its path.
     pub fn build(&self, extra_flags: &[&str]) -> TaskResult<PathBuf> {
         let target = target();
-        let local_paths = self.local_paths();
+        let local_paths = self.local_paths()?;
         let with = |flag: &str| -> Vec<String> {
             local_paths.iter().map(|mapping| format!("{flag}={mapping}")).collect()
         };
@@ -83,7 +83,7 @@ impl<'a> Compiler<'a> {
 
     /// Returns `PATH=NAME` for each directory whose path would make two builds differ. The last
     /// match applies.
-    fn local_paths(&self) -> Vec<String> {
+    fn local_paths(&self) -> TaskResult<Vec<String>> {
         let home = || Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(".cargo");
         let cargo_home = std::env::var_os("CARGO_HOME").map_or_else(home, PathBuf::from);
         let registries = fs::read_dir(cargo_home.join("registry/src")).into_iter().flatten();
@@ -91,7 +91,24 @@ impl<'a> Compiler<'a> {
             registries.flatten().map(|it| format!("{}=crates", it.path().display())).collect();
         mappings.sort();
         mappings.insert(0, format!("{}=milena", self.root.display()));
-        mappings
+        mappings.extend(self.standard_library_mapping()?);
+        Ok(mappings)
+    }
+
+    /// With the component `rust-src`, the compiler records the local path of the standard library's
+    /// sources. Returns the mapping to the path that it records otherwise.
+    fn standard_library_mapping(&self) -> TaskResult<Option<String>> {
+        let rustc = |argument| {
+            ExternalProgram::new("rustc", LIMIT)
+                .arg(argument)
+                .current_dir(self.root)
+                .run_for_stdout()
+        };
+        let sources = Path::new(rustc("--print=sysroot")?.trim()).join("lib/rustlib/src/rust");
+        let version = rustc("-vV")?;
+        let commit = version.lines().find_map(|line| line.strip_prefix("commit-hash: "));
+        let mapping = commit.map(|commit| format!("{}=/rustc/{commit}", sources.display()));
+        Ok(mapping.filter(|_| sources.exists()))
     }
 }
 

@@ -22,8 +22,9 @@ const VENDORED: [[&str; 4]; 3] = [
     ["protobuf-well-known-types", "", "BSD-3-Clause", "schemas/proto/google/protobuf/LICENSE"],
     ["googleapis-common-types", "", "Apache-2.0", "schemas/proto/google/type/LICENSE"],
 ];
-/// Licence files of C libraries, below the crates that compile them.
-const NESTED_LICENCES: [&str; 2] = ["liblz4/lib/LICENSE", "zstd/LICENSE"];
+/// Licence files of C libraries and of data, below the crates that contain them.
+const NESTED_LICENCES: [&str; 3] =
+    ["liblz4/lib/LICENSE", "zstd/LICENSE", "src/unicode_tables/LICENSE-UNICODE"];
 
 /// A library in the binary.
 #[derive(Debug)]

@@ -106,6 +106,8 @@ fn configuration(product: &ReleaseBuild, layer: &str) -> Value {
     json!({
         "architecture": architecture(),
         "os": "linux",
+        // Testcontainers for Java fails without a time, and a real one would make builds differ.
+        "created": "1970-01-01T00:00:00Z",
         "config": {
             // Kubernetes can check `runAsNonRoot` only against a number.
             "User": USER.to_string(),

@@ -10,8 +10,8 @@ use milena_programs::program::ExternalProgram;
 use super::failure::cannot;
 
 const LIMIT: Duration = Duration::from_secs(300);
-const PACKAGES: [&str; 5] =
-    ["bash-static", "busybox-static", "ca-certificates", "libc6", "libgcc-s1"];
+const PACKAGES: [&str; 6] =
+    ["base-files", "bash-static", "busybox-static", "ca-certificates", "libc6", "libgcc-s1"];
 
 /// The unpacked packages, in the versions of this machine's package lists.
 #[derive(Debug)]
@@ -43,6 +43,15 @@ impl ImagePackages {
             unpack(&shared.to_string_lossy(), &root)?;
         }
         Ok(Self { root, versions })
+    }
+
+    /// Returns the id and the version of the packages' distribution, such as `debian` and `12`. The
+    /// version is empty for one that is not released.
+    pub fn distribution(&self) -> TaskResult<[String; 2]> {
+        let path = self.file("lib/os-release")?;
+        let text = fs::read_to_string(&path).map_err(cannot("read", &path))?;
+        let value = |key| text.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+        Ok(["ID=", "VERSION_ID="].map(|key| value(key).trim_matches('"').to_owned()))
     }
 
     /// Finds a file below `/usr` or `/`, between which Debian's releases differ.
