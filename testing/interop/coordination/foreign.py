@@ -37,8 +37,14 @@ CURATOR_CLASSES = (
     "nodes.TestGroupMember nodes.TestPersistentNode nodes.TestPersistentTtlNode "
     "queue.TestSimpleDistributedQueue shared.TestSharedCount watch.TestPersistentWatcher"
 )
-# These read a counter before their listener has updated it, and fail against ZooKeeper too.
-CURATOR_RACY = ("testNoServerAtStart()", "testCallbackNotifyLeader()")
+# These fail against ZooKeeper too, now and then.
+CURATOR_RACY = (
+    # They read a counter before their listener has updated it.
+    "testNoServerAtStart()",
+    "testCallbackNotifyLeader()",
+    # It needs an ephemeral node to outlive `injectSessionExpiration`, which can close the session.
+    "TestTreeCache.testKilledSession()",
+)
 GO_MODULE = "github.com/go-zookeeper/zk@v1.0.4"
 GO_LEFT_OUT = "Reconfig|NoQuorum|ClientClusterFailover|DNSHostProvider"
 # Its tests wait for a `srvr` report, whose date they cannot parse in the format of ZooKeeper 3.9.
