@@ -392,6 +392,7 @@ impl Connection {
             api,
             version,
             responded,
+            awaited_for: None,
         })
     }
 
@@ -504,12 +505,25 @@ struct PendingResponse {
     api: ApiKey,
     version: i16,
     responded: bool,
+    /// The time limit, while a caller waits.
+    awaited_for: Option<Duration>,
+}
+
+impl Drop for PendingResponse {
+    fn drop(&mut self) {
+        if let Some(limit) = self.awaited_for {
+            self.wire.note_abandoned(limit);
+        }
+    }
 }
 
 impl PendingResponse {
     async fn receive(&mut self, limit: Duration) -> Result<Bytes, ClientError> {
+        self.awaited_for = Some(limit);
+        let outcome = self.throttle.within(limit, &mut self.outcome).await;
+        self.awaited_for = None;
         let address = || self.wire.address().to_owned();
-        match self.throttle.within(limit, &mut self.outcome).await {
+        match outcome {
             Some(Ok(outcome)) => outcome,
             Some(Err(_)) => Err(ClientError::Disconnected {
                 address: address(),
@@ -584,6 +598,34 @@ mod tests {
         response.write(&mut writer, 3);
         let bytes = writer.into_bytes().unwrap();
         assert_eq!(read_response::<ListGroupsRequest>(bytes, 3), Ok(response));
+    }
+
+    /// A caller with a shorter timeout of its own must get a new connection in the end.
+    #[tokio::test]
+    async fn a_silent_connection_is_lost_although_its_caller_gave_up_early() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let versions_only = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.readable().await.unwrap();
+            let mut writer = Writer::new();
+            ResponseHeader { correlation_id: 0 }.write(&mut writer, 0);
+            ApiVersionsResponse::default().write(&mut writer, INITIAL_API_VERSIONS);
+            let bytes = writer.into_bytes().unwrap();
+            stream.write_u32(bytes.len() as u32).await.unwrap();
+            stream.write_all(&bytes).await.unwrap();
+            stream
+        };
+        let opened = Connection::open(&address, ConnectionOptions::default());
+        let (opened, _stream) = tokio::join!(opened, versions_only);
+        let (connection, limit) = (opened.unwrap(), Duration::from_secs(30));
+
+        tokio::time::pause();
+        let response = connection.submit(&ListGroupsRequest::default(), 3).unwrap();
+        assert!(tokio::time::timeout(limit / 10, response.wait_at_most(limit)).await.is_err());
+        assert!(!connection.is_lost(), "the response may yet arrive");
+        tokio::time::advance(limit).await;
+        assert!(connection.is_lost());
     }
 
     /// The error identifies an HTTP server instead of reporting a response of a billion bytes.

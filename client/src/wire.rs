@@ -14,11 +14,13 @@ use std::future::poll_fn;
 use std::io::IoSlice;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use crate::error::ClientError;
 use crate::response_buffer::ResponseBuffer;
@@ -56,7 +58,17 @@ struct TransportShared {
 struct PipelineState {
     next_correlation_id: i32,
     waiting: VecDeque<(i32, oneshot::Sender<Result<Bytes, ClientError>>)>,
+    /// When a request times out whose caller has stopped waiting. Any response clears it.
+    abandoned_deadline: Option<Instant>,
     lost: Option<ClientError>,
+}
+
+impl PipelineState {
+    /// Whether the oldest request has timed out, with no caller left to notice.
+    fn is_overdue(&self) -> bool {
+        self.abandoned_deadline.is_some_and(|deadline| deadline <= Instant::now())
+            && self.waiting.front().is_some_and(|(_, sender)| sender.is_closed())
+    }
 }
 
 /// A request to write.
@@ -90,7 +102,22 @@ impl FramedTransport {
 
     /// Returns whether the connection is lost, so that every further request fails.
     pub fn is_lost(&self) -> bool {
-        self.shared.state().lost.is_some()
+        let state = self.shared.state();
+        if !state.is_overdue() {
+            return state.lost.is_some();
+        }
+        drop(state);
+        self.close(self.shared.disconnected("a request got no response in time"));
+        true
+    }
+
+    /// Notes that a caller has stopped waiting for a response that is due within `limit`. Otherwise
+    /// callers that always give up early would keep using a connection whose packets are dropped.
+    pub fn note_abandoned(&self, limit: Duration) {
+        let mut state = self.shared.state();
+        if !state.waiting.is_empty() && state.abandoned_deadline.is_none() {
+            state.abandoned_deadline = Instant::now().checked_add(limit);
+        }
     }
 
     /// Queues a frame, which `encode` builds from its correlation id; never waits. Frames are sent
@@ -245,7 +272,11 @@ fn deliver(shared: &TransportShared, frame: Bytes) -> Result<(), ClientError> {
     let mut peek = frame.clone();
     let got =
         peek.try_get_i32().map_err(|_| shared.garbled("a response without a correlation id"))?;
-    let waiting = shared.state().waiting.pop_front();
+    let waiting = {
+        let mut state = shared.state();
+        state.abandoned_deadline = None;
+        state.waiting.pop_front()
+    };
     let Some((id, sender)) = waiting else {
         return Err(shared.garbled("a response without a request"));
     };

@@ -74,6 +74,12 @@ fn a_link_that_is_reversed_again_copies_a_topic_that_was_recreated_meanwhile() {
     assert_eq!(violation(&mut example(0, "promote,recreate,promote")), None);
 }
 
+/// In this seed, the link's coordinator has a connection whose packets were dropped.
+#[test]
+fn group_offsets_are_copied_again_after_a_partition_within_the_destination() {
+    assert_eq!(violation(&mut simulation(84)), None);
+}
+
 /// The same seed must pass without the bug, so that the violation is the bug's.
 #[test]
 fn each_planted_bug_violates_its_invariant() {
