@@ -10,7 +10,7 @@ use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use super::super::source::sentence;
 use super::super::view::LinkView;
 use super::groups::{self, CommitOutcome, CommittedOffset};
-use super::offsets::read_local_groups;
+use super::offsets::{OffsetCopier, read_local_groups};
 use super::round::{LinkProgress, Round};
 
 #[derive(Debug, Default)]
@@ -29,12 +29,11 @@ pub(super) fn has_work(view: &LinkView) -> bool {
 }
 
 impl CutKeeper {
-    /// `offsets_round` is the latest round all of whose group offsets are committed.
     pub(super) async fn step(
         &mut self,
         round: Round<'_>,
         progress: &LinkProgress,
-        offsets_round: Option<u64>,
+        offsets: &mut OffsetCopier,
     ) -> Result<(), String> {
         let (mut due, mut applied, mut rewound) = (Vec::new(), Vec::new(), BTreeMap::new());
         let (before, mut reversed) = (std::mem::take(&mut self.confirmed_in), Vec::new());
@@ -68,7 +67,7 @@ impl CutKeeper {
             if is_confirmed {
                 let since = before.get(id).copied().unwrap_or(round.number);
                 self.confirmed_in.insert(*id, since);
-                reversed.extend((offsets_round > Some(since)).then(|| id.to_string()));
+                reversed.extend((offsets.complete_round > Some(since)).then_some(*id));
             }
         }
         if !due.is_empty() {
@@ -79,7 +78,9 @@ impl CutKeeper {
             round.submit(LinkChange::FinishCuts(applied)).await.map_err(sentence)?;
         }
         if !reversed.is_empty() {
-            round.submit(LinkChange::FinishReversals(reversed)).await.map_err(sentence)?;
+            offsets.note_reversal(round, &reversed).await?;
+            let topic_ids = reversed.iter().map(Uuid::to_string).collect();
+            round.submit(LinkChange::FinishReversals(topic_ids)).await.map_err(sentence)?;
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! A former source with several replicas follows its promoted mirror.
 
+use milena_harness::client::with_admin;
+use milena_harness::group_client::commit_without_membership;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, FindBy};
 
@@ -54,4 +56,25 @@ fn a_compacted_topic_is_copied_again_while_an_in_sync_replica_is_frozen() {
 
     Link::reverse_after(&old, &new, || follower.process().pause()).until_copied("t", 2);
     assert_eq!(texts(&log(&old, "t")), ["a=kept", "c=new"]);
+}
+
+/// Otherwise the group would stay ahead of the output that the reversal has removed.
+#[test]
+fn a_group_that_was_never_copied_follows_its_first_offset_in_the_other_cluster() {
+    let (old, new) = (start(1, &[]), start(1, &[]));
+    old.create("t", 1, 1, &[]);
+    write(&old, "t", "a=1");
+    let link = Link::create(&new, from(&old));
+    link.until_copied("t", write(&old, "t", "b=1") + 1);
+    link.fail_over("t");
+    commit_without_membership(&mut old.connect(), "late", ("t", 0, 2));
+    let offset = || {
+        let offsets = with_admin(old.address(), async |admin| admin.group_offsets("late").await);
+        offsets.unwrap().values().next().map(|it| it.0)
+    };
+
+    let _reversed = Link::reverse(&old, &new);
+    assert_eq!(offset(), Some(2));
+    commit_without_membership(&mut new.connect(), "late", ("t", 0, 1));
+    until("the lower offset is copied", || offset() == Some(1));
 }
