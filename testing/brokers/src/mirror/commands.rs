@@ -159,8 +159,9 @@ impl Commands {
         let (node, request) = (NodeId(1), SourceCheckQuery::new(&request));
         let Ok(Some(check)) = query(&self.admins[cluster], node, &request).await else { return };
         let is_reversible = |topic| check.topics.get(topic).is_some_and(|it| it.reversed.is_some());
-        if !is_reversible(TOPIC) || !is_reversible(COPIES) {
-            let problems: Vec<_> = check.topics.values().map(|topic| &topic.problem).collect();
+        let problems: Vec<_> = check.topics.values().map(|topic| &topic.problem).collect();
+        let is_early = problems.iter().copied().flatten().any(|it| it.ends_with("try again"));
+        if is_early || !is_reversible(TOPIC) || !is_reversible(COPIES) {
             return self.site.note(format_args!("not reversible: {:?} {problems:?}", check.error));
         }
         let topics = check.topics.into_values().filter_map(|topic| topic.reversed).collect();
@@ -210,6 +211,14 @@ impl Commands {
         }
         if self.site.is_switched() || !self.site.has_lost_events.get() {
             return;
+        }
+        // A promotion leaves its fence on a topic that no reversal has included.
+        let is_fenced = self.site.observer.borrow().is_fenced_by_switch(EVENTS);
+        if is_fenced {
+            let release = MirrorCommand::Release { topics: vec![EVENTS.to_owned()], only: None };
+            self.site.note(format_args!("{} releases {EVENTS}", CLUSTER_NAMES[1 - cluster]));
+            self.site.observer.borrow_mut().unseal(EVENTS);
+            self.execute(1 - cluster, release).await;
         }
         let is_left_over = {
             let observer = self.site.observer.borrow();
@@ -263,7 +272,10 @@ impl Commands {
     /// Says what a cluster's link waits for.
     pub(super) async fn describe(&self, cluster: usize) -> String {
         let mut lines = Vec::new();
-        for report in self.reports(cluster).await {
+        let reports = self.reports(cluster).await;
+        let mut coordinators = reports.iter().filter_map(|report| report.coordinator.as_ref());
+        let offsets_wait = coordinators.find_map(|it| it.offsets_wait.clone()).unwrap_or_default();
+        for report in reports {
             lines.extend(report.fetch_error);
             if let Some(it) = report.coordinator {
                 lines.extend([it.error, it.promotion_wait, it.offsets_wait].into_iter().flatten());
@@ -272,7 +284,10 @@ impl Commands {
             }
             for (name, topic) in &report.topics {
                 let lagging = topic.partitions.iter().filter(|it| {
-                    it.lag() != Some(0) || it.stop.is_some() || it.stable_offset < it.log_end_offset
+                    it.lag() != Some(0)
+                        || it.stop.is_some()
+                        || it.stable_offset < it.log_end_offset
+                        || offsets_wait.ends_with(&format!("{name}-{}", it.partition))
                 });
                 lines.extend(lagging.map(|progress| format!("{name}: {progress:?}")));
             }

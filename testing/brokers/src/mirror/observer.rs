@@ -13,7 +13,7 @@ use milena_protocol::partition::TopicIdPartition;
 
 use super::batches::{self, SeenBatch};
 use super::partition::PartitionHistory;
-use crate::layout::{COPIES, TOPIC};
+use crate::layout::{COPIES, PARTITIONS, TOPIC};
 
 /// The topic that loses records: to unclean elections, to retention, or with its deletion.
 pub(super) const EVENTS: &str = "events";
@@ -60,6 +60,22 @@ impl Observer {
 
     pub(super) fn is_mirror(&self, cluster: usize, topic: &str) -> bool {
         self.entry(cluster, topic).is_some_and(MirroredTopic::is_mirror)
+    }
+
+    /// Whether the primary's topic is read-only for a promotion that the secondary has completed.
+    pub(super) fn is_fenced_by_switch(&self, topic: &str) -> bool {
+        let is_fenced =
+            self.linkages[self.primary].get(topic).is_some_and(|it| it.1.fence.is_some());
+        is_fenced && self.entry(1 - self.primary, topic).is_none_or(|it| it.held_fence.is_none())
+    }
+
+    /// Accepts writes to a topic of the primary whose mirror was promoted.
+    pub(super) fn unseal(&mut self, topic: &str) {
+        for index in 0..PARTITIONS {
+            let key = self.key(self.primary, topic, index);
+            let history = key.and_then(|key| self.histories.get_mut(&key));
+            history.into_iter().for_each(|history| history.is_sealed = false);
+        }
     }
 
     /// Whether the secondary has yet to be reversed.

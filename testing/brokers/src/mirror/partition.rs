@@ -40,8 +40,8 @@ pub(super) struct PartitionHistory {
     accepted_gaps: BTreeSet<i64>,
     /// The highest log start offset of any replica.
     pub(super) start: i64,
-    /// From the promotion of its mirror until its own.
-    is_sealed: bool,
+    /// From the promotion of its mirror until its own, or until the operator releases it.
+    pub(super) is_sealed: bool,
     /// Whether an unclean election may have lost committed batches.
     pub(super) is_lossy: bool,
     pub(super) is_deleted: bool,
