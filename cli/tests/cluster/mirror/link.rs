@@ -82,9 +82,10 @@ impl Link {
 
     pub fn check(&self, settings: &LinkSettings, scope: CheckScope) -> SourceCheck {
         let request = CheckRequest { link: NAME.into(), settings: settings.clone(), scope };
-        let node = *self.admin.client().metadata().brokers.keys().next().unwrap();
-        let query = SourceCheckQuery::new(&request);
-        self.runtime.block_on(status::query(&self.admin, node, &query)).unwrap().unwrap()
+        let (query, metadata) = (SourceCheckQuery::new(&request), self.admin.client().metadata());
+        // The metadata may list a broker that has just stopped.
+        let check = |node| self.runtime.block_on(status::query(&self.admin, node, &query)).ok()?;
+        metadata.brokers.keys().copied().find_map(check).expect("no broker responds")
     }
 
     #[track_caller]
