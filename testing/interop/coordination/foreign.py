@@ -37,15 +37,13 @@ CURATOR_CLASSES = (
     "nodes.TestGroupMember nodes.TestPersistentNode nodes.TestPersistentTtlNode "
     "queue.TestSimpleDistributedQueue shared.TestSharedCount watch.TestPersistentWatcher"
 )
-# These have races in the client.
+# These fail against ZooKeeper too, now and then.
 CURATOR_RACY = (
     # They read a counter before their listener has updated it.
     "testNoServerAtStart()",
     "testCallbackNotifyLeader()",
     # It needs an ephemeral node to outlive `injectSessionExpiration`, which can close the session.
     "TestTreeCache.testKilledSession()",
-    # It needs a pool's thread to reset a latch before that latch becomes the leader.
-    "testResettingOfLeadershipAfterConcurrentLeadershipChange()",
 )
 GO_MODULE = "github.com/go-zookeeper/zk@v1.0.4"
 GO_LEFT_OUT = "Reconfig|NoQuorum|ClientClusterFailover|DNSHostProvider"

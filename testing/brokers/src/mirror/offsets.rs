@@ -85,11 +85,8 @@ fn check(site: &Site, cluster: usize, found: GroupOffset) -> Result<(), String> 
     if offset > end {
         return Err(format!("V5: {name} ends at {end}, and {group} is at {offset}"));
     }
-    // A reversal keeps an offset for which the other cluster had none when it took over.
-    let is_copied = site.workload.borrow().offsets[1 - cluster].contains_key(&(group, partition));
-    let is_own = observer.entry(1 - cluster, TOPIC).is_some() && !is_copied;
     match first_unprocessed(site, cluster, group, partition) {
-        Some(skipped) if skipped < offset && !observer.may_skip && !is_own => {
+        Some(skipped) if skipped < offset && !observer.may_skip => {
             Err(format!("V5: {group} is at {offset} in {name}, and would skip {skipped}"))
         }
         _ => Ok(()),
