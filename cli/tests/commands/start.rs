@@ -178,12 +178,11 @@ fn the_screen_names_a_listener_for_clients_first() {
     assert_contains(&lines.find(|line| line.contains("  kafka ")).unwrap(), &["OUTSIDE://"]);
 }
 
-/// Every arena keeps the memory of its largest demand, so their number decides how a node grows.
-#[test]
-fn a_node_has_at_most_one_arena_per_core() {
+/// Starts a node, and counts the arenas of its allocator.
+fn count_arenas(command: Command) -> usize {
     const HEAP_BYTES: u64 = 64 << 20;
     let directory = tempfile::tempdir().unwrap();
-    let node = Process::start(directory.path(), &[]);
+    let node = Process::launch(command, directory.path(), &[]);
     let maps = std::fs::read_to_string(format!("/proc/{}/maps", node.id())).unwrap();
     // Each arena but the first reserves an aligned heap, whose unused end is inaccessible.
     let is_unused_heap = |line: &&str| {
@@ -194,7 +193,23 @@ fn a_node_has_at_most_one_arena_per_core() {
         let (start, end) = range.split_once('-').unwrap();
         address(end) % HEAP_BYTES == 0 && address(end) - address(start) > HEAP_BYTES / 2
     };
-    let arenas = 1 + maps.lines().filter(is_unused_heap).count();
+    1 + maps.lines().filter(is_unused_heap).count()
+}
+
+/// Every arena keeps the memory of its largest demand, so their number decides how a node grows.
+#[test]
+fn a_node_has_at_most_one_arena_per_core() {
+    let arenas = count_arenas(Command::new(milena()));
     let cores = std::thread::available_parallelism().unwrap().get();
     assert!(arenas <= cores, "{arenas} arenas on {cores} cores");
+}
+
+#[test]
+fn the_environment_overrides_the_number_of_arenas() {
+    for (name, value) in [("MALLOC_ARENA_MAX", "1"), ("GLIBC_TUNABLES", "glibc.malloc.arena_max=1")]
+    {
+        let mut command = Command::new(milena());
+        command.env(name, value);
+        assert_eq!(count_arenas(command), 1, "with {name}");
+    }
 }
