@@ -18,8 +18,8 @@ use super::training;
 use super::tree::{gzip, sha256};
 
 const PROFILE: &str = "packaging/profile/milena.profdata.gz";
-/// The compiler, target and dependencies that the profile was recorded with. The names of all
-/// functions depend on them.
+/// The compiler, target, dependencies and Cargo profiles that the profile was recorded with. The
+/// names of all functions depend on them.
 const RECORDED_WITH: &str = "packaging/profile/recorded-with.txt";
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -64,5 +64,41 @@ fn inputs(root: &Path) -> TaskResult<String> {
         .run_for_stdout()?
         .replace(&*root.to_string_lossy(), "");
     let crates = sha256(crates.as_bytes());
-    Ok(format!("{}{}\ndependencies {crates}\n", rustc.run_for_stdout()?, target()))
+    let path = root.join("Cargo.toml");
+    let manifest = fs::read_to_string(&path).map_err(cannot("read", &path))?;
+    let settings = sha256(build_settings(&manifest).join("\n").as_bytes());
+    let compiler = rustc.run_for_stdout()?;
+    Ok(format!("{compiler}{}\ndependencies {crates}\nsettings {settings}\n", target()))
+}
+
+/// Returns the lines of the Cargo profiles that apply to the packages, without comments.
+fn build_settings(manifest: &str) -> Vec<&str> {
+    let mut applies = false;
+    let lines = manifest.lines().filter(|line| {
+        if line.starts_with('[') {
+            applies = line.starts_with("[profile.release") || line.starts_with("[profile.packaged");
+        }
+        applies && !line.is_empty() && !line.starts_with('#')
+    });
+    lines.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_settings_of_the_packages_outdate_a_profile() {
+        let manifest = "[profile.release]\n# Why.\npanic = 'abort'\n\n[profile.dev]\ndebug = false\n\
+                        [profile.packaged.package.milena]\nopt-level = 3\n";
+        assert_eq!(
+            build_settings(manifest),
+            [
+                "[profile.release]",
+                "panic = 'abort'",
+                "[profile.packaged.package.milena]",
+                "opt-level = 3"
+            ]
+        );
+    }
 }
