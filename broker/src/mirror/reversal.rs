@@ -1,6 +1,5 @@
 //! Checks which topics here can follow their former mirrors.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use milena_admin::mirror::report::SourceCheck;
@@ -9,11 +8,11 @@ use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::commands::ReversedTopic;
 use milena_cluster::mirror::{epochs, ledger};
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
 
 use super::candidate::Candidate;
-use super::source::{self, EARLIEST, LATEST, sentence};
+use super::source::{EARLIEST, LATEST, read_offsets, sentence};
 use super::state::Mirrors;
 
 /// If the source's topic was a mirror of one here, returns that one's name, and the evidence for
@@ -103,29 +102,4 @@ pub(super) async fn find_restarts(
 
 fn local_failure(error: impl Display) -> String {
     sentence(format_args!("a broker of this cluster, not of the source, fails: {error}; try again"))
-}
-
-/// Looks up one kind of offset for all partitions of some topics, and leaves out those that fail.
-async fn read_offsets(
-    client: &Client,
-    metadata: &Metadata,
-    names: &[&str],
-    timestamp: Timestamp,
-) -> Result<BTreeMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
-    let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
-    for topic in names.iter().filter_map(|name| metadata.topic(name)) {
-        for partition in &topic.partitions {
-            let Some(leader) = partition.leader else { continue };
-            let at = TopicPartition::new(&*topic.name, partition.index);
-            by_leader.entry(leader).or_default().push((at, partition.leader_epoch));
-        }
-    }
-    let mut offsets = BTreeMap::new();
-    for (leader, partitions) in by_leader {
-        let connection = client.broker(leader).await.map_err(sentence)?;
-        let found = source::list_offsets(&connection, &partitions, timestamp).await;
-        let found = found.map_err(sentence)?.into_iter();
-        offsets.extend(found.filter_map(|(at, result)| Some((at, result.ok()?))));
-    }
-    Ok(offsets)
 }

@@ -207,6 +207,31 @@ pub(super) async fn list_offsets(
     Ok(offsets)
 }
 
+/// Looks up one kind of offset for all partitions of some topics, and leaves out those that fail.
+pub(super) async fn read_offsets(
+    client: &Client,
+    metadata: &Metadata,
+    names: &[&str],
+    timestamp: Timestamp,
+) -> Result<BTreeMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
+    let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+    for topic in names.iter().filter_map(|name| metadata.topic(name)) {
+        for partition in &topic.partitions {
+            let Some(leader) = partition.leader else { continue };
+            let at = TopicPartition::new(&*topic.name, partition.index);
+            by_leader.entry(leader).or_default().push((at, partition.leader_epoch));
+        }
+    }
+    let mut offsets = BTreeMap::new();
+    for (leader, partitions) in by_leader {
+        let connection = client.broker(leader).await.map_err(sentence)?;
+        let found = list_offsets(&connection, &partitions, timestamp).await;
+        let found = found.map_err(sentence)?.into_iter();
+        offsets.extend(found.filter_map(|(at, result)| Some((at, result.ok()?))));
+    }
+    Ok(offsets)
+}
+
 /// The source's high watermarks for some topics.
 #[derive(Debug, Default)]
 pub(super) struct EndReading {

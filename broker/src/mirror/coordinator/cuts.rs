@@ -1,15 +1,17 @@
 //! Cuts the tails of a reversal, and completes cuts and reversals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use milena_client::client::Topics;
 use milena_cluster::mirror::commands::{LinkChange, StoppedPartition};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
-use super::super::source::sentence;
+use super::super::source::{self, EARLIEST, sentence};
 use super::super::view::LinkView;
-use super::groups::{self, CommitOutcome, CommittedOffset};
+use super::groups::{self, CommitOutcome, CommittedOffset, ListedGroup};
 use super::offsets::{OffsetCopier, read_local_groups};
 use super::round::{LinkProgress, Round};
 
@@ -33,7 +35,7 @@ impl CutKeeper {
         &mut self,
         round: Round<'_>,
         progress: &LinkProgress,
-        offsets: &mut OffsetCopier,
+        offsets: &OffsetCopier,
     ) -> Result<(), String> {
         let (mut due, mut applied, mut rewound) = (Vec::new(), Vec::new(), BTreeMap::new());
         let (before, mut reversed) = (std::mem::take(&mut self.confirmed_in), Vec::new());
@@ -78,7 +80,7 @@ impl CutKeeper {
             round.submit(LinkChange::FinishCuts(applied)).await.map_err(sentence)?;
         }
         if !reversed.is_empty() {
-            offsets.note_reversal(round, &reversed).await?;
+            restart_unknown_groups(round, &reversed, offsets).await?;
             let topic_ids = reversed.iter().map(Uuid::to_string).collect();
             round.submit(LinkChange::FinishReversals(topic_ids)).await.map_err(sentence)?;
         }
@@ -107,23 +109,88 @@ async fn rewind_groups(
             // A share group may have acknowledged records above its start, and forgets them too.
             let cut = cuts.get(at).filter(|cut| is_share || committed.offset > **cut);
             let Some(offset) = cut.map(|cut| committed.offset.min(*cut)) else { return false };
-            *committed =
-                CommittedOffset { offset, leader_epoch: LeaderEpoch::NONE, metadata: None };
+            *committed = bare(offset);
             true
         });
-        if group.offsets.is_empty() {
-            continue;
+        set_back(round, &id, &group).await?;
+    }
+    Ok(())
+}
+
+/// Sets the offsets that the source lacks back to the log start, if the link has removed records.
+/// Those may be the output of any input that such a group has read. Deleting its offsets instead
+/// could make it skip to the end.
+async fn restart_unknown_groups(
+    round: Round<'_>,
+    reversed: &[Uuid],
+    offsets: &OffsetCopier,
+) -> Result<(), String> {
+    let view = round.view;
+    if view.topics.values().all(|topic| topic.entry.cuts.is_empty()) {
+        return Ok(());
+    }
+    // The offsets of a topic that is still reversing may have yet to be copied.
+    let caught_up: BTreeMap<&str, Uuid> = view
+        .copying()
+        .filter(|it| it.entry.reversed_epoch.is_none() || reversed.contains(&it.image.id()))
+        .map(|it| (it.image.name().as_str(), it.image.id()))
+        .collect_btree();
+    let mut groups = Vec::from_iter(read_local_groups(round, &|_| true).await?);
+    view.link.settings.group_selector()?.retain(&mut groups, |(id, _)| id)?;
+    groups.retain_mut(|(id, group)| {
+        group.offsets.retain(|at, _| {
+            caught_up.get(at.topic.as_str()).is_some_and(|topic_id| {
+                !offsets.has_copied(id, TopicIdPartition::new(*topic_id, at.partition))
+            })
+        });
+        !group.offsets.is_empty()
+    });
+    if groups.is_empty() {
+        return Ok(());
+    }
+    let partitions = groups.iter().flat_map(|(_, group)| group.offsets.keys());
+    let names: BTreeSet<&str> = partitions.map(|at| at.topic.as_str()).collect_btree();
+    let (names, client) = (Vec::from_iter(names), round.local.client());
+    let metadata = client.refresh(Topics::Named(&names), false).await.map_err(sentence)?;
+    let starts = source::read_offsets(client, &metadata, &names, EARLIEST).await?;
+    for (id, mut group) in groups {
+        let mut previous = Vec::new();
+        for (at, committed) in &mut group.offsets {
+            let (start, _) =
+                starts.get(at).ok_or_else(|| format!("in this cluster, {at} has no leader"))?;
+            previous.push(format!("{at}: {}", committed.offset));
+            *committed = bare(*start);
         }
-        match groups::commit(round.local, &id, group.is_share, &group.offsets).await {
-            CommitOutcome::Committed => {}
-            CommitOutcome::Failed(why) => return Err(why),
-            CommitOutcome::HasMembers | CommitOutcome::Rejected(_) => warn!(
-                link = round.view.name,
-                group = id,
-                "a group has read records that a cut has removed, and cannot be set back while it \
-                 has members; stop it and reset its offsets"
-            ),
-        }
+        warn!(
+            link = view.name,
+            group = id,
+            previous_offsets = previous.join(", "),
+            "setting a group back to the log start, because the other cluster has no offsets for \
+             it and the reversal may have removed its output"
+        );
+        set_back(round, &id, &group).await?;
+    }
+    Ok(())
+}
+
+fn bare(offset: Offset) -> CommittedOffset {
+    CommittedOffset { offset, leader_epoch: LeaderEpoch::NONE, metadata: None }
+}
+
+/// Commits the offsets of `group`, if it has any.
+async fn set_back(round: Round<'_>, id: &str, group: &ListedGroup) -> Result<(), String> {
+    if group.offsets.is_empty() {
+        return Ok(());
+    }
+    match groups::commit(round.local, id, group.is_share, &group.offsets).await {
+        CommitOutcome::Committed => {}
+        CommitOutcome::Failed(why) => return Err(why),
+        CommitOutcome::HasMembers | CommitOutcome::Rejected(_) => warn!(
+            link = round.view.name,
+            group = id,
+            "a cut has removed records that a group may have read or written, and the group cannot \
+             be set back while it has members; stop it and reset its offsets"
+        ),
     }
     Ok(())
 }

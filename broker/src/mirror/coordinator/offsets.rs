@@ -57,8 +57,6 @@ pub(super) struct OffsetCopier {
     /// The groups that had offsets of mirrors, and no members, when a promotion began. An earlier
     /// coordinator may have copied them.
     inherited: Vec<String>,
-    /// By group, the offsets from before a reversal for which the source had none.
-    unreplaced: BTreeMap<String, BTreeMap<TopicIdPartition, Offset>>,
     /// The latest round all of whose offsets are committed.
     pub(super) complete_round: Option<u64>,
 }
@@ -66,6 +64,11 @@ pub(super) struct OffsetCopier {
 impl OffsetCopier {
     pub(super) fn is_waiting(&self) -> bool {
         !self.barrier.is_empty()
+    }
+
+    /// Whether the source has an offset of this group, and a reading has dealt with it.
+    pub(super) fn has_copied(&self, group: &str, key: TopicIdPartition) -> bool {
+        self.copied.get(group).is_some_and(|copied| copied.contains_key(&key))
     }
 
     /// Notes the groups whose offsets a new promotion must bring up to date.
@@ -77,37 +80,6 @@ impl OffsetCopier {
             !group.has_members && group.offsets.keys().any(|at| mirrors.contains(at.topic.as_str()))
         });
         self.inherited = groups.into_keys().collect();
-        Ok(())
-    }
-
-    /// Notes the offsets that the reversal of some topics has not replaced, so that the source's
-    /// first ones do, even if they are lower. Deleting them could make a group skip to the end.
-    pub(super) async fn note_reversal(
-        &mut self,
-        round: Round<'_>,
-        topic_ids: &[Uuid],
-    ) -> Result<(), String> {
-        let mut groups = Vec::from_iter(read_local_groups(round, &|_| true).await?);
-        round.view.link.settings.group_selector()?.retain(&mut groups, |(id, _)| id)?;
-        for (id, group) in groups {
-            let copied = self.copied.get(&id);
-            let own = group.offsets.iter().filter_map(|(at, committed)| {
-                let topic_id = round.view.image.topic(&at.topic)?.id();
-                let key = TopicIdPartition::new(topic_id, at.partition);
-                let is_copied = copied.is_some_and(|copied| copied.contains_key(&key));
-                (topic_ids.contains(&topic_id) && !is_copied).then_some((key, committed.offset))
-            });
-            let own: Vec<_> = own.collect();
-            if !own.is_empty() {
-                warn!(
-                    link = round.view.name,
-                    group = id,
-                    "a group keeps offsets from before the reversal, because the other cluster has \
-                     none; if the reversal has removed its output, reset them before it runs here"
-                );
-                self.unreplaced.entry(id).or_default().extend(own);
-            }
-        }
         Ok(())
     }
 
@@ -356,9 +328,6 @@ impl OffsetCopier {
                         continue;
                     }
                 }
-                if let Some(unreplaced) = self.unreplaced.get_mut(id) {
-                    handled.iter().for_each(|(key, _)| _ = unreplaced.remove(key));
-                }
                 let handled =
                     handled.into_iter().map(|(key, offset)| (key, (offset, Instant::now())));
                 self.copied.entry(id.clone()).or_default().extend(handled);
@@ -392,17 +361,15 @@ impl OffsetCopier {
             let at = TopicPartition::new(topic.image.name().clone(), key.partition);
             // The source's offset can be in a gap at the end of its log.
             let offset = committed.offset.min(end);
-            let local_offset = local.offsets.get(&at).map(|it| it.offset);
-            let unreplaced = self.unreplaced.get(id).and_then(|it| it.get(key)).copied();
             let copy = OffsetCopy {
                 source: offset.0,
-                local: local_offset.map(|it| it.0),
+                local: local.offsets.get(&at).map(|it| it.offset.0),
                 previous: self
                     .copied
                     .get(id)
                     .and_then(|it| it.get(key))
                     .map(|(offset, _)| offset.0),
-                is_reversing: topic.entry.reversed_epoch.is_some() || unreplaced == local_offset,
+                is_reversing: topic.entry.reversed_epoch.is_some(),
             };
             let is_due = match topic.entry.is_mirror() {
                 // Setting a share group's start again would only forget its deliveries.

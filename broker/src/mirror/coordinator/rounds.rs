@@ -126,7 +126,7 @@ impl Coordinator {
             let progress = round.progress().await;
             self.offsets.release(round, &progress, &mut self.report).await;
             let offsets_round = self.offsets.complete_round;
-            self.cuts.step(round, &progress, &mut self.offsets).await?;
+            self.cuts.step(round, &progress, &self.offsets).await?;
             if let Ok(Some(SourceReading { linkage, ends, ends_read_at })) = &reading {
                 let offsets_wait = self.report.offsets_wait.as_deref();
                 let evidence = SwitchEvidence {
