@@ -80,6 +80,12 @@ fn group_offsets_are_copied_again_after_a_partition_within_the_destination() {
     assert_eq!(violation(&mut simulation(84)), None);
 }
 
+/// In this seed, a failover comes before the link has copied any offset of the group.
+#[test]
+fn a_reversal_leaves_no_group_ahead_of_the_output_that_it_has_removed() {
+    assert_eq!(violation(&mut simulation(275)), None);
+}
+
 /// The same seed must pass without the bug, so that the violation is the bug's.
 #[test]
 fn each_planted_bug_violates_its_invariant() {
