@@ -81,7 +81,7 @@ const WHOLE: &str = "0018,0019,0022,0026,0030,0050,0061,0082,0089,0098,0102,0113
 const WHOLE_IF_CLASSIC: &str = "0045";
 /// Tests that run alone: some manipulate sockets, including those of other tests, and others are
 /// timing-sensitive. They are incomplete in quick mode too.
-const ALONE: &str = "0049,0068,0075,0076,0086,0088,0094,0127";
+const ALONE: &str = "0049,0068,0075,0076,0086,0088,0094,0103,0127";
 /// The test of the Admin client. Only parts of it run: the others need an authorizer, or
 /// credentials in the metadata.
 const ADMIN: &str = "0081";
