@@ -22,10 +22,10 @@ use std::time::{Duration, Instant};
 
 use milena_replication::config::{Config, ConfigError, ConfigSources, Secret};
 use milena_replication::system::environment::NodeEnvironment;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
-use crate::node::{Node, ServeError, StartError};
+use crate::node::{Node, ServeError, StartError, runtime};
 
 /// How long a stopping node waits for its threads, which may be blocked on a slow disk.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -135,8 +135,7 @@ fn ended_early() -> EmbeddedError {
 
 /// Runs a node until `stop` is notified. `ready` receives the address for clients.
 fn run(config: Config, stop: &Notify, ready: &SyncSender<String>) -> Result<(), EmbeddedError> {
-    let runtime =
-        Builder::new_multi_thread().enable_all().build().map_err(EmbeddedError::System)?;
+    let runtime = runtime::build(SHUTDOWN_TIMEOUT).map_err(EmbeddedError::System)?;
     let mut locks = Vec::new();
     let served = serve(&runtime, config, stop, ready, &mut locks);
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);

@@ -45,6 +45,7 @@ mod watch;
 mod zookeeper;
 
 use std::io::{IsTerminal as _, Write as _};
+use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -473,6 +474,9 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
         .enable_all()
         .build()
         .map_err(|error| text(&error))?;
+    // The process exits with its tasks running: nothing on disk depends on their end, and one that
+    // blocks in place would panic at its next timer after a shutdown.
+    let runtime = ManuallyDrop::new(runtime);
     let entered = runtime.enter();
     let signals = StopSignals::listen().map_err(|error| text(&error))?;
     let sources = ConfigSources::of_process(line.config, line.set);
@@ -516,10 +520,7 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
         signals.next().await;
         Ok(())
     };
-    let served = runtime.block_on(node.serve_until(stop, show));
-    // Nothing on disk depends on an orderly stop, so waiting for tasks would only delay it.
-    runtime.shutdown_background();
-    match served {
+    match runtime.block_on(node.serve_until(stop, show)) {
         Err(ServeError::Removed(removed)) => {
             tracing::error!("{removed}");
             Ok(())

@@ -15,6 +15,7 @@ mod own_topic;
 mod ports;
 mod quorum_member;
 mod resources;
+pub(crate) mod runtime;
 mod secure;
 mod serve;
 mod start;

@@ -1,0 +1,89 @@
+//! A runtime that can shut down while a task blocks in place.
+//!
+//! Such a task has handed its worker to another thread, so Tokio stops the timers without waiting
+//! for it, and it panics at its next one. Tokio does wait for every worker. The worker that drops
+//! [`TimerKeeper`] therefore stays until it is the last thread.
+
+use std::io;
+use std::num::NonZero;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::{available_parallelism, sleep};
+use std::time::{Duration, Instant};
+
+use tokio::runtime::{Builder, Runtime};
+
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Builds a runtime whose timers outlast its other threads in a shutdown, by at most `timeout`.
+pub(crate) fn build(timeout: Duration) -> io::Result<Runtime> {
+    let threads = Arc::new(AtomicUsize::new(0));
+    let (started, stopped) = (threads.clone(), threads.clone());
+    let mut builder = Builder::new_multi_thread();
+    if available_parallelism().map_or(1, NonZero::get) == 1 {
+        // Another worker must drop the remaining tasks, for which a thread may be waiting.
+        builder.worker_threads(2);
+    }
+    let runtime = builder
+        .enable_all()
+        .on_thread_start(move || _ = started.fetch_add(1, Ordering::SeqCst))
+        .on_thread_stop(move || _ = stopped.fetch_sub(1, Ordering::SeqCst))
+        .build()?;
+    let keeper = TimerKeeper { threads, timeout };
+    runtime.spawn(async move {
+        let _keeper = keeper;
+        std::future::pending::<()>().await;
+    });
+    Ok(runtime)
+}
+
+struct TimerKeeper {
+    threads: Arc<AtomicUsize>,
+    timeout: Duration,
+}
+
+impl Drop for TimerKeeper {
+    fn drop(&mut self) {
+        let deadline = Instant::now() + self.timeout;
+        while self.threads.load(Ordering::SeqCst) > 1 && Instant::now() < deadline {
+            sleep(EXIT_POLL_INTERVAL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn a_task_that_blocks_in_place_has_timers_during_the_shutdown() {
+        let runtime = build(TIMEOUT).unwrap();
+        let (held_until_shutdown, shutdown) = channel::<()>();
+        runtime.spawn(async move {
+            let _held = held_until_shutdown;
+            std::future::pending::<()>().await;
+        });
+        let (report, reports) = channel();
+        runtime.spawn(async move {
+            tokio::task::block_in_place(|| {
+                report.send("blocking").unwrap();
+                shutdown.recv().unwrap_err();
+            });
+            // Tokio does not tell when it stops the timers.
+            for _ in 0..100 {
+                assert!(tokio::time::sleep(TIMEOUT).now_or_never().is_none());
+                sleep(EXIT_POLL_INTERVAL);
+            }
+            report.send("finished").unwrap();
+        });
+        assert_eq!(reports.recv(), Ok("blocking"));
+        runtime.shutdown_timeout(TIMEOUT);
+        assert_eq!(reports.recv(), Ok("finished"), "the task has panicked");
+    }
+}
