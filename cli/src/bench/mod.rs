@@ -18,6 +18,7 @@ mod target;
 mod usage;
 
 use std::io::Write;
+use std::mem::ManuallyDrop;
 
 use clap::Subcommand;
 
@@ -47,6 +48,8 @@ pub enum BenchCommand {
 pub fn run(command: BenchCommand, out: &mut impl Write) -> CliResult {
     // Several threads, so that the load generator is not the bottleneck.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    // After an error, a shutdown would wait for threads whose tasks it has cancelled.
+    let runtime = ManuallyDrop::new(runtime);
     let (report, json) = match &command {
         BenchCommand::Produce(arguments) => runtime.block_on(produce::run(arguments))?,
         BenchCommand::Consume(arguments) => runtime.block_on(consume::run(arguments))?,

@@ -571,6 +571,13 @@ fn benchmarks_count_what_they_do() {
     assert!(shell.run("bench produce --seconds 0.1 --rate 100").contains("p99.9"));
 }
 
+#[test]
+fn a_benchmark_with_several_producers_reports_the_first_failure() {
+    let shell = with_topic("t --set max.message.bytes=100");
+    let error = shell.error("bench produce -t t --size 1000 --producers 8 --rate 400 --seconds 1");
+    assert!(error.contains("MESSAGE_TOO_LARGE") && !error.contains("panicked"), "{error}");
+}
+
 /// An invalid number must not cause a panic or an endless run. An existing topic can be measured
 /// without a matching `--partitions`.
 #[test]
