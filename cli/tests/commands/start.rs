@@ -1,5 +1,6 @@
 //! A broker that cannot start reports the reason in one line.
 
+use std::fs::File;
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -11,6 +12,7 @@ use milena_harness::milena;
 use milena_harness::process::broker::{Broker, batch};
 use milena_harness::process::{NodeProcess, Process, add_serve_arguments, serve};
 use milena_harness::untested::report_untested;
+use rustix::fs::{FlockOperation, fcntl_lock};
 
 /// Tries to start a broker. Returns its one line of output.
 fn rejection_reason(mut command: Command, directory: &Path, settings: &[&str]) -> String {
@@ -34,6 +36,19 @@ fn a_directory_in_use_is_rejected() {
     let _first = Process::start(directory.path(), &[]);
     let said = rejected(directory.path(), &[]);
     assert_contains(&said, &["in use", directory.path().to_str().unwrap(), "log.dirs"]);
+}
+
+/// Java locks files with `fcntl`.
+#[test]
+fn a_node_and_apache_kafka_exclude_each_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Process::start(directory.path(), &[]);
+    let file = File::options().write(true).open(directory.path().join(".lock")).unwrap();
+    let lock_as_kafka = || fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive);
+    assert!(lock_as_kafka().is_err(), "Apache Kafka could lock the directory of a running node");
+    node.kill();
+    lock_as_kafka().unwrap();
+    assert_contains(&rejected(directory.path(), &[]), &["in use"]);
 }
 
 #[test]

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, Uuid};
-use rustix::fs::FlockOperation;
+use rustix::fs::{FlockOperation, fcntl_lock, flock};
+use rustix::io::Errno;
 
 use crate::disk::Disk;
 use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
@@ -159,15 +160,25 @@ fn is_damaged(root: &Path, copy: &str, (node, cluster): (Option<NodeId>, Option<
     is_restorable && !is_reconfigured && !is_reformatted
 }
 
+/// Locks a directory until the file is closed: with `flock` against other nodes, also in this
+/// process, and with `fcntl` against Apache Kafka. Neither kind of lock sees the other.
 pub(super) fn lock(root: &Path) -> Result<File, OpenDirectoryError> {
     let path = root.join(".lock");
     let open = File::options().create(true).truncate(false).write(true).open(&path);
     let file = open.map_err(|error| OpenDirectoryError::Io { path: path.clone(), error })?;
-    match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    let exclusive = FlockOperation::NonBlockingLockExclusive;
+    // Apache Kafka cannot run where this kind of lock is not supported.
+    if let Err(Errno::AGAIN | Errno::ACCESS) = fcntl_lock(&file, exclusive) {
+        return Err(OpenDirectoryError::InUse { path: root.to_owned() });
+    }
+    let locked = flock(&file, exclusive).or_else(|_| {
+        // NFS and SMB have only one kind, so the first lock may be in the way.
+        let _ = fcntl_lock(&file, FlockOperation::NonBlockingUnlock);
+        flock(&file, exclusive)
+    });
+    match locked {
         Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => {
-            Err(OpenDirectoryError::InUse { path: root.to_owned() })
-        }
+        Err(Errno::WOULDBLOCK) => Err(OpenDirectoryError::InUse { path: root.to_owned() }),
         Err(error) => Err(OpenDirectoryError::Io { path, error: error.into() }),
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! | name | what |
 //! |---|---|
-//! | `.lock` | held with `flock` while the process lives |
+//! | `.lock` | held with `flock` and `fcntl` while the process lives |
 //! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
 //! | `milena-identity` | a copy of those ids, from which the file is restored |
 //! | `reserve` | space to fall back on: see `environment/emergency_reserve.rs` |
