@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_client::client::Topics;
 use milena_cluster::mirror::commands::{LinkChange, StoppedPartition};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
+use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
@@ -80,7 +81,10 @@ impl CutKeeper {
             round.submit(LinkChange::FinishCuts(applied)).await.map_err(sentence)?;
         }
         if !reversed.is_empty() {
-            restart_unknown_groups(round, &reversed, offsets).await?;
+            let mut topics = reversed.iter().filter_map(|id| round.view.topics.get(id));
+            if topics.any(|topic| !topic.entry.cuts.is_empty()) {
+                discard_local_progress(round, offsets).await?;
+            }
             let topic_ids = reversed.iter().map(Uuid::to_string).collect();
             round.submit(LinkChange::FinishReversals(topic_ids)).await.map_err(sentence)?;
         }
@@ -117,60 +121,63 @@ async fn rewind_groups(
     Ok(())
 }
 
-/// Sets the offsets that the source lacks back to the log start, if the link has removed records.
-/// Those may be the output of any input that such a group has read. Deleting its offsets instead
-/// could make it skip to the end.
-async fn restart_unknown_groups(
-    round: Round<'_>,
-    reversed: &[Uuid],
-    offsets: &OffsetCopier,
-) -> Result<(), String> {
+/// Sets the offsets in all mirrors of the link back to the source's, or to the log start if it has
+/// none. Removed records may be the output of any input that a group has read only here. Deleting
+/// its offsets instead could make it skip to the end.
+async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Result<(), String> {
     let view = round.view;
-    if view.topics.values().all(|topic| topic.entry.cuts.is_empty()) {
-        return Ok(());
-    }
-    // The offsets of a topic that is still reversing may have yet to be copied.
-    let caught_up: BTreeMap<&str, Uuid> = view
-        .copying()
-        .filter(|it| it.entry.reversed_epoch.is_none() || reversed.contains(&it.image.id()))
-        .map(|it| (it.image.name().as_str(), it.image.id()))
-        .collect_btree();
+    let mirrors = view.topics.values().filter(|it| it.entry.is_mirror());
+    let mirrors: BTreeMap<&str, Uuid> =
+        mirrors.map(|it| (it.image.name().as_str(), it.image.id())).collect_btree();
+    let copied = |group: &str, at: &TopicPartition| {
+        let topic_id = *mirrors.get(at.topic.as_str())?;
+        offsets.last_copied(group, TopicIdPartition::new(topic_id, at.partition))
+    };
     let mut groups = Vec::from_iter(read_local_groups(round, &|_| true).await?);
     view.link.settings.group_selector()?.retain(&mut groups, |(id, _)| id)?;
-    groups.retain_mut(|(id, group)| {
-        group.offsets.retain(|at, _| {
-            caught_up.get(at.topic.as_str()).is_some_and(|topic_id| {
-                !offsets.has_copied(id, TopicIdPartition::new(*topic_id, at.partition))
-            })
-        });
-        !group.offsets.is_empty()
-    });
-    if groups.is_empty() {
-        return Ok(());
+    let mut unknown = BTreeSet::new();
+    for (id, group) in &mut groups {
+        group.offsets.retain(|at, _| mirrors.contains_key(at.topic.as_str()));
+        let uncopied = group.offsets.keys().filter(|at| copied(id, at).is_none());
+        unknown.extend(uncopied.map(|at| at.topic.clone()));
     }
-    let partitions = groups.iter().flat_map(|(_, group)| group.offsets.keys());
-    let names: BTreeSet<&str> = partitions.map(|at| at.topic.as_str()).collect_btree();
-    let (names, client) = (Vec::from_iter(names), round.local.client());
-    let metadata = client.refresh(Topics::Named(&names), false).await.map_err(sentence)?;
-    let starts = source::read_offsets(client, &metadata, &names, EARLIEST).await?;
+    let starts = read_starts(round, &Vec::from_iter(unknown.iter().map(Text::as_str))).await?;
     for (id, mut group) in groups {
         let mut previous = Vec::new();
-        for (at, committed) in &mut group.offsets {
-            let (start, _) =
-                starts.get(at).ok_or_else(|| format!("in this cluster, {at} has no leader"))?;
-            previous.push(format!("{at}: {}", committed.offset));
-            *committed = bare(*start);
+        for (at, committed) in std::mem::take(&mut group.offsets) {
+            let safe = copied(&id, &at).or_else(|| Some(starts.get(&at)?.0));
+            let safe = safe.ok_or_else(|| format!("in this cluster, {at} has no leader"))?;
+            let is_ahead = committed.offset > safe;
+            previous.extend(is_ahead.then(|| format!("{at}: {}", committed.offset)));
+            // A share group may have acknowledged records above its start.
+            if is_ahead || group.is_share {
+                group.offsets.insert(at, bare(committed.offset.min(safe)));
+            }
         }
-        warn!(
-            link = view.name,
-            group = id,
-            previous_offsets = previous.join(", "),
-            "setting a group back to the log start, because the other cluster has no offsets for \
-             it and the reversal may have removed its output"
-        );
+        if !previous.is_empty() {
+            warn!(
+                link = view.name,
+                group = id,
+                previous_offsets = previous.join(", "),
+                "setting a group back, because the reversal may have removed its output"
+            );
+        }
         set_back(round, &id, &group).await?;
     }
     Ok(())
+}
+
+/// Reads the log start offsets of some topics of this cluster.
+async fn read_starts(
+    round: Round<'_>,
+    names: &[&str],
+) -> Result<BTreeMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
+    if names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let client = round.local.client();
+    let metadata = client.refresh(Topics::Named(names), false).await.map_err(sentence)?;
+    source::read_offsets(client, &metadata, names, EARLIEST).await
 }
 
 fn bare(offset: Offset) -> CommittedOffset {

@@ -66,9 +66,9 @@ impl OffsetCopier {
         !self.barrier.is_empty()
     }
 
-    /// Whether the source has an offset of this group, and a reading has dealt with it.
-    pub(super) fn has_copied(&self, group: &str, key: TopicIdPartition) -> bool {
-        self.copied.get(group).is_some_and(|copied| copied.contains_key(&key))
+    /// The source's offset of a group that has last passed the barrier.
+    pub(super) fn last_copied(&self, group: &str, key: TopicIdPartition) -> Option<Offset> {
+        self.copied.get(group)?.get(&key).map(|(offset, _)| *offset)
     }
 
     /// Notes the groups whose offsets a new promotion must bring up to date.

@@ -57,16 +57,12 @@ impl Link {
 
     /// Makes a former source follow, and waits until it has caught up with `t`.
     pub fn reverse(former_source: &Cluster, promoted: &Cluster) -> Self {
-        Self::reverse_after(former_source, from(promoted), || ())
+        Self::reverse_after(former_source, promoted, || ())
     }
 
-    /// Does the same with given settings, and with a fault between the check and the command.
-    pub fn reverse_after(
-        former_source: &Cluster,
-        settings: LinkSettings,
-        fault: impl Fn(),
-    ) -> Self {
-        let link = Self::at(&bootstrap(former_source));
+    /// Does the same, with a fault between the check and the command.
+    pub fn reverse_after(former_source: &Cluster, promoted: &Cluster, fault: impl Fn()) -> Self {
+        let (link, settings) = (Self::at(&bootstrap(former_source)), from(promoted));
         let check = link.check(&settings, CheckScope::Reversal);
         let topics = Vec::from_iter(check.topics.values().filter_map(|it| it.reversed.clone()));
         assert!(!topics.is_empty(), "nothing can be reversed: {check:?}");

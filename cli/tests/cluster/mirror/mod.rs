@@ -8,5 +8,6 @@ mod failover;
 mod fixture;
 mod link;
 mod reversal;
+mod reversed_groups;
 mod source_changes;
 mod tiered;

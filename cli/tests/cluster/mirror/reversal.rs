@@ -1,8 +1,6 @@
 //! A former source with several replicas follows its promoted mirror.
 
-use milena_harness::client::with_admin;
-use milena_harness::group_client::commit_without_membership;
-use milena_harness::process::broker::{delete_records, until};
+use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, FindBy};
 
 use super::fixture::{
@@ -54,52 +52,6 @@ fn a_compacted_topic_is_copied_again_while_an_in_sync_replica_is_frozen() {
     let leader = old.leader("t").id;
     let follower = old.brokers().filter(|node| node.id != leader).last().unwrap();
 
-    Link::reverse_after(&old, from(&new), || follower.process().pause()).until_copied("t", 2);
+    Link::reverse_after(&old, &new, || follower.process().pause()).until_copied("t", 2);
     assert_eq!(texts(&log(&old, "t")), ["a=kept", "c=new"]);
-}
-
-/// The group's output may be among the removed records, so it has to process its input again.
-#[test]
-fn a_group_that_the_other_cluster_lacks_restarts_if_the_reversal_removes_records() {
-    assert_eq!(offset_after_reversal(&["result=1"], &[]), 1);
-}
-
-#[test]
-fn a_group_that_the_other_cluster_lacks_stays_if_the_reversal_removes_nothing() {
-    assert_eq!(offset_after_reversal(&[], &[]), 3);
-}
-
-#[test]
-fn a_group_that_the_link_excludes_stays_although_the_reversal_removes_records() {
-    assert_eq!(offset_after_reversal(&["result=1"], &["late"]), 3);
-}
-
-/// After a failover, the group `late` reads the offsets 1 and 2 of `t` in the former source, and
-/// writes `output` to another topic. Returns its offset once both topics are reversed.
-fn offset_after_reversal(output: &[&str], excluded_groups: &[&str]) -> i64 {
-    let (old, new) = (start(1, &[]), start(1, &[]));
-    for topic in ["t", "out"] {
-        old.create(topic, 1, 1, &[]);
-        for text in ["a=1", "b=1", "c=1"] {
-            write(&old, topic, text);
-        }
-    }
-    let link = Link::create(&new, from(&old));
-    link.until_copied("t", 3);
-    link.until_copied("out", 3);
-    link.fail_over("t");
-    assert!(delete_records(&mut old.connect(), "t", 1).error_code.is_none());
-    for text in output {
-        write(&old, "out", text);
-    }
-    commit_without_membership(&mut old.connect(), "late", ("t", 0, 3));
-
-    let mut settings = from(&new);
-    settings.excluded_groups.extend(excluded_groups.iter().map(|&id| id.to_owned()));
-    let reversed = Link::reverse_after(&old, settings, || ());
-    until("the reversal of `out` has caught up", || {
-        reversed.topic("out").is_some_and(|it| it.entry.reversed_epoch.is_none())
-    });
-    let offsets = with_admin(old.address(), async |admin| admin.group_offsets("late").await);
-    offsets.unwrap().values().next().expect("the group has no offset").0
 }
