@@ -17,7 +17,11 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Builds a runtime whose timers outlast its other threads in a shutdown, by at most `timeout`.
 pub(crate) fn build(timeout: Duration) -> io::Result<Runtime> {
-    let threads = Arc::new(AtomicUsize::new(0));
+    build_counting(Arc::default(), timeout)
+}
+
+/// Keeps the number of the runtime's threads in `threads`.
+fn build_counting(threads: Arc<AtomicUsize>, timeout: Duration) -> io::Result<Runtime> {
     let (started, stopped) = (threads.clone(), threads.clone());
     let mut builder = Builder::new_multi_thread();
     if available_parallelism().map_or(1, NonZero::get) == 1 {
@@ -60,30 +64,28 @@ mod tests {
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_secs(60);
+    const POLL_PAUSE: Duration = Duration::from_millis(1);
 
     #[test]
     fn a_task_that_blocks_in_place_has_timers_during_the_shutdown() {
-        let runtime = build(TIMEOUT).unwrap();
-        let (held_until_shutdown, shutdown) = channel::<()>();
+        let threads = Arc::new(AtomicUsize::new(0));
+        let runtime = build_counting(threads.clone(), TIMEOUT).unwrap();
+        let ((report, reports), (resume, resumed)) = (channel(), channel());
+        let workers = runtime.metrics().num_workers();
         runtime.spawn(async move {
-            let _held = held_until_shutdown;
-            std::future::pending::<()>().await;
+            tokio::task::block_in_place(|| resumed.recv().unwrap());
+            report.send(tokio::time::sleep(TIMEOUT).now_or_never()).unwrap();
         });
-        let (report, reports) = channel();
-        runtime.spawn(async move {
-            tokio::task::block_in_place(|| {
-                report.send("blocking").unwrap();
-                shutdown.recv().unwrap_err();
-            });
-            // Tokio does not tell when it stops the timers.
-            for _ in 0..100 {
-                assert!(tokio::time::sleep(TIMEOUT).now_or_never().is_none());
-                sleep(EXIT_POLL_INTERVAL);
+        let await_threads = |is_reached: &dyn Fn(usize) -> bool| {
+            while !is_reached(threads.load(Ordering::SeqCst)) {
+                sleep(POLL_PAUSE);
             }
-            report.send("finished").unwrap();
-        });
-        assert_eq!(reports.recv(), Ok("blocking"));
-        runtime.shutdown_timeout(TIMEOUT);
-        assert_eq!(reports.recv(), Ok("finished"), "the task has panicked");
+        };
+        await_threads(&|count| count > workers);
+        runtime.shutdown_background();
+        // The task's thread, and at most one worker.
+        await_threads(&|count| count <= 2);
+        resume.send(()).unwrap();
+        assert_eq!(reports.recv(), Ok(None), "the task has panicked");
     }
 }

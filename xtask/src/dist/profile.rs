@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn only_the_settings_of_the_packages_outdate_a_profile() {
-        let manifest = "[profile.release]\n# Why.\npanic = 'abort'\n\n[profile.dev]\ndebug = false\n\
+        let manifest = "[profile.release]\n# Why.\npanic = 'abort'\n\n\
+                        [profile.dev]\ndebug = false\n\
                         [profile.packaged.package.milena]\nopt-level = 3\n";
         assert_eq!(
             build_settings(manifest),
