@@ -131,6 +131,7 @@ impl CliError {
 impl fmt::Display for CliError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::NoBroker(error) if error.is_tls_failure() => fmt::Display::fmt(error, f),
             Self::NoBroker(error) => write!(
                 f,
                 "{error}\n        run `milena` to start one here, or specify another with \

@@ -2,6 +2,7 @@
 
 use milena_admin::format::setting::{missing_unit_warning, remove_unit};
 use milena_client::admin::{ConfigEntry, ConfigSource};
+use milena_cluster::configs::ConfigDeclaration;
 
 use crate::output::print_stderr;
 
@@ -29,6 +30,21 @@ pub fn log_setting(text: &str) -> Result<(String, String), String> {
         print_stderr(format_args!("warning: {warning}"));
     }
     setting_with_unit(text)
+}
+
+/// Warns of keys that `declaration` does not know. Brokers accept the removal of any key, so a
+/// misspelled one would look like a success.
+pub fn warn_of_unknown_keys(
+    keys: &[String],
+    declaration: fn(&str) -> Option<&'static ConfigDeclaration>,
+) {
+    for key in keys.iter().filter(|key| declaration(key).is_none()) {
+        // What follows an equals sign may be a secret.
+        let key = key.split('=').next().unwrap_or_default();
+        print_stderr(format_args!(
+            "warning: {key} is not a known setting here; `milena config explain {key}` suggests one"
+        ));
+    }
 }
 
 /// Formats the value of a setting, masking secrets.

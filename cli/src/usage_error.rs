@@ -12,6 +12,9 @@ pub fn exit(error: &clap::Error) -> ! {
     let Some(secret) = quoted_secret(error, &arguments.collect::<Vec<_>>()) else { error.exit() };
     let message = error.render().to_string().replace(&format!("'{secret}'"), redact::HIDDEN);
     eprint!("{}", redact::scrub(&message, secret));
+    if secret.ends_with(".properties") {
+        eprintln!("\nTo read a file of settings, use --config FILE.");
+    }
     std::process::exit(error.exit_code())
 }
 

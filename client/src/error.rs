@@ -9,6 +9,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::message::Versions;
 
+use crate::security::HANDSHAKE_FAILED;
+
 /// A future that is compiled in this crate. That of an `async fn` is compiled again in every crate
 /// that awaits it.
 pub(crate) type BoxedResult<'a, T> =
@@ -186,6 +188,13 @@ impl ClientError {
             _ => None,
         }
     }
+
+    /// Returns whether every address accepted the connection, and then failed the TLS handshake.
+    #[must_use]
+    pub fn is_tls_failure(&self) -> bool {
+        let Self::Unreachable { tried } = self else { return false };
+        !tried.is_empty() && tried.iter().all(|(_, why)| why.contains(HANDSHAKE_FAILED))
+    }
 }
 
 impl fmt::Display for ClientError {
@@ -198,6 +207,9 @@ impl fmt::Display for ClientError {
                 write!(f, "no broker can be reached")?;
                 for (address, why) in tried {
                     write!(f, "; {address}: {why}")?;
+                }
+                if self.is_tls_failure() {
+                    return Ok(());
                 }
                 write!(f, "; is a broker running there?")
             }

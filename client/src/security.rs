@@ -14,8 +14,8 @@ use milena_auth::tls::{
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::{self, CertificateError, ClientConfig};
 
 use crate::login::Login;
 use crate::security_keys;
@@ -168,14 +168,7 @@ impl Security {
             .map_err(|_| format!("{host:?} is not a valid host name for TLS"))?;
         let connector = TlsConnector::from(Arc::clone(config));
         let stream = connector.connect(name, join_for_tls(read, write)).await;
-        let stream = stream.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => {
-                "the TLS handshake failed: the server closed the connection; check that this port \
-                 uses TLS"
-                    .to_owned()
-            }
-            _ => format!("the TLS handshake failed: {error}"),
-        })?;
+        let stream = stream.map_err(|error| describe_handshake_failure(&error))?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let (read, write) = tokio::io::split(stream);
         Ok((ReadHalf::Tls(read), WriteHalf::Tls(write), chain))
@@ -185,6 +178,30 @@ impl Security {
     pub(crate) fn login(&self) -> Option<&Login> {
         self.login.as_deref()
     }
+}
+
+/// How the description of a failed TLS handshake begins.
+pub(crate) const HANDSHAKE_FAILED: &str = "the TLS handshake failed";
+
+fn describe_handshake_failure(error: &io::Error) -> String {
+    if error.kind() == io::ErrorKind::UnexpectedEof {
+        return format!(
+            "{HANDSHAKE_FAILED}: the server closed the connection; check that this port uses TLS"
+        );
+    }
+    let remedy = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(cause)) => match cause {
+            CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+                "; set ssl.ca.location or ssl.truststore.location to the cluster's CA certificate"
+            }
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+                "; connect by a name that the broker's certificate lists"
+            }
+            _ => "",
+        },
+        _ => "",
+    };
+    format!("{HANDSHAKE_FAILED}: {error}{remedy}")
 }
 
 struct Properties<'a>(&'a BTreeMap<String, String>);
@@ -291,6 +308,15 @@ mod tests {
 
     const JAAS: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required \
                         username=\"alice\" password=\"hidden\";";
+
+    #[test]
+    fn an_unknown_issuer_names_the_setting_and_does_not_doubt_the_broker() {
+        let cause = rustls::Error::from(CertificateError::UnknownIssuer);
+        let why = describe_handshake_failure(&io::Error::new(io::ErrorKind::InvalidData, cause));
+        let error = crate::ClientError::Unreachable { tried: vec![("a:1".to_owned(), why)] };
+        let message = error.to_string();
+        assert!(message.contains("ssl.ca.location") && !message.contains("running"), "{message}");
+    }
 
     #[test]
     fn kafkas_properties_take_effect_and_errors_reveal_no_secret() {

@@ -7,12 +7,13 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use clap::Args;
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
-use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::PartitionIndex;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::meter::{BenchMeter, ProgressLine, on_own_thread, wait_until};
-use super::produce::MAX_BYTES;
+use super::produce::{MAX_BYTES, MAX_PENDING};
 use super::report::BenchReport;
 use super::target::{Target, count, rate};
 use super::usage::ProcessUsage;
@@ -58,8 +59,10 @@ pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
         client,
         ProducerOptions { linger: Duration::from_millis(arguments.linger), ..Default::default() },
     );
+    let (sent, deliveries) = mpsc::channel(MAX_PENDING);
+    let acknowledged = tokio::spawn(await_acknowledgements(deliveries));
     let sender = tokio::spawn(on_own_thread(send(
-        producer,
+        (producer, sent),
         Arc::clone(&topic.name),
         topic.partitions.len() as u64,
         arguments.clone(),
@@ -67,14 +70,18 @@ pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
         count,
     )));
     let deadline = began + target.span() + DRAIN_TIMEOUT;
-    while meter.count() < count && Instant::now() < deadline {
-        for record in consumer.poll(Duration::from_millis(100)).await? {
-            let Some(value) = &record.value else { continue };
-            let Ok(due) = (&value[..]).try_get_u64() else { continue };
-            meter.record_latency((began + Duration::from_nanos(due)).elapsed());
-            meter.add(1, value.len() as u64);
+    let received = async {
+        while meter.count() < count && Instant::now() < deadline {
+            for record in consumer.poll(Duration::from_millis(100)).await? {
+                let Some(value) = &record.value else { continue };
+                let Ok(due) = (&value[..]).try_get_u64() else { continue };
+                meter.record_latency((began + Duration::from_nanos(due)).elapsed());
+                meter.add(1, value.len() as u64);
+            }
         }
-    }
+        Ok(())
+    };
+    tokio::try_join!(received, async { acknowledged.await.map_err(std::io::Error::other)? })?;
     drop(progress);
     sender.await.map_err(std::io::Error::other)???;
     let after = target.pid.and_then(ProcessUsage::read);
@@ -83,9 +90,17 @@ pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
     Ok((BenchReport::new(titles, &meter, began.elapsed(), (before, after)), target.json))
 }
 
+/// Returns the first failure, or success once all records are acknowledged.
+async fn await_acknowledgements(mut deliveries: mpsc::Receiver<Delivery>) -> CliResult {
+    while let Some(delivery) = deliveries.recv().await {
+        delivery.wait().await?;
+    }
+    Ok(())
+}
+
 /// Sends each record at its scheduled time. If the rate is too high, sends as many as possible.
 async fn send(
-    producer: Producer,
+    (producer, sent): (Producer, mpsc::Sender<Delivery>),
     topic: Arc<str>,
     partitions: u64,
     arguments: Latency,
@@ -104,7 +119,9 @@ async fn send(
         let mut record = NewRecord::new(Arc::clone(&topic));
         record.partition = Some(PartitionIndex((index % partitions.max(1)) as i32));
         record.value = Some(Bytes::from(value));
-        producer.send(record).await?;
+        if sent.send(producer.send(record).await?).await.is_err() {
+            break;
+        }
     }
     producer.close().await;
     Ok(())

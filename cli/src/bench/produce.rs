@@ -22,7 +22,7 @@ use super::usage::ProcessUsage;
 use crate::output::{CliError, CliResult};
 
 /// The maximum number of unacknowledged records.
-const MAX_PENDING: usize = 100_000;
+pub const MAX_PENDING: usize = 100_000;
 /// The largest record, batch or request that the options allow, in bytes.
 pub const MAX_BYTES: usize = 100 << 20;
 

@@ -8,6 +8,7 @@ use milena_admin::brokers::BrokerResponses;
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
+use milena_cluster::configs;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use serde_json::json;
@@ -17,7 +18,7 @@ use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, ensure_complete, write_json};
-use crate::setting::{display_value, log_setting, set_where};
+use crate::setting::{display_value, log_setting, set_where, warn_of_unknown_keys};
 use crate::table::Table;
 
 /// The arguments of `milena cluster config`.
@@ -105,6 +106,7 @@ pub fn run(arguments: &Configs, out: &mut impl Write) -> CliResult {
                 arguments.change(&admin, &keys, &changes, *dry_run, out).await
             }
             Command::Unset { keys, confirmation } => {
+                warn_of_unknown_keys(keys, configs::broker);
                 let changes: Vec<_> = keys.iter().cloned().map(ConfigChange::Delete).collect();
                 let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
                 arguments.confirm_record_loss(&admin, &changes, *confirmation).await?;

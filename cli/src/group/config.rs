@@ -4,12 +4,13 @@ use std::io::Write;
 
 use clap::Args;
 use milena_client::admin::{ConfigChange, ConfigEntry};
+use milena_cluster::configs;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliResult, counted, write_json};
-use crate::setting::{display_value, setting_with_unit};
+use crate::setting::{display_value, setting_with_unit, warn_of_unknown_keys};
 use crate::table::Table;
 
 /// The arguments of `milena group config`.
@@ -32,6 +33,7 @@ pub struct Config {
 
 pub fn run(arguments: &Config, out: &mut impl Write) -> CliResult {
     let Config { group, set, unset, json, connect } = arguments;
+    warn_of_unknown_keys(unset, configs::group);
     let set = set.iter().cloned().map(|(key, value)| ConfigChange::Set(key, value));
     let changes: Vec<_> = set.chain(unset.iter().cloned().map(ConfigChange::Delete)).collect();
     block_on(async {

@@ -6,6 +6,7 @@ use clap::Args;
 use milena_admin::reassignment::{PlacementGoal, ReplicaMigration};
 use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{Admin, ConfigChange, Resource};
+use milena_cluster::configs;
 use serde_json::json;
 
 use crate::cluster::drain::ProgressReporter;
@@ -13,7 +14,7 @@ use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, print_failure, write_json};
-use crate::setting::{log_setting, setting};
+use crate::setting::{log_setting, setting, warn_of_unknown_keys};
 
 /// The arguments of `milena topic alter`. The changes apply to each topic in turn.
 #[derive(Args, Clone, Debug)]
@@ -50,6 +51,7 @@ pub struct Alter {
 }
 
 pub fn run(arguments: &Alter, out: &mut impl Write) -> CliResult {
+    warn_of_unknown_keys(&arguments.unset, configs::topic);
     let changes = arguments.config_changes();
     block_on(async {
         let admin = arguments.connect.admin().await?;

@@ -17,6 +17,7 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_client::producer::{Acks, Delivery, NewRecord, Producer, ProducerOptions};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
 use serde_json::json;
@@ -559,6 +560,10 @@ impl<W: Write> RecordWriter<'_, W> {
                     {
                         print_stderr(format_args!("        {step}"));
                     }
+                    // An endless input would be discarded without a further message.
+                    if self.counts.refused > MAX_REPORTED_FAILURES && is_access_denied(&error) {
+                        ended = ended.and(Err(CliError::Client(error)));
+                    }
                 }
             }
         }
@@ -590,6 +595,11 @@ impl<W: Write> RecordWriter<'_, W> {
             _ => {}
         }
     }
+}
+
+fn is_access_denied(error: &ClientError) -> bool {
+    let code = error.code().unwrap_or(ErrorCode::NONE);
+    denial::is_denial(code) || code == ErrorCode::SASL_AUTHENTICATION_FAILED
 }
 
 /// Returns an upper bound on the size of a record in a batch, in bytes.

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use milena_harness::command::{CommandLine, assert_contains, stderr, stdout, succeeded};
+use milena_harness::command::{
+    CommandLine, assert_contains, milena_line, stderr, stdout, succeeded,
+};
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
 use milena_harness::process::broker::{Broker, batch, batch_with, now_ms, produce, until};
 use milena_protocol::record::{BatchOptions, Compression};
@@ -576,6 +578,31 @@ fn a_benchmark_with_several_producers_reports_the_first_failure() {
     let shell = with_topic("t --set max.message.bytes=100");
     let error = shell.error("bench produce -t t --size 1000 --producers 8 --rate 400 --seconds 1");
     assert!(error.contains("MESSAGE_TOO_LARGE") && !error.contains("panicked"), "{error}");
+}
+
+#[test]
+fn the_latency_benchmark_fails_if_its_records_are_rejected() {
+    let shell = with_topic("t --set max.message.bytes=100");
+    shell.assert_fails("bench latency -t t --size 1000 --seconds 1", &["MESSAGE_TOO_LARGE"]);
+}
+
+#[test]
+fn the_removal_of_an_unknown_setting_warns() {
+    let shell = with_topic("t");
+    for (line, known) in [
+        ("topic alter t --unset", "retention.ms"),
+        ("group config g --unset", "share.auto.offset.reset"),
+        ("cluster config unset", "log.cleaner.threads"),
+    ] {
+        let warns = |key| stderr(&shell.output(&format!("{line} {key}"))).contains("not a known");
+        assert_eq!([warns(known), warns("no.such.key")], [false, true], "{line}");
+    }
+}
+
+#[test]
+fn a_file_after_serve_gets_the_option_for_it() {
+    let output = milena_line("serve server.properties").output().unwrap();
+    assert!(stderr(&output).contains("use --config FILE"), "{}", stderr(&output));
 }
 
 /// An invalid number must not cause a panic or an endless run. An existing topic can be measured

@@ -40,6 +40,18 @@ fn a_producer_that_may_only_describe_its_topic_is_not_sent_to_the_cluster() {
     assert_needs(&shell, "topic produce t", "WRITE on the topic", "write --topic t");
 }
 
+/// Otherwise it would discard an endless input without a message.
+#[test]
+fn a_denied_producer_stops_when_it_stops_reporting_failures() {
+    let shell = Shell::with_topic("t");
+    shell.run("acl add bob describe --topic t");
+    until("bob sees the topic", || {
+        shell.output_as("bob", "topic list").stdout.starts_with(b"TOPIC")
+    });
+    let output = shell.output_as_with_input("bob", "topic produce t", "x\n".repeat(20));
+    assert_exit(&output, 1, &["the rest was not sent"]);
+}
+
 #[test]
 fn export_and_apply_name_their_permission() {
     let shell = Shell::with_topic("t");

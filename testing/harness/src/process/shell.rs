@@ -69,13 +69,17 @@ impl Shell {
 
     /// Runs a command as a user. Its standard input is the line `from USER`.
     pub fn output_as(&self, user: &str, line: &str) -> Output {
+        self.output_as_with_input(user, line, format!("from {user}\n"))
+    }
+
+    pub fn output_as_with_input(&self, user: &str, line: &str, input: impl AsRef<[u8]>) -> Output {
         let properties = format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
              sasl.username={user}\nsasl.password=pw\n"
         );
         let mut command = self.command_at(&self.node.listeners["SASL_PLAINTEXT"], line);
         command.arg("--command-config").arg(self.write("user.properties", properties));
-        feed(&mut command, format!("from {user}\n").as_bytes())
+        feed(&mut command, input.as_ref())
     }
 
     fn command_at(&self, address: &str, line: &str) -> Command {
