@@ -203,7 +203,7 @@ impl From<ReadError> for CompactError {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenDirectoryError {
     /// Another process holds its lock.
-    #[error("{path} is in use by another process: stop it first")]
+    #[error("{path} is in use by another process")]
     InUse { path: PathBuf },
     /// It belongs to another cluster or node.
     #[error("{path} belongs to {key} {found}, not to {expected}")]
