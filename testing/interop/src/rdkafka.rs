@@ -106,6 +106,10 @@ const ADMIN_PARTS: [&str; 18] = [
     "test_AlterConsumerGroupOffsets",
     "test_ListConsumerGroupOffsets",
 ];
+/// A file of the tests, a line in it, and its replacement. The test destroys every other consumer
+/// without closing it. If an assignment is waiting for that consumer's callback, librdkafka then
+/// hangs, with Apache Kafka too.
+const CORRECTION: [&str; 3] = ["0113-cooperative_rebalance.cpp", "    if (i & 1)\n", ""];
 /// The runner's status for a test that passed.
 const PASSED: &str = "PASSED";
 /// The prefix of the runner's failure message.
@@ -279,7 +283,7 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     let sources = sources(place)?;
     let copy = place.installed.join("librdkafka");
     let mark = copy.join("compiled");
-    let wanted = sources.display().to_string();
+    let wanted = format!("{} {CORRECTION:?}", sources.display());
     let tests = copy.join("tests");
     if fs::read_to_string(&mark).is_ok_and(|found| found == wanted) {
         return Ok(tests);
@@ -289,6 +293,7 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     }
     packages::rapidjson(place)?;
     step("cp").arg("--recursive").arg(&sources).arg(&copy).run_for_stdout()?;
+    correct_test(&tests)?;
     step("./configure").args(WITHOUT).current_dir(&copy).run_for_stdout()?;
     step("make").args(["-j2", "libs"]).current_dir(&copy).run_for_stdout()?;
     let three_copies = copy.join("three_copies.o");
@@ -305,6 +310,16 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
         .run_for_stdout()?;
     write(&mark, &wanted)?;
     Ok(tests)
+}
+
+fn correct_test(tests: &Path) -> TaskResult {
+    let [name, line, replacement] = CORRECTION;
+    let path = tests.join(name);
+    let text = fs::read_to_string(&path).map_err(TaskError::context("cannot read a test"))?;
+    if text.matches(line).count() != 1 {
+        return Err(TaskError::new(format!("{name} has changed; check its correction")));
+    }
+    write(&path, &text.replace(line, replacement))
 }
 
 /// Prepares one step of the compilation.
