@@ -74,7 +74,8 @@ mod tests {
         let workers = runtime.metrics().num_workers();
         runtime.spawn(async move {
             tokio::task::block_in_place(|| resumed.recv().unwrap());
-            report.send(tokio::time::sleep(TIMEOUT).now_or_never()).unwrap();
+            let timer = tokio::time::timeout(TIMEOUT, std::future::pending::<()>());
+            report.send(timer.now_or_never()).unwrap();
         });
         let await_threads = |is_reached: &dyn Fn(usize) -> bool| {
             while !is_reached(threads.load(Ordering::SeqCst)) {
