@@ -345,8 +345,11 @@ fn a_crash_at_any_step_and_a_power_cut_keep_every_round_that_has_ended() {
         node.kill();
         let (mut node, mut durable) = (Node::start(root.path(), &disk, 3), [3; 3]);
         let faults = [InjectedFault::Crash, InjectedFault::Torn, InjectedFault::FailedSync];
-        disk.fail_in(step, faults[step as usize % 3]);
-        let has_ended = run_script(&mut node, &mut durable).is_some();
+        let fault = faults[step as usize % 3];
+        disk.fail_in(step, fault);
+        // The script can outlive a failed sync, which then says nothing about its length.
+        let has_ended =
+            run_script(&mut node, &mut durable).is_some() && fault != InjectedFault::FailedSync;
         let (expected, disk, mut random) = (node.kill(), disk.restarted(), Rng::new(step));
         if random.one_in(2) {
             Node::start(root.path(), &disk, 3).kill();
