@@ -13,6 +13,16 @@ fn assert_needs(shell: &Shell, line: &str, permission: &str, acl: &str) {
     shell.run(&format!("acl remove bob {acl}"));
 }
 
+/// Starts a node with the topic `t`, which bob may only describe.
+fn with_visible_topic() -> Shell {
+    let shell = Shell::with_topic("t");
+    shell.run("acl add bob describe --topic t");
+    until("bob sees the topic", || {
+        shell.output_as("bob", "topic list").stdout.starts_with(b"TOPIC")
+    });
+    shell
+}
+
 #[test]
 fn commands_name_their_permission() {
     let shell = Shell::with_topic("t");
@@ -32,33 +42,21 @@ fn commands_name_their_permission() {
 
 #[test]
 fn a_producer_that_may_only_describe_its_topic_is_not_sent_to_the_cluster() {
-    let shell = Shell::with_topic("t");
-    shell.run("acl add bob describe --topic t");
-    until("bob sees the topic", || {
-        shell.output_as("bob", "topic list").stdout.starts_with(b"TOPIC")
-    });
+    let shell = with_visible_topic();
     assert_needs(&shell, "topic produce t", "WRITE on the topic", "write --topic t");
 }
 
 /// Otherwise it would discard an endless input without a message.
 #[test]
 fn a_denied_producer_stops_when_it_stops_reporting_failures() {
-    let shell = Shell::with_topic("t");
-    shell.run("acl add bob describe --topic t");
-    until("bob sees the topic", || {
-        shell.output_as("bob", "topic list").stdout.starts_with(b"TOPIC")
-    });
+    let shell = with_visible_topic();
     let output = shell.output_as_with_input("bob", "topic produce t", "x\n".repeat(20));
     assert_exit(&output, 1, &["the rest was not sent"]);
 }
 
 #[test]
 fn export_and_apply_name_their_permission() {
-    let shell = Shell::with_topic("t");
-    shell.run("acl add bob describe --topic t");
-    until("bob sees the topic", || {
-        shell.output_as("bob", "topic list").stdout.starts_with(b"TOPIC")
-    });
+    let shell = with_visible_topic();
     shell.write("new", "[[topic]]\nname = 'new'\n");
     shell.write("grow", "[[topic]]\nname = 't'\npartitions = 2\n");
     for (line, permission, acl) in [
