@@ -106,7 +106,10 @@ fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> 
     // The later record wins, so newer commits that are pending in the target follow the copies.
     let copied: BTreeMap<Bytes, Timestamp> =
         records.iter().map(|it| (it.record.key.clone(), it.timestamp)).collect_btree();
-    for (producer, key, version) in target.pending() {
+    // An interrupted copy may have repeated only some of them, which changed their order.
+    let mut pending = target.pending();
+    pending.stable_sort_by_key(|(_, _, version)| version.first_offset);
+    for (producer, key, version) in pending {
         if !is_copy(producer) && copied.get(key).is_some_and(|at| *at < version.timestamp) {
             records.push(copy(key, version, Some(producer)));
         }

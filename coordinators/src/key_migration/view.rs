@@ -14,6 +14,8 @@ use super::entry::LogEntry;
 #[derive(Clone, Debug)]
 pub(super) struct Version {
     pub offset: Offset,
+    /// The offset of the original, if a copy has repeated this record in an open transaction.
+    pub first_offset: Offset,
     pub batch_offset: Offset,
     pub timestamp: Timestamp,
     /// None for a tombstone.
@@ -41,9 +43,17 @@ impl MovedKeys {
             LogEntry::Record { record, batch_offset, timestamp } if self.moves(record.key) => {
                 let key = Bytes::copy_from_slice(record.key);
                 let value = record.value.map(Bytes::copy_from_slice);
-                let version = Version { offset: record.offset, batch_offset, timestamp, value };
+                let offset = record.offset;
+                let mut version =
+                    Version { offset, first_offset: offset, batch_offset, timestamp, value };
                 if let Some(producer) = record.transaction {
-                    self.pending.entry(producer).or_default().insert(key, version);
+                    let records = self.pending.entry(producer).or_default();
+                    if let Some(known) = records.get(&key)
+                        && (known.timestamp, &known.value) == (timestamp, &version.value)
+                    {
+                        version.first_offset = known.first_offset;
+                    }
+                    records.insert(key, version);
                 } else {
                     self.commit(key, version);
                 }

@@ -238,6 +238,23 @@ fn a_copy_that_is_interrupted_after_any_record_is_repeated_to_the_same_result() 
 }
 
 #[test]
+fn an_interrupted_copy_keeps_the_order_of_open_transactions_in_the_target() {
+    let (mut source, mut before) = (Log::default(), Log::default());
+    source.commit(1, 10, None);
+    before.commit(3, 20, Some(producer(7, 0)));
+    // The clock has been set back.
+    before.commit(2, 30, Some(producer(8, 0)));
+    let plan = plan_copy(StateKind::Groups, &source.view(), &before.view());
+    for written in 0..=plan.len() {
+        let mut target = before.clone();
+        target.append(&plan[..written]);
+        target.copy_from(StateKind::Groups, &source);
+        target.0.extend([7, 8].map(|id| Stored::Marker(producer(id, 0), true)));
+        assert_eq!(target.loaded(), (Some(30), false), "after {written} records");
+    }
+}
+
+#[test]
 fn old_members_are_not_added_to_a_group_that_formed_again_in_the_target() {
     let (mut source, mut target) = (Log::default(), Log::default());
     for key_type in [5, 8] {
