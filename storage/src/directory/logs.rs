@@ -216,8 +216,8 @@ impl LogDirectory {
         if let Some(found) = found {
             return Err(OpenLogError::TopicIdMismatch { found, expected });
         }
-        // The process was killed while it created the log, or the file was lost. Every log has the
-        // file, Kafka's too, and it is durable before any record is. So records without it may
+        // The process was killed while it created the log, the power failed before its first sync,
+        // or the file was lost. Every log has the file, Kafka's too. So records without it may
         // belong to an older topic of that name, unless the topic's id is known in another way.
         let is_notified =
             expected.is_reserved() || mark.is_some_and(|mark| mark.topic_id == expected);

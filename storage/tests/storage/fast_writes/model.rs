@@ -6,10 +6,13 @@ use std::sync::Arc;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
-use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory};
+use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory, OpenLogError};
 
 use super::fixture::{CHUNK_BYTES, numbered, open_with, options, slow_options};
 use crate::support::{NOW, TOPIC, TOPIC_ID, append, seeds, values};
+
+/// A seed whose power cut keeps unsynced records, but not their topic id.
+const LOSES_TOPIC_ID: u64 = 107;
 
 /// What a log must hold.
 #[derive(Default)]
@@ -20,15 +23,27 @@ struct Expected {
     appended: usize,
     /// The number of them that survive a power cut.
     durable: usize,
+    /// Whether a power cut has come before the first sync, which makes the topic id durable.
+    may_lack_topic_id: bool,
+    was_synced: bool,
 }
 
 /// Partition 1 syncs every write, so it uses the journal. Partition 0 uses the buffer. With
 /// [`slow_options`], only partition 0 uses the journal.
-fn open_logs(directory: &LogDirectory) -> [Log; 2] {
-    [u64::MAX, 1].map(|flush_messages| {
+fn open_logs(directory: &LogDirectory, expected: &[Expected; 2], at: &str) -> [Log; 2] {
+    [(u64::MAX, &expected[0]), (1, &expected[1])].map(|(flush_messages, expected)| {
         let config = LogConfig { flush_messages, segment_bytes: 100_000, ..LogConfig::default() };
         let index = PartitionIndex(i32::from(flush_messages == 1));
-        directory.open_log(TOPIC, TOPIC_ID, index, config).unwrap()
+        let open = || directory.open_log(TOPIC, TOPIC_ID, index, config.clone());
+        let opened = match open() {
+            // As the broker does.
+            Err(OpenLogError::TopicIdMissing { .. }) if expected.may_lack_topic_id => {
+                directory.quarantine_mismatched_log(TOPIC, TOPIC_ID, index).unwrap();
+                open()
+            }
+            opened => opened,
+        };
+        opened.unwrap_or_else(|error| panic!("{at}: {error}"))
     })
 }
 
@@ -63,6 +78,7 @@ fn step(
             expected.appended += 1;
         }
     }
+    expected.was_synced |= expected.durable > 0;
     Some(())
 }
 
@@ -80,7 +96,7 @@ fn a_crash_or_power_cut_keeps_what_was_promised_to_a_slow_log() {
 /// Returns the number of processes that have ended with a buffer, and with a journal.
 fn run_model(options: &DirectoryOptions) -> (usize, usize) {
     let (mut buffered, mut journaled) = (0, 0);
-    for seed in seeds(&(0..quick_or_long(12, 600)).collect::<Vec<_>>()) {
+    for seed in seeds(&(0..quick_or_long(12, 600)).chain([LOSES_TOPIC_ID]).collect::<Vec<_>>()) {
         let (root, mut disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
         let mut random = Rng::new(seed);
         let mut expected = [Expected::default(), Expected::default()];
@@ -89,11 +105,12 @@ fn run_model(options: &DirectoryOptions) -> (usize, usize) {
             let directory = open_with(root.path(), options.clone(), Arc::new(disk.clone()));
             assert!(was_power_cut || !directory.has_lost_buffer(), "SEED={seed}");
             assert!(!directory.has_damaged_journal(), "SEED={seed}");
-            let mut logs = open_logs(&directory);
+            let at = format!("SEED={seed}, round {round}");
+            let mut logs = open_logs(&directory, &expected, &at);
             for (log, expected) in logs.iter().zip(&mut expected) {
                 let found = values(log);
                 let least = if was_power_cut { expected.durable } else { expected.appended };
-                let (count, at) = (found.len(), format!("SEED={seed}, round {round}"));
+                let count = found.len();
                 assert!(count >= least, "{at}: {count} records instead of {least}");
                 assert!(expected.values.starts_with(&found), "{at}: wrong records");
                 (expected.values, expected.appended) = (found, count);
@@ -116,6 +133,9 @@ fn run_model(options: &DirectoryOptions) -> (usize, usize) {
             journaled += usize::from(root.path().join("sync-journal").exists());
             drop((logs, directory));
             was_power_cut = random.below(2) == 0;
+            for expected in &mut expected {
+                expected.may_lack_topic_id = was_power_cut && !expected.was_synced;
+            }
             if was_power_cut {
                 disk.cut_power_torn(root.path(), || random.draw()).unwrap();
             }
