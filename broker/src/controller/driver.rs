@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerInbox, QuorumView};
 use super::leader_duties::LeaderDuties;
+use super::lost_topics::UnknownTopics;
 use super::metadata_store::MetadataStore;
 use super::publish_queue::{PublishCallback, PublishQueue};
 use super::quorum_driver::{QuorumDriver, QuorumOutbox};
@@ -90,6 +91,11 @@ impl ControllerDriver {
     /// another node bootstraps it.
     pub fn begin_cluster_with(&mut self, records: Vec<MetadataRecord>) {
         self.initial_records = records;
+    }
+
+    /// Reports those of `topics` as lost that the metadata turns out not to have.
+    pub fn expect_topics(&mut self, topics: UnknownTopics) {
+        self.quorum.store.unknown_topics = Some(topics);
     }
 
     /// Sends requests to other members through `outbox`.

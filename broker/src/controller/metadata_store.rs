@@ -26,6 +26,7 @@ use milena_storage::{AppendContext, AppendOrigin, Log, ReadError, ReadLimit};
 use super::error::FatalError;
 use super::full_disk::append_when_there_is_space;
 use super::known_voters::KnownVoters;
+use super::lost_topics::UnknownTopics;
 use super::metadata_log::QuorumFiles;
 
 pub(super) struct MetadataStore {
@@ -38,6 +39,8 @@ pub(super) struct MetadataStore {
     pub bytes_since_snapshot: u64,
     /// Whether the next snapshot is due at once, and replaces all files before it.
     pub is_damaged: Cell<bool>,
+    /// Set from a start without marks until the broker is registered.
+    pub unknown_topics: Option<UnknownTopics>,
 }
 
 impl MetadataStore {
@@ -55,6 +58,7 @@ impl MetadataStore {
             proposed: None,
             bytes_since_snapshot: 0,
             is_damaged: Cell::new(false),
+            unknown_topics: None,
         }
     }
 
@@ -140,7 +144,15 @@ impl MetadataStore {
     ) -> Result<Option<MetadataChanges>, FatalError> {
         self.log.update_high_watermark(high_watermark);
         let storage_level = self.image().feature(STORAGE_VERSION);
+        if let Some(unknown) = &mut self.unknown_topics {
+            self.metadata.batches_below(high_watermark).iter().for_each(|it| unknown.replay(it));
+        }
         let changes = self.metadata.commit(high_watermark).map_err(fatal)?;
+        let image = self.metadata.image();
+        if let Some(lost) = self.unknown_topics.take_if(|unknown| unknown.is_settled(image)) {
+            lost.report(&self.log, image)
+                .map_err(FatalError::context("cannot report lost topics"))?;
+        }
         if self.image().feature(STORAGE_VERSION) < storage_level {
             // Apache Kafka cannot replay the record that raised the level. A snapshot hides it.
             self.bytes_since_snapshot = u64::MAX / 2;
@@ -260,6 +272,8 @@ impl MetadataStore {
         self.files.keep_download(id).map_err(|error| fatal(&error))?;
         self.log.truncate_fully_and_start_at(id.end_offset, now).map_err(|error| fatal(&error))?;
         self.bytes_since_snapshot = 0;
+        // A snapshot does not show which topics were deleted.
+        self.unknown_topics = None;
         Ok(Some((membership, self.metadata.install(image))))
     }
 }

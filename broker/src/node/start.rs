@@ -39,7 +39,7 @@ use crate::ca::identity::IdentityFiles;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::{MetadataPublisher, PublishTargets};
 use crate::controller::quorum_network::QuorumNetwork;
-use crate::controller::{ControllerDriver, ControllerHandle, metadata_log};
+use crate::controller::{ControllerDriver, ControllerHandle, UnknownTopics, metadata_log};
 use crate::membership::VoterLocator;
 use crate::membership::registration::BrokerLifecycle;
 use crate::network::listener::BoundListener;
@@ -125,6 +125,7 @@ impl Node {
             zookeeper: zookeeper_listeners,
         } = ports;
         let resources = NodeResources::open(&mut config, bound, environment)?;
+        let lacks_metadata_marks = resources.lacks_metadata_marks();
         let mut driver = restore(&config, &resources, environment)?;
         resources.note_metadata()?;
         warn_of_open_metadata(&resources, driver.controller().image());
@@ -141,6 +142,10 @@ impl Node {
         }
         let roles = config.process_roles;
         let registration = roles.broker.then(|| resources.registration(&config, incarnation_id));
+        if let Some(registration) = registration.as_ref().filter(|_| lacks_metadata_marks) {
+            let run = (registration.id, registration.incarnation_id);
+            driver.expect_topics(UnknownTopics::find(&resources.directories, driver.image(), run));
+        }
         // A controller of an earlier release does not add the flag itself.
         let features = with_placement_flag(features::ranges(), driver.controller().image());
         check_not_tiered_by_kafka(driver.controller().image(), roles.broker)?;

@@ -77,6 +77,12 @@ impl MetadataLedger {
         &self.controller
     }
 
+    /// The batches that [`Self::commit`] would commit at this high watermark.
+    pub fn batches_below(&self, high_watermark: Offset) -> &[AppendedBatch] {
+        let count = self.uncommitted.partition_point(|batch| batch.end_offset <= high_watermark);
+        &self.uncommitted[..count]
+    }
+
     /// Adds a batch that was appended to the log.
     ///
     /// # Errors
@@ -124,7 +130,7 @@ impl MetadataLedger {
         &mut self,
         high_watermark: Offset,
     ) -> Result<Option<MetadataChanges>, ReplayError> {
-        let count = self.uncommitted.partition_point(|batch| batch.end_offset <= high_watermark);
+        let count = self.batches_below(high_watermark).len();
         if count == 0 {
             return Ok(None);
         }

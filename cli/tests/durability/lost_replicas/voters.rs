@@ -4,13 +4,15 @@ use std::fs;
 use std::path::Path;
 
 use milena_harness::command::CommandLine;
-use milena_harness::files::METADATA_LOG;
+use milena_harness::files::{METADATA_LOG, batch_position, files_ending, first_segment};
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{until, until_some};
 use milena_harness::process::cluster::{Cluster, quorum};
 use milena_protocol::api::vote::{VotePartition, VoteRequest, VoteTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+use milena_protocol::record::batch::Batch;
+use milena_protocol::record::run::Batches;
 
 use super::support::{filled, *};
 
@@ -116,6 +118,45 @@ fn the_only_voter_names_the_metadata_that_it_has_lost() {
     fs::remove_dir_all(cluster.node(1).directory().join(METADATA_LOG)).unwrap();
     cluster.start_all();
     cluster.until_reported("__cluster_metadata-0 on node 1: offsets 0 to ");
+}
+
+fn delete_marks(directory: &Path) {
+    delete_files(directory, "-marks");
+    delete_files(directory, "-offset-checkpoint");
+}
+
+#[test]
+fn topics_that_all_voters_have_lost_without_a_trace_are_reported() {
+    let mut cluster = filled(Cluster::start(3, &[]), &[]);
+    cluster.kill_all();
+    for node in &cluster.nodes {
+        delete_marks(node.directory());
+        let log = node.directory().join(METADATA_LOG);
+        let segment = first_segment(&log);
+        let mut bytes = fs::read(&segment).unwrap();
+        let has_topic = |batch: &Batch<'_>| batch.bytes().windows(6).any(|it| it == b"orders");
+        let earlier = Batches::new(&bytes).take_while(|batch| !has_topic(batch)).count();
+        bytes[batch_position(&segment, earlier)..].fill(0);
+        fs::write(&segment, bytes).unwrap();
+        delete_files(&log, "reached-offset");
+    }
+    cluster.start_all();
+    cluster.until_reported("topics are lost, but their records remain");
+}
+
+#[test]
+fn a_voter_without_marks_does_not_report_a_deleted_topic_as_lost() {
+    let mut cluster = filled(Cluster::start(3, &[]), &[]);
+    cluster.node(3).stop();
+    until("the topic is deleted", || {
+        cluster.node(1).process().succeeds("topic delete orders --yes")
+    });
+    let directory = cluster.node(3).directory().to_owned();
+    delete_marks(&directory);
+    fs::remove_dir_all(directory.join(METADATA_LOG)).unwrap();
+    cluster.node(3).start();
+    until("its log is set aside", || !files_ending(&directory, "-stray").is_empty());
+    cluster.until_healthy();
 }
 
 #[test]
