@@ -6,7 +6,8 @@
 //! never deletes a copy.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 
 use bytes::Bytes;
 use milena_cluster::coordinator::placement::KeyPlacement;
@@ -91,26 +92,54 @@ fn replaces(source: &Version, target: Option<&Version>) -> bool {
 }
 
 fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
-    let mut records = Vec::new();
-    for (key, version) in &source.committed {
-        if key_type(key) <= OFFSET_COMMIT && replaces(version, target.committed.get(key)) {
+    let (mut records, mut copied_at) = (Vec::new(), BTreeMap::new());
+    let pending_keys: BTreeSet<&Bytes> = target.pending().iter().map(|it| it.1).collect_btree();
+    for (key, version) in source.committed.iter().filter(|(key, _)| key_type(key) <= OFFSET_COMMIT)
+    {
+        let known = target.committed.get(key);
+        let deletes_pending = known.is_none_or(|known| known.timestamp < version.timestamp)
+            && pending_keys.contains(key);
+        if replaces(version, known) || deletes_pending {
             records.push(copy(key, version, None));
+        } else if known.is_none_or(|known| known.timestamp != version.timestamp) {
+            continue;
         }
+        // Also a tombstone that an interrupted copy has written.
+        copied_at.insert(key, version.timestamp);
     }
+    let mut open = Vec::new();
     for (_, key, version) in source.pending() {
         let is_latest = source.committed.get(key).is_none_or(|it| it.offset < version.offset);
         if is_latest && replaces(version, target.committed.get(key)) {
-            records.push(copy(key, version, Some(copy_producer(version.batch_offset))));
+            open.push(copy(key, version, Some(copy_producer(version.batch_offset))));
+            copied_at.entry(key).or_insert(version.timestamp);
         }
     }
-    // The later record wins, so newer commits that are pending in the target follow the copies.
-    let copied: BTreeMap<Bytes, Timestamp> =
-        records.iter().map(|it| (it.record.key.clone(), it.timestamp)).collect_btree();
-    // An interrupted copy may have repeated only some of them, which changed their order.
+    // Any of these transactions may abort, so all are in order, not just the last.
+    let mut open = open.into_iter().peekable();
+    for repeated in repeat_pending(target, &copied_at) {
+        records.extend(iter::from_fn(|| open.next_if(|it| it.timestamp <= repeated.timestamp)));
+        records.push(repeated);
+    }
+    records.extend(open);
+    records
+}
+
+/// The later record wins, so commits that are pending in the target have to follow older copies.
+/// `copied_at` has the timestamp of each key's first copy.
+fn repeat_pending(
+    target: &MovedKeys,
+    copied_at: &BTreeMap<&Bytes, Timestamp>,
+) -> Vec<MigrationRecord> {
     let mut pending = target.pending();
+    // An interrupted copy may have repeated only some of them, which changed their order.
     pending.stable_sort_by_key(|(_, _, version)| version.first_offset);
-    for (producer, key, version) in pending {
-        if !is_copy(producer) && copied.get(key).is_some_and(|at| *at < version.timestamp) {
+    let (mut records, mut repeated_keys) = (Vec::new(), BTreeSet::new());
+    for (producer, key, version) in pending.into_iter().filter(|it| !is_copy(it.0)) {
+        let was_repeated = version.first_offset != version.offset;
+        let is_newer = copied_at.get(key).map_or(was_repeated, |at| *at < version.timestamp);
+        if is_newer || repeated_keys.contains(key) {
+            repeated_keys.insert(key);
             records.push(copy(key, version, Some(producer)));
         }
     }

@@ -169,6 +169,16 @@ fn a_deletion_in_the_target_is_not_undone() {
 }
 
 #[test]
+fn a_deletion_in_the_source_wins_over_an_older_open_transaction_in_the_target() {
+    let (mut source, mut target) = (Log::default(), Log::default());
+    target.commit(1, 300, Some(producer(7, 0)));
+    source.delete(2);
+    target.copy_from(StateKind::Groups, &source);
+    target.0.push(Stored::Marker(producer(7, 0), true));
+    assert_eq!(target.loaded(), (None, false));
+}
+
+#[test]
 fn the_cleanup_of_the_source_never_deletes_a_copy() {
     let (mut source, mut target) = (Log::default(), Log::default());
     source.commit(1, 300, None);
@@ -239,18 +249,22 @@ fn a_copy_that_is_interrupted_after_any_record_is_repeated_to_the_same_result() 
 
 #[test]
 fn an_interrupted_copy_keeps_the_order_of_open_transactions_in_the_target() {
-    let (mut source, mut before) = (Log::default(), Log::default());
-    source.commit(1, 10, None);
-    before.commit(3, 20, Some(producer(7, 0)));
+    let [mut committed, mut deleted, mut before] = [(); 3].map(|()| Log::default());
+    before.commit(1, 5, None);
+    committed.commit(2, 10, None);
+    deleted.delete(2);
+    before.commit(4, 20, Some(producer(7, 0)));
     // The clock has been set back.
-    before.commit(2, 30, Some(producer(8, 0)));
-    let plan = plan_copy(StateKind::Groups, &source.view(), &before.view());
-    for written in 0..=plan.len() {
-        let mut target = before.clone();
-        target.append(&plan[..written]);
-        target.copy_from(StateKind::Groups, &source);
-        target.0.extend([7, 8].map(|id| Stored::Marker(producer(id, 0), true)));
-        assert_eq!(target.loaded(), (Some(30), false), "after {written} records");
+    before.commit(3, 30, Some(producer(8, 0)));
+    for (name, source) in [("commit", committed), ("deletion", deleted)] {
+        let plan = plan_copy(StateKind::Groups, &source.view(), &before.view());
+        for written in 0..=plan.len() {
+            let mut target = before.clone();
+            target.append(&plan[..written]);
+            target.copy_from(StateKind::Groups, &source);
+            target.0.extend([7, 8].map(|id| Stored::Marker(producer(id, 0), true)));
+            assert_eq!(target.loaded(), (Some(30), false), "{name}, after {written} records");
+        }
     }
 }
 

@@ -85,16 +85,17 @@ impl World {
 
     fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
         let mut world = Self { random: Rng::new(seed), bug, ..Self::default() };
-        // Under 0.1.0, and then under 0.2.0.
-        for (is_moved, most) in [(false, 8), (true, 3)] {
+        // Under 0.1.0 and 0.2.0 in turn, with one rollback.
+        for (is_moved, most) in [(false, 8), (true, 3), (false, 2), (true, 3)] {
             (0..world.below(most)).for_each(|_| world.request(is_moved));
         }
         for _ in 0..30 {
             match world.below(7) {
                 0 => world.load(true),
                 1 => world.clean_up(),
-                2 => compact(&mut world.source),
-                3 if world.target.progress().is_copied() => compact(&mut world.target),
+                // A tombstone that is compacted before the copy is a documented limit.
+                2 => compact(&mut world.source, world.target.progress().is_copied()),
+                3 if world.target.progress().is_copied() => compact(&mut world.target, true),
                 4 if world.is_serving => world.target.end_copies(&world.source),
                 5 if world.is_serving => world.request(true),
                 _ => {}
@@ -117,7 +118,7 @@ impl World {
 }
 
 /// Keeps only the latest value of each key, unless a transaction is open.
-fn compact(log: &mut Log) {
+fn compact(log: &mut Log, removes_tombstones: bool) {
     let view = log.view();
     if view.has_open_transactions() {
         return;
@@ -125,10 +126,9 @@ fn compact(log: &mut Log) {
     for (offset, stored) in (0..).map(Offset).zip(&mut log.0) {
         if let Stored::Record(MigrationRecord { record, .. }) = stored
             && *record != completion_record(Timestamp(0)).record
-            && !view
-                .committed
-                .get(&record.key)
-                .is_some_and(|it| it.offset == offset && it.value.is_some())
+            && !view.committed.get(&record.key).is_some_and(|it| {
+                it.offset == offset && (it.value.is_some() || !removes_tombstones)
+            })
         {
             // The marker of a producer that writes nothing holds the offset.
             *stored = Stored::Marker(producer(99, 0), false);
