@@ -23,9 +23,9 @@ struct Expected {
     appended: usize,
     /// The number of them that survive a power cut.
     durable: usize,
-    /// Whether a power cut has come before the first sync, which makes the topic id durable.
+    /// Whether a power cut has come before the first durable record, which needs the topic id.
     may_lack_topic_id: bool,
-    was_synced: bool,
+    had_durable_records: bool,
 }
 
 /// Partition 1 syncs every write, so it uses the journal. Partition 0 uses the buffer. With
@@ -78,7 +78,7 @@ fn step(
             expected.appended += 1;
         }
     }
-    expected.was_synced |= expected.durable > 0;
+    expected.had_durable_records |= expected.durable > 0;
     Some(())
 }
 
@@ -134,7 +134,7 @@ fn run_model(options: &DirectoryOptions) -> (usize, usize) {
             drop((logs, directory));
             was_power_cut = random.below(2) == 0;
             for expected in &mut expected {
-                expected.may_lack_topic_id = was_power_cut && !expected.was_synced;
+                expected.may_lack_topic_id = was_power_cut && !expected.had_durable_records;
             }
             if was_power_cut {
                 disk.cut_power_torn(root.path(), || random.draw()).unwrap();
