@@ -20,6 +20,7 @@ const MOVED: &[(&str, &str)] = &[
     ("controller::known_voters", "drivers::controller::known_voters"),
     ("controller::leader_duties", "drivers::controller::leader_duties"),
     ("controller::lost_metadata", "drivers::controller::lost_metadata"),
+    ("controller::lost_partitions", "drivers::controller::lost_metadata"),
     ("controller::metadata_log", "drivers::metadata_log"),
     ("controller::metadata_publisher", "drivers::metadata_publisher"),
     ("controller::metadata_scrubber", "background::scrubber"),

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerInbox, QuorumView};
 use super::leader_duties::LeaderDuties;
-use super::lost_topics::UnknownTopics;
+use super::lost_partitions::LostPartitionCheck;
 use super::metadata_store::MetadataStore;
 use super::publish_queue::{PublishCallback, PublishQueue};
 use super::quorum_driver::{QuorumDriver, QuorumOutbox};
@@ -93,9 +93,9 @@ impl ControllerDriver {
         self.initial_records = records;
     }
 
-    /// Reports those of `topics` as lost that the metadata turns out not to have.
-    pub fn expect_topics(&mut self, topics: UnknownTopics) {
-        self.quorum.store.unknown_topics = Some(topics);
+    /// Runs `check` on the records up to this broker's registration.
+    pub fn check_for_lost_partitions(&mut self, check: LostPartitionCheck) {
+        self.quorum.store.loss_check = Some(check);
     }
 
     /// Sends requests to other members through `outbox`.

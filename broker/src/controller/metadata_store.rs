@@ -26,8 +26,10 @@ use milena_storage::{AppendContext, AppendOrigin, Log, ReadError, ReadLimit};
 use super::error::FatalError;
 use super::full_disk::append_when_there_is_space;
 use super::known_voters::KnownVoters;
-use super::lost_topics::UnknownTopics;
+use super::lost_partitions::LostPartitionCheck;
 use super::metadata_log::QuorumFiles;
+
+const CANNOT_REPORT: &str = "cannot report lost partitions";
 
 pub(super) struct MetadataStore {
     pub log: Log,
@@ -39,8 +41,8 @@ pub(super) struct MetadataStore {
     pub bytes_since_snapshot: u64,
     /// Whether the next snapshot is due at once, and replaces all files before it.
     pub is_damaged: Cell<bool>,
-    /// Set from a start without marks until the broker is registered.
-    pub unknown_topics: Option<UnknownTopics>,
+    /// Set until the broker is registered.
+    pub loss_check: Option<LostPartitionCheck>,
 }
 
 impl MetadataStore {
@@ -58,7 +60,7 @@ impl MetadataStore {
             proposed: None,
             bytes_since_snapshot: 0,
             is_damaged: Cell::new(false),
-            unknown_topics: None,
+            loss_check: None,
         }
     }
 
@@ -129,6 +131,12 @@ impl MetadataStore {
     }
 
     pub fn truncate(&mut self, end: Offset, now: Timestamp) -> Result<(), FatalError> {
+        if let Some(check) = &self.loss_check {
+            let batches = self.metadata.uncommitted().iter().filter(|it| it.end_offset > end);
+            check
+                .before_truncation(batches, &self.log)
+                .map_err(FatalError::context(CANNOT_REPORT))?;
+        }
         // This comes before the log, because it fails on an attempt to remove committed records.
         self.metadata.truncate(end).map_err(fatal)?;
         self.log
@@ -144,14 +152,16 @@ impl MetadataStore {
     ) -> Result<Option<MetadataChanges>, FatalError> {
         self.log.update_high_watermark(high_watermark);
         let storage_level = self.image().feature(STORAGE_VERSION);
-        if let Some(unknown) = &mut self.unknown_topics {
-            self.metadata.batches_below(high_watermark).iter().for_each(|it| unknown.replay(it));
+        if let Some(check) = &mut self.loss_check {
+            let batches = self.metadata.uncommitted().iter();
+            for batch in batches.take_while(|batch| batch.end_offset <= high_watermark) {
+                check.on_commit(batch);
+            }
         }
         let changes = self.metadata.commit(high_watermark).map_err(fatal)?;
         let image = self.metadata.image();
-        if let Some(lost) = self.unknown_topics.take_if(|unknown| unknown.is_settled(image)) {
-            lost.report(&self.log, image)
-                .map_err(FatalError::context("cannot report lost topics"))?;
+        if let Some(check) = self.loss_check.take_if(|check| check.is_due(image)) {
+            check.finish(image, &self.log).map_err(FatalError::context(CANNOT_REPORT))?;
         }
         if self.image().feature(STORAGE_VERSION) < storage_level {
             // Apache Kafka cannot replay the record that raised the level. A snapshot hides it.
@@ -273,7 +283,7 @@ impl MetadataStore {
         self.log.truncate_fully_and_start_at(id.end_offset, now).map_err(|error| fatal(&error))?;
         self.bytes_since_snapshot = 0;
         // A snapshot does not show which topics were deleted.
-        self.unknown_topics = None;
+        self.loss_check = None;
         Ok(Some((membership, self.metadata.install(image))))
     }
 }

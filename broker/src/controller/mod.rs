@@ -22,7 +22,7 @@ mod handle;
 pub mod known_voters;
 mod leader_duties;
 mod lost_metadata;
-mod lost_topics;
+mod lost_partitions;
 pub mod metadata_log;
 pub mod metadata_publisher;
 pub mod metadata_scrubber;
@@ -49,7 +49,7 @@ pub use handle::{
     ControllerHandle, ControllerInbox, DecisionContext, ErasedDecision, QuorumView, erase_decision,
 };
 pub use known_voters::has_several_voters;
-pub use lost_topics::UnknownTopics;
+pub use lost_partitions::LostPartitionCheck;
 pub use quorum_driver::OutgoingRequest;
 pub use recover::OfflineMetadata;
 pub use restore::{RestoreOptions, restore};

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_protocol::collect::CollectBTree;
-use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
-use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_replication::config::Config;
 use milena_replication::request::ListenerScope;
 use milena_replication::system::descriptors::DescriptorAllocation;
@@ -97,15 +96,6 @@ impl NodeResources {
             let (path, error) = (directory.path().to_owned(), io::Error::other(error));
             StartError::Directory(OpenDirectoryError::Io { path, error })
         })
-    }
-
-    /// Whether nothing records where the metadata log has ended. Call it before that is opened.
-    pub(super) fn lacks_metadata_marks(&self) -> bool {
-        let log = TopicIdPartition::new(Uuid::METADATA_TOPIC, PartitionIndex(0));
-        // Only the marks of data directories are ever sealed.
-        let has_own_marks =
-            self.separate_metadata_directory().is_some_and(|it| it.has_marks_of(log));
-        self.metadata_directory.lacks_marks() && !has_own_marks
     }
 
     /// Builds the registration for this run of the broker. `registered_as` is the incarnation id of

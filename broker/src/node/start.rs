@@ -39,7 +39,7 @@ use crate::ca::identity::IdentityFiles;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::{MetadataPublisher, PublishTargets};
 use crate::controller::quorum_network::QuorumNetwork;
-use crate::controller::{ControllerDriver, ControllerHandle, UnknownTopics, metadata_log};
+use crate::controller::{ControllerDriver, ControllerHandle, LostPartitionCheck, metadata_log};
 use crate::membership::VoterLocator;
 use crate::membership::registration::BrokerLifecycle;
 use crate::network::listener::BoundListener;
@@ -125,7 +125,6 @@ impl Node {
             zookeeper: zookeeper_listeners,
         } = ports;
         let resources = NodeResources::open(&mut config, bound, environment)?;
-        let lacks_metadata_marks = resources.lacks_metadata_marks();
         let mut driver = restore(&config, &resources, environment)?;
         resources.note_metadata()?;
         warn_of_open_metadata(&resources, driver.controller().image());
@@ -142,9 +141,11 @@ impl Node {
         }
         let roles = config.process_roles;
         let registration = roles.broker.then(|| resources.registration(&config, incarnation_id));
-        if let Some(registration) = registration.as_ref().filter(|_| lacks_metadata_marks) {
+        if let Some(registration) = &registration {
             let run = (registration.id, registration.incarnation_id);
-            driver.expect_topics(UnknownTopics::find(&resources.directories, driver.image(), run));
+            let directories = resources.directories.clone();
+            let check = LostPartitionCheck::new(directories, &resources.metadata_directory, run);
+            driver.check_for_lost_partitions(check);
         }
         // A controller of an earlier release does not add the flag itself.
         let features = with_placement_flag(features::ranges(), driver.controller().image());

@@ -77,10 +77,9 @@ impl MetadataLedger {
         &self.controller
     }
 
-    /// The batches that [`Self::commit`] would commit at this high watermark.
-    pub fn batches_below(&self, high_watermark: Offset) -> &[AppendedBatch] {
-        let count = self.uncommitted.partition_point(|batch| batch.end_offset <= high_watermark);
-        &self.uncommitted[..count]
+    /// The batches after the last commit, in log order.
+    pub fn uncommitted(&self) -> &[AppendedBatch] {
+        &self.uncommitted
     }
 
     /// Adds a batch that was appended to the log.
@@ -130,7 +129,7 @@ impl MetadataLedger {
         &mut self,
         high_watermark: Offset,
     ) -> Result<Option<MetadataChanges>, ReplayError> {
-        let count = self.batches_below(high_watermark).len();
+        let count = self.uncommitted.partition_point(|batch| batch.end_offset <= high_watermark);
         if count == 0 {
             return Ok(None);
         }

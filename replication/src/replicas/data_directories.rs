@@ -67,7 +67,7 @@ impl DataDirectories {
 
     fn seal_marks_if_all_recorded(&self) {
         if self.unrecorded.lock().is_empty() {
-            self.all.iter().for_each(|directory| directory.seal_marks());
+            self.all.iter().chain(&self.of_metadata).for_each(|directory| directory.seal_marks());
         }
     }
 

@@ -125,23 +125,51 @@ fn delete_marks(directory: &Path) {
     delete_files(directory, "-offset-checkpoint");
 }
 
+/// Erases a stopped node's metadata from the first batch that contains `text`, and all evidence.
+fn erase_metadata_from(directory: &Path, text: &str) {
+    delete_marks(directory);
+    let log = directory.join(METADATA_LOG);
+    let segment = first_segment(&log);
+    let mut bytes = fs::read(&segment).unwrap();
+    let has_text = |batch: &Batch<'_>| String::from_utf8_lossy(batch.bytes()).contains(text);
+    let earlier = Batches::new(&bytes).take_while(|batch| !has_text(batch)).count();
+    bytes[batch_position(&segment, earlier)..].fill(0);
+    fs::write(&segment, bytes).unwrap();
+    delete_files(&log, "reached-offset");
+}
+
+const LOST_PARTITIONS: &str = "the metadata has lost partitions";
+
 #[test]
-fn topics_that_all_voters_have_lost_without_a_trace_are_reported() {
+fn a_topic_that_all_voters_have_lost_without_a_trace_is_reported() {
     let mut cluster = filled(Cluster::start(3, &[]), &[]);
     cluster.kill_all();
-    for node in &cluster.nodes {
-        delete_marks(node.directory());
-        let log = node.directory().join(METADATA_LOG);
-        let segment = first_segment(&log);
-        let mut bytes = fs::read(&segment).unwrap();
-        let has_topic = |batch: &Batch<'_>| batch.bytes().windows(6).any(|it| it == b"orders");
-        let earlier = Batches::new(&bytes).take_while(|batch| !has_topic(batch)).count();
-        bytes[batch_position(&segment, earlier)..].fill(0);
-        fs::write(&segment, bytes).unwrap();
-        delete_files(&log, "reached-offset");
-    }
+    cluster.nodes.iter().for_each(|node| erase_metadata_from(node.directory(), "orders"));
     cluster.start_all();
-    cluster.until_reported("topics are lost, but their records remain");
+    cluster.until_reported(LOST_PARTITIONS);
+}
+
+#[test]
+fn a_topic_that_a_dedicated_controller_has_lost_is_reported() {
+    let mut cluster = filled(split(1, &[]), &[]);
+    cluster.kill_all();
+    erase_metadata_from(cluster.node(1).directory(), "orders");
+    cluster.start_all();
+    cluster.until_reported(LOST_PARTITIONS);
+}
+
+#[test]
+fn added_partitions_that_the_metadata_has_lost_are_reported() {
+    let mut cluster = filled(Cluster::alone(&[]), &[]);
+    cluster.create("marker", 1, 1, &[]);
+    assert!(cluster.node(1).process().succeeds("topic alter orders --partitions 2"));
+    let directory = cluster.node(1).directory().to_owned();
+    until("the log exists", || directory.join("orders-1/partition.metadata").exists());
+    cluster.node(1).stop();
+    erase_metadata_from(&directory, "marker");
+    fs::remove_dir_all(directory.join("marker-0")).unwrap();
+    cluster.start_all();
+    cluster.until_reported(LOST_PARTITIONS);
 }
 
 #[test]
