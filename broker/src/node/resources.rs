@@ -58,18 +58,21 @@ impl NodeResources {
         let is_id_given = cluster_id.is_some();
         let cluster_id = cluster_id.unwrap_or_else(|| new_cluster_id(config));
         config.cluster_id = Some(cluster_id.clone());
+        let open_separate = || {
+            let mut options = directory_options(node_id, &cluster_id, environment);
+            options.descriptor_budget = METADATA_DESCRIPTORS;
+            open_directory(&config.metadata_location, options, environment)
+                .map_err(StartError::Directory)
+        };
+        // A new node's ids go there first, because a start after a crash reads them from there.
+        let is_new_and_separate = config.log_dirs.iter().all(|path| {
+            *path != config.metadata_location && read_property(path, "cluster.id").is_none()
+        });
+        let separate = is_new_and_separate.then(open_separate).transpose()?;
         let (directories, unusable_directories) =
             open_directories(config, node_id, &cluster_id, environment)?;
         let shared = directories.iter().find(|it| it.path() == config.metadata_location);
-        let metadata_directory = match shared {
-            Some(shared) => Arc::clone(shared),
-            None => {
-                let mut options = directory_options(node_id, &cluster_id, environment);
-                options.descriptor_budget = METADATA_DESCRIPTORS;
-                open_directory(&config.metadata_location, options, environment)
-                    .map_err(StartError::Directory)?
-            }
-        };
+        let metadata_directory = shared.cloned().or(separate).map_or_else(open_separate, Ok)?;
         Ok(Self {
             node_id,
             cluster_id,

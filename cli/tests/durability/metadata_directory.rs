@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use milena_harness::command::assert_contains;
+use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::files::METADATA_LOG;
 use milena_harness::process::broker::{Broker, batch};
 use milena_harness::process::{Process, failed_start};
@@ -52,6 +52,17 @@ fn a_new_metadata_log_is_not_created_while_a_data_directory_is_missing() {
     let error = failed_start(&second, &[&setting(metadata.path()), &log_dirs]);
     assert!(error.contains("which is missing"), "{error}");
     assert!(!metadata.path().join(METADATA_LOG).exists());
+}
+
+#[test]
+fn a_first_start_that_ends_between_its_directories_can_be_repeated() {
+    let (metadata, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let settings = [&*setting(metadata.path())];
+    let lock = fs::File::create(metadata.path().join(".lock")).unwrap();
+    lock.lock().unwrap();
+    failed_start(data.path(), &settings);
+    lock.unlock().unwrap();
+    assert!(Process::start(data.path(), &settings).succeeds("cluster health"));
 }
 
 #[test]
