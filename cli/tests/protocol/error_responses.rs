@@ -7,7 +7,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use milena_harness::group_client::{find, first_heartbeat};
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{Broker, create_request, large, new_topic};
+use milena_harness::process::broker::{Broker, create_request, large, new_topic, software};
 use milena_protocol::api::*;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -414,6 +414,22 @@ fn a_consumer_group_returns_an_id_to_a_new_classic_member() {
         };
         let reported = requester.connection.ask(&request, version);
         assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED, "{version}");
+    }
+}
+
+#[test]
+fn an_incomplete_join_is_not_fatal_for_librdkafka() {
+    let broker = Broker::start(&[]);
+    let mut join = first_heartbeat(UNKNOWN, "member", &["orders"]);
+    (join.rebalance_timeout_ms, join.topic_partitions) = (-1, None);
+    for (client, expected) in [
+        ("librdkafka", ErrorCode::UNKNOWN_MEMBER_ID),
+        ("apache-kafka-java", ErrorCode::INVALID_REQUEST),
+    ] {
+        let mut connection = broker.process.connect();
+        connection.ask(&software(client, "2.16.0"), 3);
+        find(&mut connection, UNKNOWN, 0);
+        assert_eq!(connection.ask(&join, 1).error_code, expected, "{client}");
     }
 }
 
