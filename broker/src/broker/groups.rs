@@ -21,6 +21,7 @@ pub fn caller(context: &RequestContext) -> GroupRequestContext {
         version: context.version,
         fresh_id: new_uuid(),
         visible_topics: TopicFilter::default(),
+        is_librdkafka: context.peer.software().is_librdkafka(),
     }
 }
 

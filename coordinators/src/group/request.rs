@@ -48,6 +48,7 @@ pub struct GroupRequestContext {
     pub fresh_id: Uuid,
     /// The topics that the client may describe.
     pub visible_topics: TopicFilter,
+    pub is_librdkafka: bool,
 }
 
 #[derive(Clone, Debug)]

@@ -98,7 +98,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 Some(ConsumerGroupHeartbeatTopicPartitions { topic_id, partitions })
             })
             .collect();
-        let requested = MemberReport { epoch: None, reported: Some(&reported) };
+        let requested =
+            MemberReport { epoch: None, reported: Some(&reported), is_premature: false };
         let admitted = self.admit(context, &found, &updated, &requested)?;
         // It has joined, and has to send SyncGroup next.
         self.volatile_state.timers.cancel_classic_step(&updated.id);

@@ -97,6 +97,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let requested = MemberReport {
             epoch: Some(request.member_epoch),
             reported: request.topic_partitions.as_deref(),
+            is_premature: is_premature_report(caller, request),
         };
         let admitted = self.admit(context, &found, &updated, &requested)?;
         let response = self.respond(context, &found.before, &admitted, request);
@@ -215,7 +216,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         has_new_subscription: bool,
     ) -> Result<ConsumerGroupMember, GroupError> {
         let updated = change.updated.expect("the change contains the member that asks");
-        let reported = requested.reported;
+        let MemberReport { reported, is_premature, .. } = *requested;
         if matches!(updated.state, MemberState::Unknown(_))
             && reported.is_none_or(|it| !it.is_empty())
         {
@@ -235,6 +236,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             subscribed: &subscribed,
             has_new_subscription,
             reported,
+            is_premature,
         };
         let is_own = |topic: Uuid, partition: PartitionIndex| {
             change.replaced.is_some() && self.owner(topic, partition) == change.replaced
@@ -486,6 +488,8 @@ pub(super) struct MemberReport<'a> {
     /// The epoch that it knows; none if its protocol has none in the request.
     pub epoch: Option<i32>,
     pub reported: ReportedPartitions<'a>,
+    /// See [`is_premature_report`].
+    pub is_premature: bool,
 }
 
 #[derive(Debug)]
@@ -493,6 +497,18 @@ pub(super) struct MemberAdmission {
     pub records: Vec<CoordinatorRecord>,
     pub plan: RebalancePlan,
     pub member: ConsumerGroupMember,
+}
+
+/// Until librdkafka has applied its first assignment, it repeats its join with no partitions, in
+/// the new epoch. It may take those of the previous response while this request is in flight.
+fn is_premature_report(
+    caller: &GroupRequestContext,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> bool {
+    caller.is_librdkafka
+        && request.member_epoch > 0
+        && request.rebalance_timeout_ms != -1
+        && request.topic_partitions.as_ref().is_some_and(Vec::is_empty)
 }
 
 fn check(

@@ -30,6 +30,8 @@ pub(super) struct ReconciliationTarget<'a> {
     pub has_new_subscription: bool,
     /// The partitions that it reports as owned.
     pub reported: ReportedPartitions<'a>,
+    /// Whether it may yet take assigned partitions that it does not report.
+    pub is_premature: bool,
 }
 
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {
@@ -86,6 +88,11 @@ impl<R: ConsumerGroupRules> ReconciliationStep<'_, R> {
         !R::is_revoked(owns_some(self.aim.reported, partitions))
     }
 
+    /// As [`Self::holds_on`], for a revocation that the member has not received yet.
+    fn must_revoke(&self, partitions: &OwnedPartitions) -> bool {
+        self.aim.is_premature || self.holds_on(partitions)
+    }
+
     fn moved(
         &self,
         state: MemberState,
@@ -118,7 +125,7 @@ impl<R: ConsumerGroupRules> ReconciliationStep<'_, R> {
         if !is_narrower {
             return self.member.clone();
         }
-        if self.holds_on(&pending) {
+        if self.must_revoke(&pending) {
             self.moved(MemberState::Unrevoked, self.member.epoch, assigned, pending)
         } else {
             self.moved(self.member.state, self.member.epoch, assigned, OwnedPartitions::new())
@@ -144,7 +151,7 @@ impl<R: ConsumerGroupRules> ReconciliationStep<'_, R> {
                 pending.insert(*topic, given);
             }
         }
-        if !pending.is_empty() && self.holds_on(&pending) {
+        if !pending.is_empty() && self.must_revoke(&pending) {
             let epoch = self.member.epoch;
             return self.moved(MemberState::Unrevoked, epoch, assigned, pending);
         }

@@ -51,6 +51,21 @@ fn the_first_member_gets_all_partitions_at_once() {
     assert_eq!(world.log.len(), before);
 }
 
+#[test]
+fn a_report_that_librdkafka_sends_before_it_takes_its_partitions_releases_none() {
+    let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
+    world.is_librdkafka = true;
+    assert_eq!(assigned(&world.send(&join("a", &["t"])).unwrap()), of("t", &[0, 1, 2, 3]));
+    world.wait(SECOND);
+    world.send(&join("b", &["t"])).unwrap();
+    let repeated_join = ConsumerGroupHeartbeatRequest { member_epoch: 2, ..join("a", &["t"]) };
+    assert_eq!(assigned(&world.send(&repeated_join).unwrap()), of("t", &[0, 1]));
+    assert_eq!(assigned(&world.send(&heartbeat("b", 3)).unwrap()), None);
+    // It has received the revocation by now.
+    assert_eq!(world.send(&repeated_join).unwrap().member_epoch, 3);
+    assert_eq!(assigned(&world.send(&heartbeat("b", 3)).unwrap()), of("t", &[2, 3]));
+}
+
 /// Metadata that does not fit in a batch would stop all groups of the coordinator when written.
 #[test]
 fn members_with_too_much_metadata_are_rejected() {

@@ -31,6 +31,7 @@ pub struct ConsumerGroupFixture<R: ConsumerGroupRules = Kip848Rules> {
     pub topics: Topics,
     pub settings: ConsumerGroupSettings,
     pub now: u64,
+    pub is_librdkafka: bool,
 }
 
 impl ConsumerGroupFixture {
@@ -47,6 +48,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupFixture<R> {
             topics: Topics::new(topics),
             settings: ConsumerGroupSettings::default(),
             now: 1_000_000,
+            is_librdkafka: false,
         }
     }
 
@@ -82,6 +84,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupFixture<R> {
             host: "/127.0.0.1".into(),
             version,
             fresh_id: Uuid::from_u128(u128::from(self.now) + 77),
+            is_librdkafka: self.is_librdkafka,
             ..Default::default()
         };
         let GroupDecision { records, response } =
