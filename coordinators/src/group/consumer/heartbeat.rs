@@ -100,7 +100,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             is_premature: is_premature_report(caller, request),
         };
         let admitted = self.admit(context, &found, &updated, &requested)?;
-        let response = self.respond(context, &found.before, &admitted, request);
+        let response = self.respond(context, &found.before, &admitted, (caller, request));
         Ok((admitted.records, response))
     }
 
@@ -140,7 +140,10 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             && member.client_host == caller.host;
         let has_everything =
             request.member_epoch == member.epoch && member.is_reconciled_to(self.assignment_epoch);
-        if !(says_nothing && is_same && has_everything) || self.wants_plan(context) {
+        if !(says_nothing && is_same && has_everything)
+            || has_missed_assignment(caller, request, member)
+            || self.wants_plan(context)
+        {
             return None;
         }
         let is_settled = member.epoch == self.epoch;
@@ -256,7 +259,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         context: &GroupContext<'_>,
         before: &ConsumerGroupMember,
         admitted: &MemberAdmission,
-        request: &ConsumerGroupHeartbeatRequest,
+        (caller, request): (&GroupRequestContext, &ConsumerGroupHeartbeatRequest),
     ) -> ConsumerGroupHeartbeatResponse {
         let MemberAdmission { plan, member, .. } = admitted;
         let says_all = request.rebalance_timeout_ms != -1
@@ -264,7 +267,10 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             && (request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some());
         let has_changed = !same_partitions(&before.assigned, &member.assigned);
-        let is_notified = request.member_epoch == 0 || says_all || has_changed;
+        let is_notified = request.member_epoch == 0
+            || says_all
+            || has_changed
+            || has_missed_assignment(caller, request, member);
         let is_settled = member.is_reconciled_to(plan.epoch);
         let heartbeat_interval_ms = self.volatile_state.pace.heartbeat_interval_ms(
             context.now.instant,
@@ -509,6 +515,22 @@ fn is_premature_report(
         && request.member_epoch > 0
         && request.rebalance_timeout_ms != -1
         && request.topic_partitions.as_ref().is_some_and(Vec::is_empty)
+}
+
+/// Whether librdkafka reports other partitions than it was assigned. It gives up on a response
+/// after one heartbeat interval, and then does not always request its assignment again.
+fn has_missed_assignment(
+    caller: &GroupRequestContext,
+    request: &ConsumerGroupHeartbeatRequest,
+    member: &ConsumerGroupMember,
+) -> bool {
+    let Some(reported) = request.topic_partitions.as_deref().filter(|_| caller.is_librdkafka)
+    else {
+        return false;
+    };
+    let count: usize = reported.iter().map(|topic| topic.partitions.len()).sum();
+    count != member.assigned.values().map(|partitions| partitions.len()).sum::<usize>()
+        || !owns_only(Some(reported), &member.assigned)
 }
 
 fn check(

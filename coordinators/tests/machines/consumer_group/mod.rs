@@ -66,6 +66,18 @@ fn a_report_that_librdkafka_sends_before_it_takes_its_partitions_releases_none()
     assert_eq!(assigned(&world.send(&heartbeat("b", 3)).unwrap()), of("t", &[2, 3]));
 }
 
+#[test]
+fn librdkafka_gets_its_assignment_again_if_it_reports_another() {
+    let (mut world, epoch) = pair();
+    world.is_librdkafka = true;
+    for (reported, expected) in
+        [(&[2][..], of("t", &[2, 3])), (&[1, 2], of("t", &[2, 3])), (&[2, 3], None)]
+    {
+        let response = world.send(&owning("b", epoch, &[("t", reported)])).unwrap();
+        assert_eq!(assigned(&response), expected, "{reported:?}");
+    }
+}
+
 /// Metadata that does not fit in a batch would stop all groups of the coordinator when written.
 #[test]
 fn members_with_too_much_metadata_are_rejected() {
