@@ -85,16 +85,20 @@ impl World {
 
     fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
         let mut world = Self { random: Rng::new(seed), bug, ..Self::default() };
-        // Under 0.1.0 and 0.2.0 in turn, with one rollback.
-        for (is_moved, most) in [(false, 8), (true, 3), (false, 2), (true, 3)] {
+        // Under 0.1.0, and then under 0.2.0, in every other run with a rollback.
+        let has_rollback = seed % 2 == 1;
+        let phases = [(false, 8), (true, 3), (false, 2), (true, 3)];
+        for (is_moved, most) in phases.into_iter().take(if has_rollback { 4 } else { 2 }) {
             (0..world.below(most)).for_each(|_| world.request(is_moved));
         }
         for _ in 0..30 {
             match world.below(7) {
                 0 => world.load(true),
                 1 => world.clean_up(),
-                // A tombstone that is compacted before the copy is a documented limit.
-                2 => compact(&mut world.source, world.target.progress().is_copied()),
+                // A deletion during the rollback is lost if it is compacted before the copy.
+                2 => {
+                    compact(&mut world.source, !has_rollback || world.target.progress().is_copied())
+                }
                 3 if world.target.progress().is_copied() => compact(&mut world.target, true),
                 4 if world.is_serving => world.target.end_copies(&world.source),
                 5 if world.is_serving => world.request(true),
