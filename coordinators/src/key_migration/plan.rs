@@ -93,12 +93,14 @@ fn replaces(source: &Version, target: Option<&Version>) -> bool {
 
 fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
     let (mut records, mut copied_at) = (Vec::new(), BTreeMap::new());
-    let pending_keys: BTreeSet<&Bytes> = target.pending().iter().map(|it| it.1).collect_btree();
+    // The last entry of a key stays, which is its first pending commit.
+    let pending_since: BTreeMap<&Bytes, Timestamp> =
+        target.pending().iter().rev().map(|(_, key, it)| (*key, it.timestamp)).collect_btree();
     for (key, version) in source.committed.iter().filter(|(key, _)| key_type(key) <= OFFSET_COMMIT)
     {
         let known = target.committed.get(key);
         let deletes_pending = known.is_none_or(|known| known.timestamp < version.timestamp)
-            && pending_keys.contains(key);
+            && pending_since.get(key).is_some_and(|since| *since < version.timestamp);
         if replaces(version, known) || deletes_pending {
             records.push(copy(key, version, None));
         } else if known.is_none_or(|known| known.timestamp != version.timestamp) {

@@ -178,6 +178,15 @@ fn a_deletion_in_the_source_wins_over_an_older_open_transaction_in_the_target() 
     assert_eq!(target.loaded(), (None, false));
 }
 
+/// If the source compacted it during a crash, the next copy would not repeat the commit after it.
+#[test]
+fn a_deletion_is_not_copied_over_a_newer_open_transaction() {
+    let (mut source, mut target) = (Log::default(), Log::default());
+    source.delete(1);
+    target.commit(2, 300, Some(producer(7, 0)));
+    assert_eq!(plan_copy(StateKind::Groups, &source.view(), &target.view()), []);
+}
+
 #[test]
 fn the_cleanup_of_the_source_never_deletes_a_copy() {
     let (mut source, mut target) = (Log::default(), Log::default());
