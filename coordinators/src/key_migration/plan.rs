@@ -91,30 +91,40 @@ fn replaces(source: &Version, target: Option<&Version>) -> bool {
     }
 }
 
-fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
-    let (mut records, mut copied_at) = (Vec::new(), BTreeMap::new());
+/// The committed offsets and tombstones of the source that win over those of the target.
+fn copy_committed_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
     // The last entry of a key stays, which is its first pending commit.
     let pending_since: BTreeMap<&Bytes, Timestamp> =
         target.pending().iter().rev().map(|(_, key, it)| (*key, it.timestamp)).collect_btree();
-    for (key, version) in source.committed.iter().filter(|(key, _)| key_type(key) <= OFFSET_COMMIT)
-    {
-        let known = target.committed.get(key);
+    let wins = |(key, version): &(&Bytes, &Version)| {
+        let known = target.committed.get(*key);
         let deletes_pending = known.is_none_or(|known| known.timestamp < version.timestamp)
             && pending_since.get(key).is_some_and(|since| *since < version.timestamp);
-        if replaces(version, known) || deletes_pending {
-            records.push(copy(key, version, None));
-        } else if known.is_none_or(|known| known.timestamp != version.timestamp) {
-            continue;
+        replaces(version, known) || deletes_pending
+    };
+    let offsets = source.committed.iter().filter(|(key, _)| key_type(key) <= OFFSET_COMMIT);
+    offsets.filter(wins).map(|(key, version)| copy(key, version, None)).collect()
+}
+
+fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
+    let mut records = copy_committed_offsets(source, target);
+    let mut copied_at: BTreeMap<Bytes, Timestamp> =
+        records.iter().map(|it| (it.record.key.clone(), it.timestamp)).collect_btree();
+    // An interrupted copy may have written a tombstone, which the source need not have any more.
+    for (_, key, pending) in target.pending() {
+        if let Some(known) = target.committed.get(key)
+            && known.value.is_none()
+            && known.offset > pending.first_offset
+        {
+            copied_at.entry(key.clone()).or_insert(known.timestamp);
         }
-        // Also a tombstone that an interrupted copy has written.
-        copied_at.insert(key, version.timestamp);
     }
     let mut open = Vec::new();
     for (_, key, version) in source.pending() {
         let is_latest = source.committed.get(key).is_none_or(|it| it.offset < version.offset);
         if is_latest && replaces(version, target.committed.get(key)) {
             open.push(copy(key, version, Some(copy_producer(version.batch_offset))));
-            copied_at.entry(key).or_insert(version.timestamp);
+            copied_at.entry(key.clone()).or_insert(version.timestamp);
         }
     }
     // Any of these transactions may abort, so all are in order, not just the last.
@@ -131,7 +141,7 @@ fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> 
 /// `copied_at` has the timestamp of each key's first copy.
 fn repeat_pending(
     target: &MovedKeys,
-    copied_at: &BTreeMap<&Bytes, Timestamp>,
+    copied_at: &BTreeMap<Bytes, Timestamp>,
 ) -> Vec<MigrationRecord> {
     let mut pending = target.pending();
     // An interrupted copy may have repeated only some of them, which changed their order.

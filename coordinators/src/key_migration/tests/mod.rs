@@ -278,6 +278,19 @@ fn an_interrupted_copy_keeps_the_order_of_open_transactions_in_the_target() {
 }
 
 #[test]
+fn a_pending_commit_follows_a_copied_tombstone_that_the_source_has_compacted() {
+    let (mut source, mut target) = (Log::default(), Log::default());
+    target.commit(1, 10, Some(producer(7, 0)));
+    source.delete(2);
+    target.commit(3, 30, Some(producer(8, 0)));
+    let plan = plan_copy(StateKind::Groups, &source.view(), &target.view());
+    target.append(&plan[..1]);
+    target.copy_from(StateKind::Groups, &Log::default());
+    target.0.extend([7, 8].map(|id| Stored::Marker(producer(id, 0), true)));
+    assert_eq!(target.loaded(), (Some(30), false));
+}
+
+#[test]
 fn old_members_are_not_added_to_a_group_that_formed_again_in_the_target() {
     let (mut source, mut target) = (Log::default(), Log::default());
     for key_type in [5, 8] {

@@ -83,6 +83,16 @@ impl World {
         }
     }
 
+    /// Whether the target has every tombstone of the source, or a later record of its key.
+    fn target_has_deletions(&self) -> bool {
+        let (source, target) = (self.source.view(), self.target.view());
+        let mut tombstones = source.committed.iter().filter(|(_, it)| it.value.is_none());
+        self.target.progress().is_copied()
+            || tombstones.all(|(key, tombstone)| {
+                target.committed.get(key).is_some_and(|it| it.timestamp >= tombstone.timestamp)
+            })
+    }
+
     fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
         let mut world = Self { random: Rng::new(seed), bug, ..Self::default() };
         // Under 0.1.0, and then under 0.2.0, in every other run with a rollback.
@@ -95,9 +105,10 @@ impl World {
             match world.below(7) {
                 0 => world.load(true),
                 1 => world.clean_up(),
-                // A deletion during the rollback is lost if it is compacted before the copy.
+                // A deletion during the rollback is lost if it is compacted before it is copied.
                 2 => {
-                    compact(&mut world.source, !has_rollback || world.target.progress().is_copied())
+                    let removes_tombstones = !has_rollback || world.target_has_deletions();
+                    compact(&mut world.source, removes_tombstones);
                 }
                 3 if world.target.progress().is_copied() => compact(&mut world.target, true),
                 4 if world.is_serving => world.target.end_copies(&world.source),
