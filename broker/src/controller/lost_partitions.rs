@@ -14,6 +14,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 use milena_storage::{FoundPartition, Log, LogDirectory, StorageError};
 
 use super::metadata_log;
+use super::metadata_publisher::has_registration;
 
 /// Compares a broker's logs with the metadata records that it commits or truncates.
 pub struct LostPartitionCheck {
@@ -63,8 +64,7 @@ impl LostPartitionCheck {
 
     /// Whether this committed image has all records that the logs can belong to.
     pub(super) fn is_due(&self, image: &MetadataImage) -> bool {
-        let (node, incarnation_id) = self.run;
-        image.broker(node).is_some_and(|broker| broker.incarnation_id == incarnation_id)
+        has_registration(image, self.run)
     }
 
     /// Reports the logs whose partitions neither exist nor were deleted.

@@ -102,9 +102,7 @@ impl MetadataPublisher {
     }
 
     fn knows_this_run(&self, image: &MetadataImage) -> bool {
-        self.incarnation_id.is_none_or(|incarnation_id| {
-            image.broker(self.node).is_some_and(|broker| broker.incarnation_id == incarnation_id)
-        })
+        self.incarnation_id.is_none_or(|id| has_registration(image, (self.node, id)))
     }
 
     /// Brings everything but the partitions up to date, and publishes the image to handlers.
@@ -136,4 +134,12 @@ impl MetadataPublisher {
             let _ = self.deleted_topics.send(changes.removed_topics.values().cloned().collect());
         }
     }
+}
+
+/// Whether the image has the registration of this run of a broker.
+pub(super) fn has_registration(
+    image: &MetadataImage,
+    (node, incarnation_id): (NodeId, Uuid),
+) -> bool {
+    image.broker(node).is_some_and(|broker| broker.incarnation_id == incarnation_id)
 }
