@@ -12,7 +12,6 @@ use milena_coordinators::group::{GroupRequest, GroupRequestContext, TopicFilter}
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
-use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
 use milena_replication::security::AclOperation;
 
@@ -31,9 +30,6 @@ pub async fn handle(
         for topic in request.subscribed_topic_names.iter().flatten() {
             resolve::check(&broker, &context, AclOperation::Describe, topic)?;
         }
-        if context.peer.software().is_librdkafka() && is_incomplete_join(&request) {
-            return Err(ErrorCode::UNKNOWN_MEMBER_ID);
-        }
         let visible_topics = match broker.security.authorizer.is_enforced() {
             true => groups::visible_topics(&broker, &context),
             false => TopicFilter::default(),
@@ -46,10 +42,4 @@ pub async fn handle(
         error_code,
         ..Default::default()
     })
-}
-
-/// If librdkafka unsubscribes during a rebalance, its next join can have only the subscription.
-/// Kafka's INVALID_REQUEST is fatal for the consumer. After UNKNOWN_MEMBER_ID it sends all fields.
-fn is_incomplete_join(request: &ConsumerGroupHeartbeatRequest) -> bool {
-    request.member_epoch == 0 && request.rebalance_timeout_ms == -1
 }

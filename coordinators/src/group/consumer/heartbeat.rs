@@ -148,14 +148,9 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
         let is_settled = member.epoch == self.epoch;
         let member_id = member.id.clone();
-        let (now, count) = (context.now, self.members.len());
-        let heartbeat_interval_ms = self.volatile_state.pace.heartbeat_interval_ms(
-            now.instant,
-            count,
-            is_settled,
-            &context.settings.membership,
-        );
-        let expires_at = now.instant.plus(context.settings.membership.session_timeout);
+        let heartbeat_interval_ms =
+            self.heartbeat_interval_ms(context, caller, self.members.len(), is_settled);
+        let expires_at = context.now.instant.plus(context.settings.membership.session_timeout);
         self.volatile_state.timers.extend_session(&member_id, expires_at);
         Some(ConsumerGroupHeartbeatResponse {
             member_id: Some(member_id),
@@ -272,12 +267,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             || has_changed
             || has_missed_assignment(caller, request, member);
         let is_settled = member.is_reconciled_to(plan.epoch);
-        let heartbeat_interval_ms = self.volatile_state.pace.heartbeat_interval_ms(
-            context.now.instant,
-            plan.member_count,
-            is_settled,
-            &context.settings.membership,
-        );
+        let heartbeat_interval_ms =
+            self.heartbeat_interval_ms(context, caller, plan.member_count, is_settled);
         ConsumerGroupHeartbeatResponse {
             member_id: Some(member.id.clone()),
             member_epoch: member.epoch,
@@ -285,6 +276,22 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             assignment: is_notified.then(|| assignment(&member.assigned)),
             ..Default::default()
         }
+    }
+
+    /// librdkafka uses the interval as its request timeout, so a rebalance does not shorten it.
+    fn heartbeat_interval_ms(
+        &self,
+        context: &GroupContext<'_>,
+        caller: &GroupRequestContext,
+        members: usize,
+        is_settled: bool,
+    ) -> i32 {
+        self.volatile_state.pace.heartbeat_interval_ms(
+            context.now.instant,
+            members,
+            is_settled || caller.is_librdkafka,
+            &context.settings.membership,
+        )
     }
 
     /// Checks that the group has this member, or capacity for it.
@@ -546,6 +553,12 @@ fn check(
     check_not_blank("InstanceId", request.instance_id.as_ref())?;
     check_not_blank("RackId", request.rack_id.as_ref())?;
     check_id_lengths(&request.group_id, &request.member_id)?;
+    // If librdkafka unsubscribes during a rebalance, its next join can have only the subscription.
+    // Kafka's INVALID_REQUEST is fatal for it. After UNKNOWN_MEMBER_ID it sends all fields.
+    if caller.is_librdkafka && epoch == 0 && request.rebalance_timeout_ms == -1 {
+        let message = "the join is incomplete: send all fields";
+        return Err(GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
+    }
     check_epoch_fields(epoch, request.instance_id.as_ref(), request.rebalance_timeout_ms)?;
     if epoch == 0 {
         if request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) {

@@ -78,6 +78,29 @@ fn librdkafka_gets_its_assignment_again_if_it_reports_another() {
     }
 }
 
+#[test]
+fn librdkafka_gets_the_interval_of_a_stable_group_during_a_rebalance() {
+    for (is_librdkafka, is_set, expected) in
+        [(false, true, 20), (true, false, 300), (true, true, 5000)]
+    {
+        let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
+        world.is_librdkafka = is_librdkafka;
+        world.settings.membership.is_heartbeat_interval_set = is_set;
+        world.send(&join("a", &["t"])).unwrap();
+        world.wait(SECOND);
+        assert_eq!(world.send(&join("b", &["t"])).unwrap().heartbeat_interval_ms, expected);
+    }
+}
+
+#[test]
+fn an_incomplete_join_is_not_fatal_for_librdkafka() {
+    let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
+    let request = ConsumerGroupHeartbeatRequest { rebalance_timeout_ms: -1, ..join("a", &["t"]) };
+    assert_eq!(code(world.send(&request)), ErrorCode::INVALID_REQUEST);
+    world.is_librdkafka = true;
+    assert_eq!(code(world.send(&request)), ErrorCode::UNKNOWN_MEMBER_ID);
+}
+
 /// Metadata that does not fit in a batch would stop all groups of the coordinator when written.
 #[test]
 fn members_with_too_much_metadata_are_rejected() {
