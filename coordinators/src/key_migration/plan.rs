@@ -91,29 +91,29 @@ fn replaces(source: &Version, target: Option<&Version>) -> bool {
     }
 }
 
-/// The committed offsets and tombstones of the source that win over those of the target.
+/// The target's hidden offsets, and then the offsets and tombstones of the source that win.
 fn copy_committed_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
     // The last entry of a key stays, which is its first pending commit.
     let pending_since: BTreeMap<&Bytes, Timestamp> =
         target.pending().iter().rev().map(|(_, key, it)| (*key, it.timestamp)).collect_btree();
     let wins = |(key, version): &(&Bytes, &Version)| {
-        let known = target.committed.get(*key);
+        let known = target.latest(key);
         let deletes_pending = known.is_none_or(|known| known.timestamp < version.timestamp)
             && pending_since.get(key).is_some_and(|since| *since < version.timestamp);
         replaces(version, known) || deletes_pending
     };
     let offsets = source.committed.iter().filter(|(key, _)| key_type(key) <= OFFSET_COMMIT);
-    offsets.filter(wins).map(|(key, version)| copy(key, version, None)).collect()
+    let hidden = target.committed.keys().filter_map(|key| Some((key, target.hidden(key)?)));
+    hidden.chain(offsets.filter(wins)).map(|(key, version)| copy(key, version, None)).collect()
 }
 
 fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
     let mut records = copy_committed_offsets(source, target);
     let mut copied_at: BTreeMap<Bytes, Timestamp> =
         records.iter().map(|it| (it.record.key.clone(), it.timestamp)).collect_btree();
-    // An interrupted copy may have written a tombstone, which the source need not have any more.
+    // An interrupted copy may have written a record that this one does not repeat.
     for (_, key, pending) in target.pending() {
         if let Some(known) = target.committed.get(key)
-            && known.value.is_none()
             && known.offset > pending.first_offset
         {
             copied_at.entry(key.clone()).or_insert(known.timestamp);
@@ -122,7 +122,7 @@ fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> 
     let mut open = Vec::new();
     for (_, key, version) in source.pending() {
         let is_latest = source.committed.get(key).is_none_or(|it| it.offset < version.offset);
-        if is_latest && replaces(version, target.committed.get(key)) {
+        if is_latest && replaces(version, target.latest(key)) {
             open.push(copy(key, version, Some(copy_producer(version.batch_offset))));
             copied_at.entry(key.clone()).or_insert(version.timestamp);
         }

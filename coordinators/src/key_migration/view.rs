@@ -9,6 +9,7 @@ use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_protocol::sort::StableSort;
 
 use super::entry::LogEntry;
+use super::progress::is_copy;
 
 /// A record of a moved key.
 #[derive(Clone, Debug)]
@@ -30,12 +31,21 @@ pub struct MovedKeys {
     /// The latest committed record of each key, including tombstones.
     pub(super) committed: BTreeMap<Bytes, Version>,
     pending: BTreeMap<ProducerIdentity, BTreeMap<Bytes, Version>>,
+    /// The latest commit of each key by a client's transaction, unless a record without a
+    /// transaction follows its marker.
+    transactional: BTreeMap<Bytes, Version>,
 }
 
 impl MovedKeys {
     /// An empty view of the keys that move to `target` in a topic of `partition_count` partitions.
     pub fn new(target: PartitionIndex, partition_count: usize) -> Self {
-        Self { target, partition_count, committed: BTreeMap::new(), pending: BTreeMap::new() }
+        Self {
+            target,
+            partition_count,
+            committed: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            transactional: BTreeMap::new(),
+        }
     }
 
     pub fn apply(&mut self, entry: LogEntry<'_>) {
@@ -55,6 +65,7 @@ impl MovedKeys {
                     }
                     records.insert(key, version);
                 } else {
+                    self.transactional.remove(&key);
                     self.commit(key, version);
                 }
             }
@@ -66,16 +77,17 @@ impl MovedKeys {
                 for ended in ended {
                     let records = self.pending.remove(&ended).filter(|_| is_commit);
                     for (key, version) in records.into_iter().flatten() {
+                        let known = self.transactional.get(&key);
+                        if !is_copy(ended)
+                            && known.is_none_or(|it| it.first_offset < version.first_offset)
+                        {
+                            self.transactional.insert(key.clone(), version.clone());
+                        }
                         self.commit(key, version);
                     }
                 }
             }
         }
-    }
-
-    /// Whether the log has no record of these keys, not even a tombstone.
-    pub fn is_empty(&self) -> bool {
-        self.committed.is_empty() && self.pending.is_empty()
     }
 
     /// Whether some key has a value, committed or not.
@@ -96,6 +108,21 @@ impl MovedKeys {
             .collect();
         records.stable_sort_by_key(|(_, _, version)| version.offset);
         records
+    }
+
+    /// The commit that an older copy hides: its transaction was open when the copy was interrupted,
+    /// and a broker of 0.2.0 ended it.
+    pub(super) fn hidden(&self, key: &Bytes) -> Option<&Version> {
+        let (commit, committed) = (self.transactional.get(key)?, self.committed.get(key)?);
+        let pending = self.pending.values().filter_map(|records| records.get(key));
+        let hides = |it: &Version| it.offset > commit.offset && it.timestamp < commit.timestamp;
+        let is_latest = committed.timestamp <= commit.timestamp;
+        (is_latest && pending.chain([committed]).any(hides)).then_some(commit)
+    }
+
+    /// The committed record of a key once a hidden one is restored.
+    pub(super) fn latest(&self, key: &Bytes) -> Option<&Version> {
+        self.hidden(key).or_else(|| self.committed.get(key))
     }
 
     fn moves(&self, key: &[u8]) -> bool {

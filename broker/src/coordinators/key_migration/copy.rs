@@ -121,9 +121,7 @@ impl PartitionMigration {
         let mut target = source.clone();
         let mut reader = self.reader(self.paired, Offset::ZERO);
         reader.read_to_end(&mut |entry| source.apply(entry)).await?;
-        if source.is_empty() {
-            return Ok(Vec::new());
-        }
+        // Even with an empty source, the target may hold half of an earlier copy.
         let (kind, partition) = (self.topic.kind, Arc::clone(&self.partition));
         let planned = erased::spawn_blocking(move || {
             load::read_log(partition.reader(), &mut |entry| target.apply(entry))?;

@@ -291,6 +291,23 @@ fn a_pending_commit_follows_a_copied_tombstone_that_the_source_has_compacted() {
 }
 
 #[test]
+fn a_commit_that_ends_behind_an_interrupted_copy_is_restored() {
+    for transaction in [None, Some(producer(7, 0))] {
+        let (mut source, mut target) = (Log::default(), Log::default());
+        source.commit(1, 10, transaction);
+        target.commit(2, 20, Some(producer(7, 0)));
+        let plan = plan_copy(StateKind::Groups, &source.view(), &target.view());
+        target.append(&plan[..1]);
+        for log in [&mut source, &mut target] {
+            log.0.push(Stored::Marker(producer(7, 0), true));
+        }
+        target.copy_from(StateKind::Groups, &source);
+        target.end_copies(&source);
+        assert_eq!(target.loaded(), (Some(20), false), "{transaction:?}");
+    }
+}
+
+#[test]
 fn old_members_are_not_added_to_a_group_that_formed_again_in_the_target() {
     let (mut source, mut target) = (Log::default(), Log::default());
     for key_type in [5, 8] {

@@ -113,6 +113,8 @@ impl World {
                 3 if world.target.progress().is_copied() => compact(&mut world.target, true),
                 4 if world.is_serving => world.target.end_copies(&world.source),
                 5 if world.is_serving => world.request(true),
+                // A broker of 0.2.0 takes over during the upgrade, maybe after half a copy.
+                6 if !world.target.progress().is_copied() => world.request(true),
                 _ => {}
             }
             let (found, is_pending) = world.target.loaded();
