@@ -7,6 +7,7 @@ use milena_cluster::pattern::PatternError;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 
+use super::librdkafka::UnconfirmedAssignments;
 use super::member::ConsumerGroupMember;
 use super::rules::{ConsumerGroupRules, Kip848Rules};
 use super::subscription_counts::SubscriptionCounts;
@@ -49,6 +50,7 @@ pub(super) struct ResolvedExpression {
 pub(super) struct VolatileGroupState {
     pub timers: MemberTimers,
     pub pace: AssignmentPacer,
+    pub unconfirmed: UnconfirmedAssignments,
     /// The metadata offset at which the topics were last compared.
     pub compared_with: Option<Offset>,
     pub hashed: Option<MetadataHash>,

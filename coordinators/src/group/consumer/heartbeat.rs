@@ -15,9 +15,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::group::ConsumerGroup;
-use super::member::{ConsumerGroupMember, OwnedPartitions};
+use super::librdkafka::{is_incomplete_join, is_premature_report};
+use super::member::{ConsumerGroupMember, OwnedPartitions, ReportedPartitions, owns_only};
 use super::plan::{GroupContext, MembershipChange, RebalancePlan};
-use super::reconcile::{ReconciliationTarget, ReportedPartitions, owns_only};
+use super::reconcile::ReconciliationTarget;
 use super::record::{current_value, member_value, record_builder, target_value};
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
@@ -97,7 +98,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let requested = MemberReport {
             epoch: Some(request.member_epoch),
             reported: request.topic_partitions.as_deref(),
-            is_premature: is_premature_report(caller, request),
+            is_premature: caller.is_librdkafka && is_premature_report(request),
         };
         let admitted = self.admit(context, &found, &updated, &requested)?;
         let response = self.respond(context, &found.before, &admitted, (caller, request));
@@ -141,8 +142,9 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let has_everything =
             request.member_epoch == member.epoch && member.is_reconciled_to(self.assignment_epoch);
         if !(says_nothing && is_same && has_everything)
-            || has_missed_assignment(caller, request, member)
             || self.wants_plan(context)
+            || (caller.is_librdkafka
+                && self.volatile_state.unconfirmed.on_heartbeat(request, member, false))
         {
             return None;
         }
@@ -250,7 +252,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 
     fn respond(
-        &self,
+        &mut self,
         context: &GroupContext<'_>,
         before: &ConsumerGroupMember,
         admitted: &MemberAdmission,
@@ -262,10 +264,9 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             && (request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some());
         let has_changed = !same_partitions(&before.assigned, &member.assigned);
-        let is_notified = request.member_epoch == 0
-            || says_all
-            || has_changed
-            || has_missed_assignment(caller, request, member);
+        let is_unconfirmed = caller.is_librdkafka
+            && self.volatile_state.unconfirmed.on_heartbeat(request, member, has_changed);
+        let is_notified = request.member_epoch == 0 || says_all || has_changed || is_unconfirmed;
         let is_settled = member.is_reconciled_to(plan.epoch);
         let heartbeat_interval_ms =
             self.heartbeat_interval_ms(context, caller, plan.member_count, is_settled);
@@ -403,7 +404,10 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
         let member = self.known_member(&id, request.instance_id.as_ref())?;
         GroupProtocol::Consumer.check_epoch(request.member_epoch, member.epoch, || {
-            let owns_only = owns_only(request.topic_partitions.as_deref(), &member.assigned);
+            let reported = request.topic_partitions.as_deref();
+            // After a timeout, librdkafka reports nothing, and so has what it last reported.
+            let owns_only = owns_only(reported, &member.assigned)
+                || (caller.is_librdkafka && reported.is_none());
             R::may_catch_up(request.member_epoch, member.previous_epoch, owns_only)
         })?;
         Ok(RequestingMember { before: member.clone(), replaced: None })
@@ -512,34 +516,6 @@ pub(super) struct MemberAdmission {
     pub member: ConsumerGroupMember,
 }
 
-/// Until librdkafka has applied its first assignment, it repeats its join with no partitions, in
-/// the new epoch. It may take those of the previous response while this request is in flight.
-fn is_premature_report(
-    caller: &GroupRequestContext,
-    request: &ConsumerGroupHeartbeatRequest,
-) -> bool {
-    caller.is_librdkafka
-        && request.member_epoch > 0
-        && request.rebalance_timeout_ms != -1
-        && request.topic_partitions.as_ref().is_some_and(Vec::is_empty)
-}
-
-/// Whether librdkafka reports other partitions than it was assigned. It gives up on a response
-/// after one heartbeat interval, and then does not always request its assignment again.
-fn has_missed_assignment(
-    caller: &GroupRequestContext,
-    request: &ConsumerGroupHeartbeatRequest,
-    member: &ConsumerGroupMember,
-) -> bool {
-    let Some(reported) = request.topic_partitions.as_deref().filter(|_| caller.is_librdkafka)
-    else {
-        return false;
-    };
-    let count: usize = reported.iter().map(|topic| topic.partitions.len()).sum();
-    count != member.assigned.values().map(|partitions| partitions.len()).sum::<usize>()
-        || !owns_only(Some(reported), &member.assigned)
-}
-
 fn check(
     caller: &GroupRequestContext,
     request: &ConsumerGroupHeartbeatRequest,
@@ -553,9 +529,7 @@ fn check(
     check_not_blank("InstanceId", request.instance_id.as_ref())?;
     check_not_blank("RackId", request.rack_id.as_ref())?;
     check_id_lengths(&request.group_id, &request.member_id)?;
-    // If librdkafka unsubscribes during a rebalance, its next join can have only the subscription.
-    // Kafka's INVALID_REQUEST is fatal for it. After UNKNOWN_MEMBER_ID it sends all fields.
-    if caller.is_librdkafka && epoch == 0 && request.rebalance_timeout_ms == -1 {
+    if caller.is_librdkafka && is_incomplete_join(request) {
         let message = "the join is incomplete: send all fields";
         return Err(GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
     }

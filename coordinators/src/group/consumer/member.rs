@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatTopicPartitions;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
@@ -121,4 +122,29 @@ impl ConsumerGroupMember {
             && self.assigned == other.assigned
             && self.pending == other.pending
     }
+}
+
+/// The partitions that a member reports as owned; none if it reports nothing.
+pub(super) type ReportedPartitions<'a> = Option<&'a [ConsumerGroupHeartbeatTopicPartitions]>;
+
+/// Whether the member reports any of these partitions as owned; none if it reports nothing.
+pub(super) fn owns_some(
+    reported: ReportedPartitions<'_>,
+    partitions: &OwnedPartitions,
+) -> Option<bool> {
+    let is_among = |topic: &ConsumerGroupHeartbeatTopicPartitions| {
+        let partitions = partitions.get(&topic.topic_id);
+        partitions.is_some_and(|owned| topic.partitions.iter().any(|it| owned.contains_key(it)))
+    };
+    reported.map(|reported| reported.iter().any(is_among))
+}
+
+/// Whether the member reports its partitions, and all are among these.
+pub(super) fn owns_only(reported: ReportedPartitions<'_>, partitions: &OwnedPartitions) -> bool {
+    let is_among = |topic: &ConsumerGroupHeartbeatTopicPartitions| {
+        let owned = partitions.get(&topic.topic_id);
+        let has = |it: &PartitionIndex| owned.is_some_and(|owned| owned.contains_key(it));
+        topic.partitions.iter().all(has)
+    };
+    reported.is_some_and(|reported| reported.iter().all(is_among))
 }

@@ -17,6 +17,7 @@ mod describe;
 mod expression;
 mod group;
 mod heartbeat;
+mod librdkafka;
 mod member;
 mod migrate;
 mod plan;

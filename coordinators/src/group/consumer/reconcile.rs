@@ -9,17 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatTopicPartitions;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::group::ConsumerGroup;
-use super::member::{ConsumerGroupMember, OwnedPartitions};
+use super::member::{ConsumerGroupMember, OwnedPartitions, ReportedPartitions, owns_some};
 use super::rules::ConsumerGroupRules;
 use crate::group::assignor::PartitionsByTopic;
 use crate::group::membership::MemberState;
-
-/// The partitions that a member reports as owned; none if it reports nothing.
-pub(super) type ReportedPartitions<'a> = Option<&'a [ConsumerGroupHeartbeatTopicPartitions]>;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReconciliationTarget<'a> {
@@ -55,25 +51,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             }
         }
     }
-}
-
-/// Whether the member reports any of these partitions as owned; none if it reports nothing.
-fn owns_some(reported: ReportedPartitions<'_>, partitions: &OwnedPartitions) -> Option<bool> {
-    let is_among = |topic: &ConsumerGroupHeartbeatTopicPartitions| {
-        let partitions = partitions.get(&topic.topic_id);
-        partitions.is_some_and(|owned| topic.partitions.iter().any(|it| owned.contains_key(it)))
-    };
-    reported.map(|reported| reported.iter().any(is_among))
-}
-
-/// Whether the member reports its partitions, and all are among these.
-pub(super) fn owns_only(reported: ReportedPartitions<'_>, partitions: &OwnedPartitions) -> bool {
-    let is_among = |topic: &ConsumerGroupHeartbeatTopicPartitions| {
-        let owned = partitions.get(&topic.topic_id);
-        let has = |it: &PartitionIndex| owned.is_some_and(|owned| owned.contains_key(it));
-        topic.partitions.iter().all(has)
-    };
-    reported.is_some_and(|reported| reported.iter().all(is_among))
 }
 
 struct ReconciliationStep<'a, R: ConsumerGroupRules> {

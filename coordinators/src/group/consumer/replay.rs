@@ -90,6 +90,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     fn remove(&mut self, id: &Text) {
         self.release(id);
         self.volatile_state.timers.remove(id);
+        self.volatile_state.unconfirmed.remove(id);
         if let Some(member) = self.members.remove(id) {
             self.subscription_counts.remove(&member);
             self.static_members.update(id, member.instance_id, None);

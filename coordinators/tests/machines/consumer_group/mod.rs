@@ -67,14 +67,28 @@ fn a_report_that_librdkafka_sends_before_it_takes_its_partitions_releases_none()
 }
 
 #[test]
-fn librdkafka_gets_its_assignment_again_if_it_reports_another() {
+fn librdkafka_gets_its_assignment_again_until_it_reports_it() {
     let (mut world, epoch) = pair();
     world.is_librdkafka = true;
-    for (reported, expected) in
-        [(&[2][..], of("t", &[2, 3])), (&[1, 2], of("t", &[2, 3])), (&[2, 3], None)]
-    {
-        let response = world.send(&owning("b", epoch, &[("t", reported)])).unwrap();
-        assert_eq!(assigned(&response), expected, "{reported:?}");
+    for (request, expected) in [
+        (owning("b", epoch, &[("t", &[2])]), of("t", &[2, 3])),
+        (owning("b", epoch, &[("t", &[1, 2])]), of("t", &[2, 3])),
+        (heartbeat("b", epoch), of("t", &[2, 3])),
+        (owning("b", epoch, &[("t", &[2, 3])]), None),
+        (heartbeat("b", epoch), None),
+    ] {
+        assert_eq!(assigned(&world.send(&request).unwrap()), expected, "{request:?}");
+    }
+}
+
+#[test]
+fn librdkafka_is_not_fenced_after_a_response_with_a_new_epoch_timed_out() {
+    let (mut world, epoch) = pair();
+    world.is_librdkafka = true;
+    world.wait(SECOND);
+    world.send(&join("c", &["other"])).unwrap();
+    for _ in 0..2 {
+        assert_eq!(world.send(&heartbeat("b", epoch)).unwrap().member_epoch, epoch + 1);
     }
 }
 
