@@ -106,14 +106,26 @@ const ADMIN_PARTS: [&str; 18] = [
     "test_AlterConsumerGroupOffsets",
     "test_ListConsumerGroupOffsets",
 ];
-/// A file of the tests, a line in it, and its replacement. The test destroys every other consumer
-/// without closing it. If an assignment is waiting for that consumer's callback, librdkafka then
-/// hangs, with Apache Kafka too.
-const CORRECTION: [&str; 3] = ["0113-cooperative_rebalance.cpp", "    if (i & 1)\n", ""];
+/// A file of the tests, a line in it, and its replacement. The test closes or destroys its
+/// consumers in turn without polling, so the later ones get new assignments. librdkafka can hang if
+/// one is waiting for its callback then, so all consumers unsubscribe first.
+const CORRECTION: [&str; 3] = [
+    "0113-cooperative_rebalance.cpp",
+    "    if (i & 1)\n",
+    "  }
+  for (int i = 0; i < N_CONSUMERS; i++)
+    Test::unsubscribe(consumers[i]);
+  poll_all_consumers(consumers, rebalance_cbs, N_CONSUMERS, 3000);
+  for (int i = 0; i < N_CONSUMERS; i++) {
+    if (i & 1)
+",
+];
 /// The runner's status for a test that passed.
 const PASSED: &str = "PASSED";
 /// The prefix of the runner's failure message.
 const COMPLAINT: &str = "### Test ";
+/// How many lines before that message are reported, because it may only refer to them.
+const LINES_BEFORE_COMPLAINT: usize = 20;
 /// The runner's status for a test that did not run.
 const LEFT_OUT: &str = "SKIPPED";
 /// The skip reason for a test that needs no broker, which `-L` excludes.
@@ -236,11 +248,15 @@ impl LibrdkafkaTestRun {
         }
         let rest: Vec<String> = rest.iter().map(TestSummaryRow::to_string).collect();
         // The runner aborts when a test has failed, so its summary may be incomplete.
-        let complaints: Vec<&str> =
-            said.stderr.lines().skip_while(|line| !line.contains(COMPLAINT)).collect();
+        let lines: Vec<&str> = said.stderr.lines().collect();
+        let first = lines.iter().position(|line| line.contains(COMPLAINT));
+        let (before, complaints) = lines.split_at(first.unwrap_or(lines.len()));
+        let before = before[before.len().saturating_sub(LINES_BEFORE_COMPLAINT)..].join("\n");
         let (name, count, wanted) = (self.name, held.len(), self.expected_passes);
         let (rest, complaints) = (rest.join("\n"), abbreviate(&complaints.join("\n")));
-        Err(TaskError::new(format!("{name}: {count} of {wanted} held\n{rest}\n{complaints}")))
+        Err(TaskError::new(format!(
+            "{name}: {count} of {wanted} held\n{rest}\n{before}\n{complaints}"
+        )))
     }
 }
 
@@ -384,7 +400,7 @@ mod tests {
             ProgramOutput { is_success: false, stdout: said.to_owned(), stderr: String::new() };
         let failure = round.check_summary(&said, &mut checks).unwrap_err().to_string();
         assert_eq!(checks.passed(), 1);
-        let complaints: Vec<&str> = failure.lines().skip(1).map(str::trim_end).collect();
+        let complaints: Vec<&str> = failure.trim_end().lines().skip(1).map(str::trim_end).collect();
         assert_eq!(complaints, ["0005_order FAILED too late", "0007_autotopic RUNNING"]);
     }
 }
