@@ -139,6 +139,13 @@ impl ProvenEnd<'_> {
             least_end,
         };
         let is_proven = point.offset < self.offset;
+        if batch.base_offset() < point.offset
+            && self.is_rest_unsynced
+            && !is_proven
+            && is_base_offset_unwritten(point.file, point.position, point.offset)
+        {
+            return HeaderVerdict::End;
+        }
         let witnessed = point.witnesses.base_offset_of(point.position as u64, batch);
         let end = if let Some(base) = witnessed.filter(|base| *base != batch.base_offset()) {
             Some(base.plus(count).max(least_end))
@@ -366,11 +373,23 @@ fn is_zero(bytes: &[u8]) -> bool {
 /// Whether a lost write explains `bytes`: a sector in them ends in zeros, or the file ends too
 /// early.
 fn has_unwritten_sector(file: &[u8], bytes: Range<usize>) -> bool {
-    let ends = ((bytes.start + 1).next_multiple_of(SECTOR_BYTES)..=bytes.end).step_by(SECTOR_BYTES);
+    // The next batch survives the loss of the leading zeros of its base offset.
+    let [first, last] = [bytes.start + 1, bytes.end].map(|at| at.next_multiple_of(SECTOR_BYTES));
+    let ends = (first..=last).step_by(SECTOR_BYTES).map(|end| end.min(file.len()));
     let rest = file.get(bytes.start..).unwrap_or_default();
     let is_cut = bytes.end == file.len() && Batch::parse(rest).is_err();
-    let tail = |end: usize| file.get((end - UNWRITTEN_BYTES).max(bytes.start)..end);
+    let tail = |end: usize| {
+        file.get(end.min(bytes.end).saturating_sub(UNWRITTEN_BYTES).max(bytes.start)..end)
+    };
     is_cut || ends.filter_map(tail).any(is_zero)
+}
+
+/// Whether a lost write explains why the batch at `position` lacks its `expected` base offset: its
+/// bytes in the first sector are zeros, and should not be. The checksum does not cover them.
+fn is_base_offset_unwritten(file: &[u8], position: usize, expected: Offset) -> bool {
+    let len = SECTOR_BYTES - position % SECTOR_BYTES;
+    file.get(position..position + len).is_some_and(is_zero)
+        && expected.0.to_be_bytes().iter().take(len).any(|byte| *byte != 0)
 }
 
 /// Returns the number of bytes from `start` to the end of the last page that is not all zeros.
@@ -388,4 +407,37 @@ pub(super) fn written_bytes(path: &Path, file: &[u8], start: usize) -> io::Resul
     let bytes = file.get(start..data_end).unwrap_or_default();
     let last = bytes.chunks(STEP).rposition(|chunk| !is_zero(chunk));
     Ok(last.map_or(0, |last| ((last + 1) * STEP).min(bytes.len())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_sector_may_end_in_the_base_offset_of_the_next_batch() {
+        let (damaged, mut file) = (100..1017, vec![1; 2048]);
+        // A batch usually ends in a zero, and a base offset begins with some.
+        file[1016..1024].fill(0);
+        assert!(!has_unwritten_sector(&file, damaged.clone()));
+        file[512..1024].fill(0);
+        assert!(has_unwritten_sector(&file, damaged));
+    }
+
+    #[test]
+    fn a_lost_sector_explains_a_base_offset_only_if_it_had_more_than_leading_zeros() {
+        let file = [0; 1024];
+        assert!(is_base_offset_unwritten(&file, 504, Offset(5)));
+        assert!(is_base_offset_unwritten(&file, 505, Offset(256)));
+        assert!(!is_base_offset_unwritten(&file, 505, Offset(5)));
+    }
+
+    #[test]
+    fn a_lost_sector_may_be_the_short_last_one_of_the_file() {
+        let mut file = vec![1; 900];
+        file[8..12].copy_from_slice(&700_i32.to_be_bytes());
+        file[16] = 2;
+        assert!(!has_unwritten_sector(&file, 0..900));
+        file[512..].fill(0);
+        assert!(has_unwritten_sector(&file, 0..900));
+    }
 }

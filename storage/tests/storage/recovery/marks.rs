@@ -181,7 +181,8 @@ fn a_torn_power_cut_leaves_no_damage_and_erases_nothing_intact() {
 }
 
 pub fn check_torn_power_cuts(open_log: LogOpener) {
-    for seed in 0..milena_seeds::quick_or_long(40, 2000) {
+    // The lost sector ends in an intact header, with the file, and after a base offset.
+    for seed in (0..milena_seeds::quick_or_long(40, 2000)).chain([65, 132, 1739]) {
         let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
         let mut random = milena_seeds::Rng::from_state(seed);
         let config = LogConfig { segment_bytes: 8000, ..LogConfig::default() };
