@@ -82,6 +82,19 @@ fn librdkafka_gets_its_assignment_again_until_it_reports_it() {
 }
 
 #[test]
+fn librdkafka_gets_a_revocation_again_after_its_response_timed_out() {
+    let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
+    world.is_librdkafka = true;
+    world.send(&join("a", &["t"])).unwrap();
+    assert_eq!(assigned(&world.send(&owning("a", 2, &[("t", &[0, 1, 2, 3])])).unwrap()), None);
+    world.wait(SECOND);
+    world.send(&join("b", &["t"])).unwrap();
+    for _ in 0..2 {
+        assert_eq!(assigned(&world.send(&heartbeat("a", 2)).unwrap()), of("t", &[0, 1]));
+    }
+}
+
+#[test]
 fn librdkafka_is_not_fenced_after_a_response_with_a_new_epoch_timed_out() {
     let (mut world, epoch) = pair();
     world.is_librdkafka = true;
