@@ -47,6 +47,8 @@ pub(super) struct ProvenEnd<'r> {
     pub(super) synced_end: Option<Offset>,
     /// Whether the machine has restarted, so that nothing above the durable mark was promised.
     pub(super) is_rest_unsynced: bool,
+    /// Whether the page cache may have been lost since the log was last written.
+    pub(super) may_lack_writes: bool,
     /// Whether damage may stay in the log. A copy of another log is cut and copied again instead.
     pub(super) keeps_damage: bool,
 }
@@ -287,8 +289,10 @@ impl ProvenEnd<'_> {
             (None, Some(next)) if next > offset && written > 0 => kept(point, size, next),
             (None, _) => return Ok(self.damaged_end(point)),
         };
+        let bytes = position..damage.end_position;
         let is_damage = is_proven && (resumed.is_some() || damage.offsets.end <= self.offset)
-            || !has_unwritten_sector(file, position..damage.end_position);
+            || !is_file_cut(file, bytes.clone())
+                && !(self.may_lack_writes && has_unwritten_sector(file, bytes));
         Ok(is_damage.then_some(damage))
     }
 
@@ -370,18 +374,20 @@ fn is_zero(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| *byte == 0)
 }
 
-/// Whether a lost write explains `bytes`: a sector in them ends in zeros, or the file ends too
-/// early.
+/// Whether the file ends in the batch with which `bytes` begin.
+fn is_file_cut(file: &[u8], bytes: Range<usize>) -> bool {
+    bytes.end == file.len() && Batch::parse(file.get(bytes).unwrap_or_default()).is_err()
+}
+
+/// Whether a lost write explains `bytes`: a sector in them ends in zeros.
 fn has_unwritten_sector(file: &[u8], bytes: Range<usize>) -> bool {
     // The next batch survives the loss of the leading zeros of its base offset.
     let [first, last] = [bytes.start + 1, bytes.end].map(|at| at.next_multiple_of(SECTOR_BYTES));
     let ends = (first..=last).step_by(SECTOR_BYTES).map(|end| end.min(file.len()));
-    let rest = file.get(bytes.start..).unwrap_or_default();
-    let is_cut = bytes.end == file.len() && Batch::parse(rest).is_err();
     let tail = |end: usize| {
         file.get(end.min(bytes.end).saturating_sub(UNWRITTEN_BYTES).max(bytes.start)..end)
     };
-    is_cut || ends.filter_map(tail).any(is_zero)
+    ends.filter_map(tail).any(is_zero)
 }
 
 /// Whether a lost write explains why the batch at `position` lacks its `expected` base offset: its
@@ -434,8 +440,6 @@ mod tests {
     #[test]
     fn a_lost_sector_may_be_the_short_last_one_of_the_file() {
         let mut file = vec![1; 900];
-        file[8..12].copy_from_slice(&700_i32.to_be_bytes());
-        file[16] = 2;
         assert!(!has_unwritten_sector(&file, 0..900));
         file[512..].fill(0);
         assert!(has_unwritten_sector(&file, 0..900));

@@ -108,6 +108,9 @@ pub(crate) fn recover<R: RecoveryRules>(
             && page_cache == PageCache::Lost
             && marks.written.is_none()
             && marks.durable.is_some(),
+        // Written marks count only in the boot that stored them.
+        may_lack_writes: page_cache != PageCache::Intact
+            || marks.written.is_none() && marks.durable.is_some(),
         keeps_damage: R::KEEPS_DAMAGE && !target.is_copy,
     };
     let mut recovery = LogRecovery {

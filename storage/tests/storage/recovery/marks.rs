@@ -67,6 +67,20 @@ fn a_flipped_bit_is_no_torn_tail_even_without_marks() {
 }
 
 #[test]
+fn zeros_are_no_torn_tail_while_the_page_cache_is_intact() {
+    let (root, directory, mut log) = new_log(LogConfig::default());
+    for value in [vec![0; 1000], vec![1]] {
+        append(&mut log, &[value]).unwrap();
+    }
+    let segment = log.path().join("00000000000000000000.log");
+    drop((log, directory));
+    flip(&segment, 100, 0);
+    MARKS.iter().for_each(|name| fs::remove_file(root.path().join(name)).unwrap());
+    let (_directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
+    assert_eq!(log.log_end_offset(), Offset(2));
+}
+
+#[test]
 fn idempotent_producers_wait_for_a_repair_until_no_replica_has_a_copy() {
     let mut stopped = StoppedLog::new(Stop::Kill, false, false);
     let (active, damaged) = (stopped.active(), flipped(&stopped, 1));
@@ -182,7 +196,9 @@ fn a_torn_power_cut_leaves_no_damage_and_erases_nothing_intact() {
 
 pub fn check_torn_power_cuts(open_log: LogOpener) {
     // The lost sector ends in an intact header, with the file, and after a base offset.
-    for seed in (0..milena_seeds::quick_or_long(40, 2000)).chain([65, 132, 1739]) {
+    let seeds = (0..milena_seeds::quick_or_long(40, 2000)).chain([65, 132, 1739]);
+    let interrupted = (0..milena_seeds::quick_or_long(10, 500)).map(|seed| (seed, true));
+    for (seed, is_interrupted) in seeds.map(|seed| (seed, false)).chain(interrupted) {
         let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
         let mut random = milena_seeds::Rng::from_state(seed);
         let config = LogConfig { segment_bytes: 8000, ..LogConfig::default() };
@@ -199,12 +215,16 @@ pub fn check_torn_power_cuts(open_log: LogOpener) {
         let written = batches(&log);
         drop((log, directory));
         disk.cut_power_torn(root.path(), || random.draw()).unwrap();
+        if is_interrupted {
+            // A process is killed before it opens the log, so the next one cannot prove its end.
+            drop(open_directory(root.path(), Arc::new(disk.clone())));
+        }
         let directory = open_directory(root.path(), Arc::new(disk));
         let log = open_log(&directory, config);
         assert_eq!(inspect_damage(&log.reader(), NOW), Ok(Vec::new()), "seed {seed}");
         let found = batches(&log);
         assert!(found.len() as u64 >= synced && written.starts_with(&found), "seed {seed}");
-        assert_eq!(log.incomplete(), None, "seed {seed}");
+        assert_eq!(log.incomplete().filter(|_| !is_interrupted), None, "seed {seed}");
     }
 }
 
