@@ -74,6 +74,28 @@ fn transactions_that_are_open_across_the_migration_decide_their_offsets() {
     }
 }
 
+/// The copy then begins with a transaction of its own, which has to end.
+#[test]
+fn a_transaction_that_is_open_in_the_new_partition_decides_its_offset() {
+    for is_commit in [true, false] {
+        let node = Fixture::single_node();
+        let (before, producer) = (node.committed("billing"), node.init_producer("payments"));
+        // A group of partition 9 in every release.
+        node.add_offsets(&producer, "g19");
+        node.commit_in_transaction(&producer, "g19", 1);
+        node.write_pending(&producer, "billing", 9, before + 1);
+        node.raise_level();
+        until("the old partition is cleaned up", || node.is_stored("billing", 39) == Some(false));
+        assert_eq!(node.end_transaction(&producer, is_commit), ErrorCode::NONE);
+        assert_eq!(node.committed("billing"), before + i64::from(is_commit));
+        let stable =
+            || node.run("topic consume __consumer_offsets -e -p 9 --committed -f %S,%k\\n");
+        until("the completion record is stable", || {
+            stable().lines().any(|it| it.starts_with("2,") && it.contains("milena.keys.migrated"))
+        });
+    }
+}
+
 #[test]
 fn a_fenced_producer_stays_fenced_after_the_migration() {
     let node = Fixture::single_node();

@@ -18,7 +18,7 @@ use milena_protocol::ids::Timestamp;
 use milena_protocol::sort::StableSort;
 
 use super::entry::MigrationRecord;
-use super::progress::{copy_producer, is_copy};
+use super::progress::{compaction_guard, copy_producer, is_copy};
 use super::view::{MovedKeys, Version};
 use crate::transaction::{self, TransactionMetadata};
 
@@ -103,7 +103,9 @@ fn copy_committed_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<Migrati
         replaces(version, known) || deletes_pending
     };
     let offsets = source.committed.iter().filter(|(key, _)| key_type(key) <= OFFSET_COMMIT);
-    let hidden = target.committed.keys().filter_map(|key| Some((key, target.hidden(key)?)));
+    // Without a guard, the interrupted copy was one of 0.3.0.
+    let copied = target.committed.keys().filter(|key| target.is_guarded() || source.has_key(key));
+    let hidden = copied.filter_map(|key| Some((key, target.hidden(key)?)));
     hidden.chain(offsets.filter(wins)).map(|(key, version)| copy(key, version, None)).collect()
 }
 
@@ -127,9 +129,14 @@ fn copy_offsets(source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> 
             copied_at.entry(key.clone()).or_insert(version.timestamp);
         }
     }
+    let repetitions = repeat_pending(target, &copied_at);
+    // Until a commit is repeated, an older copy hides it, and compaction would remove it.
+    if let Some(first) = repetitions.first() {
+        records.insert(0, compaction_guard(first.timestamp));
+    }
     // Any of these transactions may abort, so all are in order, not just the last.
     let mut open = open.into_iter().peekable();
-    for repeated in repeat_pending(target, &copied_at) {
+    for repeated in repetitions {
         records.extend(iter::from_fn(|| open.next_if(|it| it.timestamp <= repeated.timestamp)));
         records.push(repeated);
     }

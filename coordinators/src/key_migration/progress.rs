@@ -1,8 +1,8 @@
 //! The progress of the migration into a partition, derived from its log.
 //!
 //! The completion record has the key type `0x4d00` followed by the string `milena.keys.migrated`,
-//! and the value version 0 without fields. Earlier releases and Apache Kafka skip records of an
-//! unknown type.
+//! and the value version 0 without fields. The compaction guard is a tombstone with the key type
+//! `0x4d01` and the same string. Earlier releases and Apache Kafka skip records of an unknown type.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +13,7 @@ use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use super::entry::{LogEntry, MigrationRecord};
 
 const COMPLETION_KEY: &[u8] = b"\x4d\x00\x00\x14milena.keys.migrated";
+pub(super) const GUARD_KEY: &[u8] = b"\x4d\x01\x00\x14milena.keys.migrated";
 const COMPLETION_VALUE: &[u8] = &[0, 0];
 /// Set in the producer id of a copied transaction. Real ids are allocated from 0 upwards.
 const COPY_BIT: i64 = 1 << 62;
@@ -22,6 +23,13 @@ pub fn completion_record(now: Timestamp) -> MigrationRecord {
     let (key, value) = (Bytes::from_static(COMPLETION_KEY), Bytes::from_static(COMPLETION_VALUE));
     let record = CoordinatorRecord { key, value: Some(value) };
     MigrationRecord { record, timestamp: now, transaction: None }
+}
+
+/// Returns a record that opens a transaction, at which compaction stops. It counts as a copy of the
+/// source's first batch, so it ends with the other copies. Its outcome has no effect.
+pub(super) fn compaction_guard(timestamp: Timestamp) -> MigrationRecord {
+    let record = CoordinatorRecord { key: Bytes::from_static(GUARD_KEY), value: None };
+    MigrationRecord { record, timestamp, transaction: Some(copy_producer(Offset::ZERO)) }
 }
 
 /// The producer of the copy of a transactional batch. It cannot be the real producer, whose next

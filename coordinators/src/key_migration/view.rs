@@ -9,7 +9,7 @@ use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_protocol::sort::StableSort;
 
 use super::entry::LogEntry;
-use super::progress::is_copy;
+use super::progress::{GUARD_KEY, is_copy};
 
 /// A record of a moved key.
 #[derive(Clone, Debug)]
@@ -34,6 +34,8 @@ pub struct MovedKeys {
     /// The latest commit of each key by a client's transaction, unless a record without a
     /// transaction follows its marker.
     transactional: BTreeMap<Bytes, Version>,
+    /// The producer of the compaction guard, while its transaction is open.
+    guard: Option<ProducerIdentity>,
 }
 
 impl MovedKeys {
@@ -45,11 +47,15 @@ impl MovedKeys {
             committed: BTreeMap::new(),
             pending: BTreeMap::new(),
             transactional: BTreeMap::new(),
+            guard: None,
         }
     }
 
     pub fn apply(&mut self, entry: LogEntry<'_>) {
         match entry {
+            LogEntry::Record { record, .. } if record.key == GUARD_KEY => {
+                self.guard = record.transaction;
+            }
             LogEntry::Record { record, batch_offset, timestamp } if self.moves(record.key) => {
                 let key = Bytes::copy_from_slice(record.key);
                 let value = record.value.map(Bytes::copy_from_slice);
@@ -71,6 +77,7 @@ impl MovedKeys {
             }
             LogEntry::Record { .. } => {}
             LogEntry::Marker { producer, is_commit } => {
+                self.guard.take_if(|guard| guard.id == producer.id);
                 let is_ended =
                     |it: &&ProducerIdentity| it.id == producer.id && it.epoch <= producer.epoch;
                 let ended: Vec<_> = self.pending.keys().filter(is_ended).copied().collect();
@@ -98,6 +105,16 @@ impl MovedKeys {
     /// Whether a transaction that wrote one of these keys is open.
     pub fn has_open_transactions(&self) -> bool {
         !self.pending.is_empty()
+    }
+
+    /// Whether a copy that can hide commits has begun, and its transactions have not ended.
+    pub(super) fn is_guarded(&self) -> bool {
+        self.guard.is_some()
+    }
+
+    /// Whether the key has a record, committed or not.
+    pub(super) fn has_key(&self, key: &Bytes) -> bool {
+        self.committed.contains_key(key) || self.pending.values().any(|it| it.contains_key(key))
     }
 
     /// The records of open transactions, in the order of the log.

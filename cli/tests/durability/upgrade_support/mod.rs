@@ -1,9 +1,12 @@
 //! A cluster that is unpacked from a fixture, and requests to its coordinators.
 
+use std::time::UNIX_EPOCH;
+
+use milena_coordinators::group::record;
 use milena_harness::command::{CommandLine, stderr, stdout};
 use milena_harness::files::unpack;
 use milena_harness::group_client::commit_request;
-use milena_harness::process::broker::until_some;
+use milena_harness::process::broker::{produce_request, transactional_options, until_some};
 use milena_harness::process::cluster::{free_ports, voters_setting};
 use milena_harness::process::{Connection, Process};
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
@@ -15,8 +18,10 @@ use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestT
 use milena_protocol::api::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
+use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
+use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use milena_protocol::record::BatchBuilder;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -224,6 +229,28 @@ impl Fixture {
         self.expect(GROUP, group, |it| {
             (it.ask(&request, 3).topics[0].partitions[0].error_code, ())
         });
+    }
+
+    /// Writes a commit to a partition of a single node's `__consumer_offsets` in which the
+    /// producer's transaction is open, as a coordinator with another placement does.
+    pub fn write_pending(&self, producer: &Producer, group: &str, partition: i32, offset: i64) {
+        let (group, topic) = (group.into(), self.topic.into());
+        let key = OffsetCommitKey { group, topic, partition: PartitionIndex(0) };
+        let now = Timestamp(UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
+        let value = OffsetCommitValue {
+            offset: Offset(offset),
+            commit_timestamp: now,
+            ..Default::default()
+        };
+        let commit = record::offset(key, &value).unwrap();
+        let options = transactional_options(producer.id.0, producer.epoch.0, 0);
+        let mut batch = BatchBuilder::new(options);
+        batch.append(now, Some(&commit.key), commit.value.as_deref(), &[]);
+        let mut request = produce_request("__consumer_offsets", batch.build().unwrap(), -1);
+        request.transactional_id = Some(producer.name.as_str().into());
+        request.topic_data[0].partition_data[0].index = PartitionIndex(partition);
+        let response = self.processes[0].connect().ask_as("__admin_client", &request, 11);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
     }
 
     pub fn end_transaction(&self, producer: &Producer, committed: bool) -> ErrorCode {

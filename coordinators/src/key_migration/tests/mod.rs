@@ -284,7 +284,7 @@ fn a_pending_commit_follows_a_copied_tombstone_that_the_source_has_compacted() {
     source.delete(2);
     target.commit(3, 30, Some(producer(8, 0)));
     let plan = plan_copy(StateKind::Groups, &source.view(), &target.view());
-    target.append(&plan[..1]);
+    target.append(&plan[..2]);
     target.copy_from(StateKind::Groups, &Log::default());
     target.0.extend([7, 8].map(|id| Stored::Marker(producer(id, 0), true)));
     assert_eq!(target.loaded(), (Some(30), false));
@@ -297,7 +297,7 @@ fn a_commit_that_ends_behind_an_interrupted_copy_is_restored() {
         source.commit(1, 10, transaction);
         target.commit(2, 20, Some(producer(7, 0)));
         let plan = plan_copy(StateKind::Groups, &source.view(), &target.view());
-        target.append(&plan[..1]);
+        target.append(&plan[..plan.len() - 1]);
         for log in [&mut source, &mut target] {
             log.0.push(Stored::Marker(producer(7, 0), true));
         }
@@ -305,6 +305,17 @@ fn a_commit_that_ends_behind_an_interrupted_copy_is_restored() {
         target.end_copies(&source);
         assert_eq!(target.loaded(), (Some(20), false), "{transaction:?}");
     }
+}
+
+#[test]
+fn timestamps_do_not_reorder_the_commits_of_a_key_that_was_never_copied() {
+    let mut target = Log::default();
+    target.commit(20, 10, Some(producer(7, 0)));
+    // The clock has been set back.
+    target.commit(10, 30, None);
+    target.0.push(Stored::Marker(producer(7, 0), true));
+    target.copy_from(StateKind::Groups, &Log::default());
+    assert_eq!(target.loaded(), (Some(30), false));
 }
 
 #[test]

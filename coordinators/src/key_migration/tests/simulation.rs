@@ -110,7 +110,10 @@ impl World {
                     let removes_tombstones = !has_rollback || world.target_has_deletions();
                     compact(&mut world.source, removes_tombstones);
                 }
-                3 if world.target.progress().is_copied() => compact(&mut world.target, true),
+                3 => {
+                    let removes_tombstones = world.target.progress().is_copied();
+                    compact(&mut world.target, removes_tombstones);
+                }
                 4 if world.is_serving => world.target.end_copies(&world.source),
                 5 if world.is_serving => world.request(true),
                 // A broker of 0.2.0 takes over during the upgrade, maybe after half a copy.
@@ -137,7 +140,7 @@ impl World {
 /// Keeps only the latest value of each key, unless a transaction is open.
 fn compact(log: &mut Log, removes_tombstones: bool) {
     let view = log.view();
-    if view.has_open_transactions() {
+    if view.has_open_transactions() || !log.progress().open_copies().is_empty() {
         return;
     }
     for (offset, stored) in (0..).map(Offset).zip(&mut log.0) {

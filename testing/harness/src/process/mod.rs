@@ -266,13 +266,30 @@ impl Connection {
         self.send(request, version);
         self.receive::<R>(version)
     }
+
+    /// As [`Connection::ask`], with another client id.
+    pub fn ask_as<R: Request>(&mut self, client: &str, request: &R, version: i16) -> R::Response {
+        self.correlation_id += 1;
+        let frame = encode_request_of(client, request, version, self.correlation_id);
+        self.stream.write_all(&frame).expect("the request is sent");
+        self.receive::<R>(version)
+    }
 }
 
 /// Encodes the frame of a request of the client `test`.
 pub fn encode_request<R: Request>(request: &R, version: i16, correlation_id: i32) -> Bytes {
+    encode_request_of("test", request, version, correlation_id)
+}
+
+fn encode_request_of<R: Request>(
+    client: &str,
+    request: &R,
+    version: i16,
+    correlation_id: i32,
+) -> Bytes {
     let mut writer = Writer::new();
     writer.plain().extend_from_slice(&[0; 4]);
-    let client_id = Some("test".into());
+    let client_id = Some(client.into());
     let header =
         RequestHeader { api_key: R::NUMBER, api_version: version, correlation_id, client_id };
     header.write(&mut writer, request_header_version::<R>(version));
