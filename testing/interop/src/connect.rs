@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::ports::free_port;
 use milena_programs::process::BackgroundProcess;
@@ -21,7 +21,9 @@ use super::java;
 use super::kafka::KafkaTools;
 use super::server::{TestServer, TestedBroker};
 
-/// How long a change may take: a worker starts, or the group waits for a dead one.
+/// How long a worker may take to start. It scans every jar for plug-ins.
+const START_LIMIT: Duration = Duration::from_secs(300);
+/// How long a change may take, such as the group's wait for a dead worker.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a worker may take to respond.
 const RESPONSE: Duration = Duration::from_secs(20);
@@ -252,7 +254,7 @@ struct ConnectWorker {
 }
 
 impl ConnectWorker {
-    /// Starts a worker: a standalone one if it is given connectors.
+    /// Starts a worker and waits until it is ready. It is standalone if it is given connectors.
     fn start(
         tools: &KafkaTools,
         broker: &str,
@@ -273,7 +275,14 @@ impl ConnectWorker {
         }
         let process =
             BackgroundProcess::start(command.stdout(Stdio::null()).stderr(Stdio::null()))?;
-        Ok(Self { process, address })
+        let worker = Self { process, address };
+        let health = poll_until("healthy", START_LIMIT, || {
+            Ok(values(&worker.http_get("health")?, "status").concat())
+        });
+        if health != "healthy" {
+            return Err(TaskError::new(format!("the {name} worker did not start: {health}")));
+        }
+        Ok(worker)
     }
 
     /// Sends an HTTP GET request to the worker and returns the response.
