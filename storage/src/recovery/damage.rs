@@ -290,9 +290,10 @@ impl ProvenEnd<'_> {
             (None, _) => return Ok(self.damaged_end(point)),
         };
         let bytes = position..damage.end_position;
-        let is_damage = is_proven && (resumed.is_some() || damage.offsets.end <= self.offset)
-            || !is_file_cut(file, bytes.clone())
-                && !(self.may_lack_writes && has_unwritten_sector(file, bytes));
+        let is_torn = is_file_cut(file, bytes.clone())
+            || self.may_lack_writes && has_unwritten_sector(file, bytes);
+        let is_damage =
+            is_proven && (resumed.is_some() || damage.offsets.end <= self.offset) || !is_torn;
         Ok(is_damage.then_some(damage))
     }
 
