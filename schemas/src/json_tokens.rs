@@ -27,6 +27,25 @@ pub fn tokens(json: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// Removes the whitespace between the tokens of a valid document.
+pub fn compact(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    let (mut start, mut is_in_string, mut is_escaped) = (0, false, false);
+    for (index, byte) in json.as_bytes().iter().enumerate() {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_in_string = !is_in_string,
+            b' ' | b'\t' | b'\n' | b'\r' if !is_in_string => {
+                text.push_str(&json[start..index]);
+                start = index + 1;
+            }
+            _ => {}
+        }
+    }
+    text + &json[start..]
+}
+
 /// Indents a document by two spaces for each level.
 pub fn indent(json: &str) -> String {
     indent_up_to(json, MAX_INDENT)
@@ -57,5 +76,11 @@ mod tests {
     fn empty_containers_and_strings_stay_on_their_line() {
         let expected = "{\n  \"a\": [\n    1.50,\n    {}\n  ],\n  \"b\": \"[,\"\n}";
         assert_eq!(indent(r#"{"a":[1.50,{}],"b":"[,"}"#), expected);
+    }
+
+    #[test]
+    fn only_whitespace_outside_of_strings_is_removed() {
+        let json = concat!(r#" { "a \" é": [1.50, "\\" ,"#, "\r\n\t", r#"" "] } "#);
+        assert_eq!(compact(json), r#"{"a \" é":[1.50,"\\"," "]}"#);
     }
 }

@@ -8,7 +8,7 @@ use milena_protocol::ids::Timestamp;
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::record::Record;
-use milena_schemas::json_tokens::tokens;
+use milena_schemas::json_tokens::compact;
 use milena_schemas::lookup::SchemaVersion;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -351,7 +351,7 @@ fn document(text: &str) -> Option<Box<RawValue>> {
     // A line break would terminate a server-sent event.
     if text.contains(['\n', '\r']) {
         serde_json::from_str::<&RawValue>(text).ok()?;
-        return RawValue::from_string(tokens(text).collect()).ok();
+        return RawValue::from_string(compact(text)).ok();
     }
     serde_json::from_str(text).ok()
 }

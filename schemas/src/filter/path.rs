@@ -1,7 +1,9 @@
 //! The path of a field in a JSON document.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
+use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -102,10 +104,32 @@ fn parse_name(scanner: &mut Scanner<'_>) -> Result<String, SyntaxError> {
 fn child<'a>(parent: &'a RawValue, name: &str) -> Option<&'a RawValue> {
     let text = parent.get();
     if text.trim_start().starts_with('[') {
-        let items: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-        return items.get(name.parse::<usize>().ok()?).copied();
+        let element = ElementAt(name.parse().ok()?);
+        return serde_json::Deserializer::from_str(text).deserialize_seq(element).ok()?;
     }
     serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?.remove(name)
+}
+
+/// Finds the element at a position of an array, without collecting the others.
+struct ElementAt(usize);
+
+impl<'de> Visitor<'de> for ElementAt {
+    type Value = Option<&'de RawValue>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self::Value, A::Error> {
+        for _ in 0..self.0 {
+            if elements.next_element::<IgnoredAny>()?.is_none() {
+                return Ok(None);
+            }
+        }
+        let found = elements.next_element()?;
+        while elements.next_element::<IgnoredAny>()?.is_some() {}
+        Ok(found)
+    }
 }
 
 pub(super) fn text_of(field: &RawValue) -> String {

@@ -95,7 +95,8 @@ impl CappedNode {
         let (grown_kib, ticks) =
             (self.peak_kib().saturating_sub(peak_kib), self.cpu_ticks() - ticks);
         println!("peak memory grew by {grown_kib} KiB; {} ms of CPU time", ticks * 10);
-        assert!(grown_kib <= MAX_GROWTH_KIB && ticks <= MAX_CPU_TICKS);
+        assert!(grown_kib <= MAX_GROWTH_KIB, "peak memory grew by {grown_kib} KiB");
+        assert!(ticks <= MAX_CPU_TICKS, "it took {} ms of CPU time", ticks * 10);
         result
     }
 

@@ -2,7 +2,7 @@
 //! form unchanged keeps its bytes.
 
 use bytes::Bytes;
-use milena_schemas::json_tokens::tokens;
+use milena_schemas::json_tokens::compact;
 use serde::de::IgnoredAny;
 
 use crate::console::fields::read_partition;
@@ -46,7 +46,7 @@ fn read_data(input: &FormInput, field: &str) -> Result<Bytes, FormError> {
         "" | "text" => Ok(text.into()),
         "crlf" => Ok(text.replace('\n', "\r\n").into()),
         format @ ("json" | SCHEMA_FORMAT) => match serde_json::from_str::<IgnoredAny>(&text) {
-            Ok(_) if format == SCHEMA_FORMAT => Ok(tokens(&text).collect::<String>().into()),
+            Ok(_) if format == SCHEMA_FORMAT => Ok(compact(&text).into()),
             Ok(_) => Ok(text.into()),
             Err(error) => Err(FormError::invalid(field, format!("this is not JSON: {error}"))),
         },

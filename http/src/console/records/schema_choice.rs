@@ -11,7 +11,7 @@
 use maud::{Markup, html};
 use milena_broker::os::blocking::run_blocking_in_place;
 use milena_schemas::codec::{RecordCodec, RecordForm};
-use milena_schemas::json_tokens::{indent, tokens};
+use milena_schemas::json_tokens::{compact, indent};
 
 use super::draft::Draft;
 use super::generated_fields;
@@ -173,7 +173,7 @@ impl ChosenSchema {
             false => generated_fields::read(input, part, &self.form.fields)?,
         };
         let encoded = run_blocking_in_place(|| {
-            self.codec.encode(self.id, self.message.as_deref(), &tokens(&json).collect::<String>())
+            self.codec.encode(self.id, self.message.as_deref(), &compact(&json))
         });
         encoded.map_err(|error| {
             FormError::invalid(part, format!("the {part} does not match its schema: {error}"))

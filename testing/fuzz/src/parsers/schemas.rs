@@ -174,6 +174,10 @@ pub fn json_data() -> Harness {
             if !json_tokens::tokens(json).eq(json_tokens::tokens(&indented)) {
                 return Err(format!("it is indented as {indented}"));
             }
+            let compact = json_tokens::compact(json);
+            if compact != json_tokens::tokens(json).collect::<String>() {
+                return Err(format!("it is compacted as {compact}"));
+            }
             for filter in &conditions {
                 filter.are_met_by(Some(document));
             }
