@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedGroup, TopicPartition, WaitingRecords};
+use milena_client::client::{Client, Topics};
 use milena_client::consumer::Isolation;
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -175,11 +176,28 @@ pub async fn add_ages(
 ) {
     lags.retain(|lag| lag.age.is_none() && lag.next().is_some());
     while !lags.is_empty() {
+        let batch = lags.split_off(lags.len().saturating_sub(MAX_FETCHES));
+        load_topics(admin.client(), &batch).await;
         let mut fetches = Vec::new();
-        for lag in lags.split_off(lags.len().saturating_sub(MAX_FETCHES)) {
+        for lag in batch {
             fetches.push(add_age(admin, lag, isolation, now));
         }
         join_all(fetches).await;
+    }
+}
+
+/// Requests the metadata of unknown topics once, which each concurrent fetch would do otherwise.
+async fn load_topics(client: &Client, lags: &[&mut PartitionLag]) {
+    let (known, mut unknown) = (client.metadata(), Vec::new());
+    for lag in lags {
+        let topic = lag.partition.0.as_str();
+        if known.topic(topic).is_none() && !unknown.contains(&topic) {
+            unknown.push(topic);
+        }
+    }
+    if !unknown.is_empty() {
+        // After a failure, each fetch tries again.
+        let _ = client.refresh(Topics::Named(&unknown), false).await;
     }
 }
 
