@@ -46,10 +46,12 @@ pub fn own_load(balancer: &Balancer) -> BrokerLoad {
     }
     let partitions = balancer.replicas.all();
     let rates = balancer.rates.lock();
-    for partition in partitions {
-        let rate = rates.get(&partition.key()).copied();
-        let of_topic = load.replicas.entry(partition.topic().to_string()).or_default();
-        of_topic.insert(partition.index().0, ReplicaLoad(partition.reader().size_bytes(), rate));
+    for topic in partitions.chunk_by(|one, next| one.topic_id() == next.topic_id()) {
+        let of_topic = load.replicas.entry(topic[0].topic().to_string()).or_default();
+        for partition in topic {
+            let (bytes, rate) = (partition.reader().size_bytes(), rates.get(&partition.key()));
+            of_topic.insert(partition.index().0, ReplicaLoad(bytes, rate.copied()));
+        }
     }
     load
 }

@@ -44,6 +44,13 @@ pub enum BrokerRole {
     Dead,
 }
 
+impl BrokerRole {
+    /// Whether the broker's replicas must move elsewhere.
+    pub(super) fn is_leaving(self) -> bool {
+        matches!(self, Self::Draining { .. } | Self::Dead)
+    }
+}
+
 /// The space of all data directories of a broker, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {

@@ -134,11 +134,13 @@ impl BalanceRound {
             _ => may_balance,
         };
         let evacuation;
-        let moves = if may_balance {
+        let moves: &[BalanceMove] = if may_balance {
             &self.plan.moves
-        } else {
+        } else if self.model.brokers.iter().any(|broker| broker.role.is_leaving()) {
             evacuation = plan(&self.model, PlanScope::Evacuate);
             &evacuation.moves
+        } else {
+            &[]
         };
         let is_copying = survey.moving.iter().any(|it| it.is_own);
         let moves: Vec<&BalanceMove> = moves.iter().filter(|step| is_allowed(step)).collect();

@@ -33,6 +33,9 @@ pub struct BrokerLoad {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct ReplicaLoad(pub u64, pub Option<u64>);
 
+/// The reports about one topic, by broker and partition.
+type TopicLoads<'a> = BTreeMap<NodeId, &'a BTreeMap<i32, ReplicaLoad>>;
+
 /// Everything that a round of the balancer depends on, except its [`BalanceWatch`].
 #[derive(Clone, Copy, Debug)]
 pub struct BalanceInput<'a> {
@@ -73,11 +76,18 @@ impl<'a> Survey<'a> {
         let image = input.resolver.image;
         let mut survey = Self::default();
         survey.totals.extend(image.brokers().map(|broker| (broker.id, BrokerTotals::default())));
+        let mut loads: BTreeMap<&str, TopicLoads<'_>> = BTreeMap::new();
+        for (broker, load) in input.loads {
+            for (topic, replicas) in &load.replicas {
+                loads.entry(topic).or_default().insert(*broker, replicas);
+            }
+        }
         for topic in image.topics() {
+            let loads = loads.remove(topic.name().as_str()).unwrap_or_default();
             let ledger = TopicLedger::of(image, topic.id());
             survey.pinned_topics.extend(ledger.is_pinned.then(|| topic.name().to_string()));
             for (index, partition) in topic.partitions() {
-                survey.add(input, (topic, index, partition), &ledger);
+                survey.add(input, (topic, index, partition), &ledger, &loads);
             }
         }
         survey
@@ -88,13 +98,13 @@ impl<'a> Survey<'a> {
         input: &BalanceInput<'_>,
         (topic, index, partition): (&TopicImage, PartitionIndex, &'a PartitionImage),
         ledger: &TopicLedger,
+        loads: &TopicLoads<'_>,
     ) {
-        let load_on = |broker: &NodeId| {
-            input.loads.get(broker)?.replicas.get(topic.name().as_str())?.get(&index.0).copied()
-        };
-        let in_sync = || partition.isr.iter().filter_map(load_on);
-        let bytes = in_sync().map(|load| load.0).max().unwrap_or(0);
-        let measured = in_sync().filter_map(|load| load.1).max();
+        let load_on = |broker: &NodeId| loads.get(broker)?.get(&index.0).copied();
+        let (mut bytes, mut measured) = (0, None);
+        for load in partition.isr.iter().filter_map(load_on) {
+            (bytes, measured) = (bytes.max(load.0), measured.max(load.1));
+        }
         self.measured += usize::from(measured.is_some());
         let (rate, mut copied) = (measured.unwrap_or(0), 0);
         for (slot, broker) in partition.replicas.iter().enumerate() {

@@ -96,14 +96,15 @@ impl<'a> Layout<'a> {
             topic_counts,
             obstacles: BTreeSet::new(),
         };
-        let mut shuffled: Vec<usize> = (0..model.partitions.len()).collect();
-        shuffled.sort_unstable_by_key(|index| (*index as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        for partition in shuffled {
+        for partition in 0..model.partitions.len() {
             for slot in 0..layout.replicas[partition].len() {
                 let broker = layout.replicas[partition][slot];
                 layout.brokers[broker].hosted.push(partition);
                 layout.count(partition, broker, 1);
             }
+        }
+        for BrokerTally { hosted, .. } in &mut layout.brokers {
+            hosted.sort_unstable_by_key(|it| (*it as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         }
         layout
     }

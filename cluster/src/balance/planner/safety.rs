@@ -15,9 +15,7 @@ const FULL_DISK_MARGIN: f64 = 0.05;
 /// Replaces the replicas on draining and dead brokers.
 pub(super) fn evacuate(layout: &mut Layout<'_>) {
     let brokers = &layout.model.brokers;
-    let leaves = |broker: &usize| {
-        matches!(brokers[*broker].role, BrokerRole::Draining { .. } | BrokerRole::Dead)
-    };
+    let leaves = |broker: &usize| brokers[*broker].role.is_leaving();
     let mut partitions: Vec<usize> = (0..layout.replicas.len()).collect();
     partitions.retain(|partition| layout.replicas[*partition].iter().any(leaves));
     partitions.stable_sort_by_key(|partition| Reverse(layout.model.partitions[*partition].bytes));
