@@ -280,9 +280,10 @@ impl LedgerRevision {
     }
 
     pub fn is_current(&self, image: &MetadataImage) -> bool {
-        let mut pairs = self.0.iter().zip([LINKS, TOPICS]);
-        pairs
-            .all(|(known, it)| known.as_ref().map(Arc::as_ptr) == it.stored(image).map(Arc::as_ptr))
+        // A loop over two zipped arrays would make builds differ: see decision 0027.
+        let [links, topics] = self.0.each_ref().map(|known| known.as_ref().map(Arc::as_ptr));
+        links == LINKS.stored(image).map(Arc::as_ptr)
+            && topics == TOPICS.stored(image).map(Arc::as_ptr)
     }
 }
 

@@ -193,7 +193,7 @@ impl ConnectionQuotas {
                     (wait, None)
                 } else if state.has_room(listener, is_protected) {
                     if std::mem::take(&mut waiting.is_counted) {
-                        state.groups(listener).for_each(|group| group.waiting -= 1);
+                        state.groups(listener).into_iter().for_each(|group| group.waiting -= 1);
                     }
                     state.enter(listener, address);
                     state.make_room();
@@ -206,7 +206,7 @@ impl ConnectionQuotas {
                     });
                 } else {
                     if !std::mem::replace(&mut waiting.is_counted, true) {
-                        state.groups(listener).for_each(|group| group.waiting += 1);
+                        state.groups(listener).into_iter().for_each(|group| group.waiting += 1);
                     }
                     state.make_room();
                     (Duration::MAX, state.shortage.is_news().then(|| state.allowed.clone()))
@@ -247,24 +247,24 @@ impl ConnectionQuotaState {
     }
 
     /// The groups in which a connection of this listener is counted.
-    fn groups(&mut self, listener: &Arc<str>) -> impl Iterator<Item = &mut ConnectionGroup> {
+    fn groups(&mut self, listener: &Arc<str>) -> [&mut ConnectionGroup; 2] {
         let own = self.by_listener.entry(listener.clone()).or_default();
-        [&mut self.all, own].into_iter()
+        [&mut self.all, own]
     }
 
     /// How long a new connection has to wait for the rates.
     fn wait(&mut self, listener: &Arc<str>, is_protected: bool) -> Duration {
         let own = self.most_on(listener).per_second;
         let all = if is_protected { usize::MAX } else { self.allowed.all.per_second };
-        let waits =
-            self.groups(listener).zip([all, own]).map(|(group, most)| group.rate.wait(most));
-        waits.max().unwrap_or_default()
+        let [of_all, of_listener] = self.groups(listener);
+        of_all.rate.wait(all).max(of_listener.rate.wait(own))
     }
 
     fn has_room(&mut self, listener: &Arc<str>, is_protected: bool) -> bool {
         let own = self.most_on(listener).count;
         let all = if is_protected { usize::MAX } else { self.allowed.all.count };
-        self.groups(listener).zip([all, own]).all(|(group, most)| group.open < most)
+        let [of_all, of_listener] = self.groups(listener);
+        of_all.open < all && of_listener.open < own
     }
 
     fn enter(&mut self, listener: &Arc<str>, address: IpAddr) {
@@ -316,7 +316,7 @@ impl ConnectionQuotaState {
             return false;
         };
         if !closer.is_notified.swap(true, Ordering::AcqRel) {
-            self.groups(&listener).for_each(|group| group.closing += 1);
+            self.groups(&listener).into_iter().for_each(|group| group.closing += 1);
         }
         closer.reported.notify_one();
         true
@@ -370,7 +370,7 @@ impl Drop for WaitingClient<'_> {
     fn drop(&mut self) {
         if self.is_counted {
             let mut state = self.connections.state.lock();
-            state.groups(self.listener).for_each(|group| group.waiting -= 1);
+            state.groups(self.listener).into_iter().for_each(|group| group.waiting -= 1);
         }
     }
 }
