@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures start time and idle memory, and the time to serve again after kill -9 under load.
+# Measures start time, idle memory and CPU usage, and the time to serve again after kill -9.
 #   benches/restart.sh milena|kafka PARTITIONS GIB
 # Each start is in a new mount, as in a container, which needs root. See brokers.sh for the
 # variables.
@@ -17,11 +17,23 @@ timed_start() {
     echo "$1: $(((${EPOCHREALTIME/[.,]/} - began) / 1000)) ms to the first acknowledged record"
 }
 
-print_memory() {
-    sleep 10
-    for pid in "${pids[@]}"; do cat "/proc/$pid/status"; done | awk -v title="$1" '
-        { kib[$1] += $2 }
-        END { print title ":", kib["VmRSS:"], "KiB resident,", kib["RssAnon:"], "KiB anonymous" }'
+# Reads the clocks of clock_getcpuclockid(3), because /proc counts in ticks of 10 ms.
+cpu_ns() {
+    python3 -c 'import sys, time
+print(sum(time.clock_gettime_ns(~int(pid) << 3 | 2) for pid in sys.argv[1:]))' "${pids[@]}"
+}
+
+# Prints the memory after ten idle seconds, and the CPU usage in the last five.
+print_usage() {
+    local before
+    sleep 5
+    before=$(cpu_ns)
+    sleep 5
+    for pid in "${pids[@]}"; do cat "/proc/$pid/status"; done |
+        awk -v title="$1" -v ns="$(($(cpu_ns) - before))" '
+            { kib[$1] += $2 }
+            END { printf "%s: %d KiB resident, %d KiB anonymous, %.2f %% of a core\n",
+                title, kib["VmRSS:"], kib["RssAnon:"], ns / 5e7 }'
 }
 
 data_mib() { du -smc "$data/$broker"-*/ | awk 'END { print $1 }'; }
@@ -32,9 +44,9 @@ produce=("$milena" bench produce --bootstrap "$(address "$broker")" --partitions
 configure "$broker"
 timed_start "empty directory"
 [[ $broker != milena ]] || upgrade_features
-print_memory "idle"
+print_usage "idle"
 "${produce[@]}" --rate "$partitions" --seconds 1 >/dev/null
-print_memory "idle with $partitions partitions"
+print_usage "idle with $partitions partitions"
 while (($(data_mib) < gib * 1024)); do
     "${produce[@]}" --rate 1000000 --size 1000 --seconds 4 >/dev/null
 done
