@@ -127,6 +127,12 @@ mod tests {
     }
 
     #[test]
+    fn an_element_is_found_at_any_position() {
+        let conditions: Conditions = "a[0] = 7 and a[1] = null and a[2] = 9".parse().unwrap();
+        assert!(conditions.are_met_by(serde_json::from_str(r#"{"a":[7,null,9]}"#).ok()));
+    }
+
+    #[test]
     fn size_and_depth_are_limited() {
         for text in ["(".repeat(100_000), "not ".repeat(100_000), "a and ".repeat(16) + "a"] {
             assert!(text.parse::<Conditions>().unwrap_err().to_string().contains("at most 16"));
