@@ -17,23 +17,22 @@ timed_start() {
     echo "$1: $(((${EPOCHREALTIME/[.,]/} - began) / 1000)) ms to the first acknowledged record"
 }
 
-# Reads the clocks of clock_getcpuclockid(3), because /proc counts in ticks of 10 ms.
-cpu_ns() {
-    python3 -c 'import sys, time
-print(sum(time.clock_gettime_ns(~int(pid) << 3 | 2) for pid in sys.argv[1:]))' "${pids[@]}"
+cpu_seconds() {
+    PYTHONPATH=$root/benches python3 -B -c 'import sys; from workloads.usage import cpu_seconds
+print(cpu_seconds(map(int, sys.argv[1:])))' "${pids[@]}"
 }
 
 # Prints the memory after ten idle seconds, and the CPU usage in the last five.
 print_usage() {
     local before
     sleep 5
-    before=$(cpu_ns)
+    before=$(cpu_seconds)
     sleep 5
     for pid in "${pids[@]}"; do cat "/proc/$pid/status"; done |
-        awk -v title="$1" -v ns="$(($(cpu_ns) - before))" '
+        awk -v title="$1" -v before="$before" -v after="$(cpu_seconds)" '
             { kib[$1] += $2 }
             END { printf "%s: %d KiB resident, %d KiB anonymous, %.2f %% of a core\n",
-                title, kib["VmRSS:"], kib["RssAnon:"], ns / 5e7 }'
+                title, kib["VmRSS:"], kib["RssAnon:"], (after - before) / 5 * 100 }'
 }
 
 data_mib() { du -smc "$data/$broker"-*/ | awk 'END { print $1 }'; }
