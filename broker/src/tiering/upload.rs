@@ -59,6 +59,7 @@ impl Uploader {
                 && Duration::from_millis(lag_ms()) < interval
         });
         let policy = UploadPolicy {
+            partition: log.partition.key(),
             topic,
             interval,
             has_compaction_deadline,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::manifest::{Manifest, TierObject};
 use crate::configs::TopicTiering;
@@ -12,8 +13,10 @@ use crate::time::MonotonicTime;
 
 /// The most times that a backlog remembers. With more, every second one is forgotten.
 const MAX_MARKS: usize = 128;
-/// Uploads start this fraction of the interval early: all partitions can be due at the same time.
+/// Uploads start at least this fraction of the interval early, to finish within it.
 const UPLOAD_MARGIN_DIVISOR: u32 = 5;
+/// The staggered upload of an idle partition waits at least this fraction of the interval.
+const LEAST_WAIT_DIVISOR: u32 = 10;
 /// Local retention hastens an upload only after [`SMALL_BACKLOG_TASKS`] task intervals, by default
 /// no sooner than the upload interval does, unless this much exceeds `local.retention.bytes`. It
 /// would free little space, and multiply the requests.
@@ -23,6 +26,7 @@ const CHECK_INTERVALS: Range<Duration> = Duration::from_millis(20)..Duration::fr
 
 #[derive(Clone, Copy, Debug)]
 pub struct UploadPolicy {
+    pub partition: TopicIdPartition,
     pub topic: TopicTiering,
     /// `milena.tier.upload.interval.ms`.
     pub interval: Duration,
@@ -39,6 +43,23 @@ impl UploadPolicy {
     pub fn check_interval(&self) -> Duration {
         let shortest = self.interval.min(self.task_interval);
         (shortest / 8).clamp(CHECK_INTERVALS.start, CHECK_INTERVALS.end)
+    }
+
+    /// The longest wait of a record until its upload is due.
+    fn longest_wait(&self) -> Duration {
+        self.interval.saturating_sub(self.check_interval() + self.interval / UPLOAD_MARGIN_DIVISOR)
+    }
+
+    /// The wait of a record in a partition that has not uploaded for [`Self::longest_wait`]. It
+    /// differs between partitions, so that those that are written together are not due together.
+    fn staggered_wait(&self) -> Duration {
+        let TopicIdPartition { topic_id, partition } = self.partition;
+        // Multiples of the golden ratio spread consecutive indexes evenly.
+        let step = partition.0.cast_unsigned().wrapping_mul(0x9e37_79b9);
+        let first = u128::from_be_bytes(topic_id.0) as u32;
+        let share = f64::from(first.wrapping_add(step)) / f64::from(u32::MAX);
+        let least = self.interval / LEAST_WAIT_DIVISOR;
+        least + self.longest_wait().saturating_sub(least).mul_f64(share)
     }
 }
 
@@ -64,6 +85,8 @@ pub struct UploadBacklog {
     /// In the order of offsets and times.
     marks: VecDeque<Mark>,
     observed_at: Option<MonotonicTime>,
+    /// The last observation that found records to be uploaded since the one before.
+    uploaded_at: Option<MonotonicTime>,
     /// The end of the records from before this leadership, which have waited for an unknown time.
     inherited_end: Option<Offset>,
 }
@@ -73,6 +96,9 @@ impl UploadBacklog {
     pub fn observe(&mut self, now: MonotonicTime, pending: Range<Offset>) {
         self.inherited_end.get_or_insert(pending.end);
         let unseen_at = self.observed_at.replace(now).unwrap_or(now);
+        if self.marks.front().is_some_and(|oldest| oldest.end <= pending.start) {
+            self.uploaded_at = Some(now);
+        }
         self.marks.retain(|mark| mark.end > pending.start);
         if self.marks.back().map_or(pending.start, |mark| mark.end) >= pending.end {
             return;
@@ -110,11 +136,12 @@ impl UploadBacklog {
         let exceeds = |value: u64, limit: i64| u64::try_from(limit).is_ok_and(|it| value >= it);
         let blocks_retention = exceeds(bytes, topic.local_retention_bytes)
             || exceeds(age.as_millis() as u64, topic.local_retention_ms);
-        let margin = policy.check_interval() + policy.interval / UPLOAD_MARGIN_DIVISOR;
+        let is_idle = self.uploaded_at.is_none_or(|at| now.since(at) >= policy.longest_wait());
+        let wait = if is_idle { policy.staggered_wait() } else { policy.longest_wait() };
         let is_urgent = policy.has_compaction_deadline
             || (bytes >= SMALL_BACKLOG_BYTES && exceeds(bytes, topic.local_retention_bytes));
         let retention_wait = policy.task_interval * if is_urgent { 1 } else { SMALL_BACKLOG_TASKS };
-        let is_due = now.since(oldest.unseen_at) + margin >= policy.interval
+        let is_due = now.since(oldest.unseen_at) >= wait
             || self.inherited_end > Some(ready.start)
             || (blocks_retention && age >= retention_wait);
         if !is_due && bytes < policy.object_bytes {
@@ -211,9 +238,13 @@ impl RemoteCompaction {
 
 #[cfg(test)]
 mod tests {
+    use milena_protocol::ids::{PartitionIndex, Uuid};
+
     use super::*;
 
     const POLICY: UploadPolicy = UploadPolicy {
+        // This one's staggered wait is the longest.
+        partition: TopicIdPartition { topic_id: Uuid([0xff; 16]), partition: PartitionIndex(0) },
         topic: TopicTiering {
             local_retention_bytes: -1,
             local_retention_ms: -1,
@@ -243,6 +274,42 @@ mod tests {
         assert_eq!(plan(POLICY.topic, 200, 999), None);
         assert_eq!(plan(POLICY.topic, 2, 1000), Some((20, 1000)));
         assert_eq!(plan(POLICY.topic, 240, 1), Some((20, 1000)));
+    }
+
+    /// The seconds of a partition's uploads in an hour, if it gets a record in each second of
+    /// `is_written`.
+    fn upload_seconds(index: i32, is_written: impl Fn(u64) -> bool) -> Vec<u64> {
+        let partition = TopicIdPartition { partition: PartitionIndex(index), ..POLICY.partition };
+        let policy = UploadPolicy { partition, ..POLICY };
+        let (mut backlog, mut pending) = (UploadBacklog::default(), Offset(0)..Offset(0));
+        let uploads = (0..3600).filter(|second| {
+            let now = MonotonicTime(second * 1000);
+            pending.end = pending.end.plus(is_written(*second).into());
+            backlog.observe(now, pending.clone());
+            let plan = backlog.plan(now, &policy, pending.clone(), 1);
+            plan.inspect(|plan| pending.start = plan.upper).is_some()
+        });
+        uploads.collect()
+    }
+
+    #[test]
+    fn partitions_that_are_written_together_are_uploaded_at_different_times() {
+        for period in [270, 600] {
+            let uploads = (0..100).map(|index| upload_seconds(index, |at| at % period == 1));
+            let mut waits: Vec<u64> = uploads.map(|seconds| seconds[1] - (period + 1)).collect();
+            waits.sort_unstable();
+            assert!(waits[99] < 240, "an upload starts in the last fifth: {waits:?}");
+            assert!(waits.windows(10).all(|it| it[9] - it[0] >= 10), "{waits:?}");
+        }
+    }
+
+    #[test]
+    fn staggering_does_not_make_uploads_more_frequent() {
+        for (index, period) in (0..20).flat_map(|index| [2, 100, 270].map(|it| (index, it))) {
+            let seconds = upload_seconds(index, |at| at % period == 1);
+            assert!(seconds[0] >= 30, "{seconds:?}");
+            assert!(seconds.windows(2).all(|it| it[1] - it[0] >= 238), "{seconds:?}");
+        }
     }
 
     #[test]

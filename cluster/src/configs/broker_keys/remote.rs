@@ -35,7 +35,8 @@ keys! { REMOTE_KEYS =>
     /// How long a broker that stops tries to upload its committed records and group offsets.
     MILENA_TIER_SHUTDOWN_FLUSH_TIMEOUT_MS: Duration = long("milena.tier.shutdown.flush.timeout.ms")
         .default("5000").at_least(0).at_run_time().unlisted();
-    /// The longest time that committed records of a tiered topic wait for their upload.
+    /// The time within which committed records of a tiered topic are uploaded, as long as the store
+    /// keeps up.
     MILENA_TIER_UPLOAD_INTERVAL_MS: Duration = long("milena.tier.upload.interval.ms")
         .default("600000").at_least(100).at_run_time().unlisted();
     /// Lets an empty follower start after the last tiered offset, instead of copying what is on
