@@ -23,7 +23,7 @@ restore_once() {
     start_tiered "milena.tier.upload.interval.ms=$(($3 * 1000))"
     create_topic milena orders "$2" true
     await "the manifests" has_manifests "$2"
-    # All partitions become due at the same time, which is the hardest case for the interval.
+    # All partitions are written at the same time, which is the hardest case for the interval.
     numbered "$2" 10 | "$milena" topic produce orders --input json --timeout 120 2>"$data/probe"
     sleep "$3" &
     dump_orders >"$data/before"

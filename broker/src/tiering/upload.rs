@@ -77,6 +77,9 @@ impl Uploader {
         let reader = Arc::clone(log.partition.reader());
         let bytes = on_disk(move || Ok(reader.bytes_between(from, upper))).await?;
         let now = tiering.replicas.shared().clock().now();
+        if is_flushing {
+            self.backlog.note_flush(upper);
+        }
         let flush = is_flushing.then_some(UploadPlan { upper, max_bytes: policy.object_bytes });
         let Some(plan) = flush.or_else(|| self.backlog.plan(now, &policy, from..upper, bytes))
         else {

@@ -85,8 +85,11 @@ pub struct UploadBacklog {
     /// In the order of offsets and times.
     marks: VecDeque<Mark>,
     observed_at: Option<MonotonicTime>,
-    /// The last observation that found records to be uploaded since the one before.
+    /// When the last upload was observed. `None` after one of inherited or flushed records, which
+    /// all partitions upload together.
     uploaded_at: Option<MonotonicTime>,
+    /// The end of the records of the last flush.
+    flush_end: Option<Offset>,
     /// The end of the records from before this leadership, which have waited for an unknown time.
     inherited_end: Option<Offset>,
 }
@@ -96,8 +99,9 @@ impl UploadBacklog {
     pub fn observe(&mut self, now: MonotonicTime, pending: Range<Offset>) {
         self.inherited_end.get_or_insert(pending.end);
         let unseen_at = self.observed_at.replace(now).unwrap_or(now);
-        if self.marks.front().is_some_and(|oldest| oldest.end <= pending.start) {
-            self.uploaded_at = Some(now);
+        if let Some(uploaded) = self.marks.front().filter(|mark| mark.end <= pending.start) {
+            let is_scheduled = Some(uploaded.end) > self.inherited_end.max(self.flush_end);
+            self.uploaded_at = is_scheduled.then_some(now);
         }
         self.marks.retain(|mark| mark.end > pending.start);
         if self.marks.back().map_or(pending.start, |mark| mark.end) >= pending.end {
@@ -110,6 +114,11 @@ impl UploadBacklog {
             self.marks = self.marks.iter().copied().step_by(2).collect();
         }
         self.marks.push_back(Mark { end: pending.end, seen_at: now, unseen_at });
+    }
+
+    /// Notes that a flush uploads the records below `end`.
+    pub fn note_flush(&mut self, end: Offset) {
+        self.flush_end = Some(end);
     }
 
     /// When the oldest record was first seen.
@@ -304,11 +313,26 @@ mod tests {
     }
 
     #[test]
-    fn staggering_does_not_make_uploads_more_frequent() {
+    fn a_partition_uploads_at_most_once_in_four_fifths_of_the_interval() {
         for (index, period) in (0..20).flat_map(|index| [2, 100, 270].map(|it| (index, it))) {
             let seconds = upload_seconds(index, |at| at % period == 1);
             assert!(seconds[0] >= 30, "{seconds:?}");
             assert!(seconds.windows(2).all(|it| it[1] - it[0] >= 238), "{seconds:?}");
+        }
+    }
+
+    #[test]
+    fn uploads_are_staggered_again_after_a_flush_or_a_failover() {
+        let id = TopicIdPartition { topic_id: Uuid::ZERO, ..POLICY.partition };
+        let earliest = UploadPolicy { partition: id, ..POLICY };
+        for (inherited, flushed, is_staggered) in [(0, 0, false), (5, 0, true), (0, 5, true)] {
+            let mut backlog = UploadBacklog::default();
+            backlog.observe(MonotonicTime(0), Offset(0)..Offset(inherited));
+            backlog.observe(MonotonicTime(1000), Offset(0)..Offset(5));
+            backlog.note_flush(Offset(flushed));
+            backlog.observe(MonotonicTime(2000), Offset(5)..Offset(9));
+            let plan = backlog.plan(MonotonicTime(32_000), &earliest, Offset(5)..Offset(9), 1);
+            assert_eq!(plan.is_some(), is_staggered, "{inherited} inherited, {flushed} flushed");
         }
     }
 
