@@ -165,7 +165,8 @@ async fn save(
 /// why. Otherwise an idle cluster would seem healthy without a backup.
 async fn forget_if_lost(broker: &Broker, owner: BucketOwner, saved: &mut Option<Saved>) {
     let interval = upload_interval(broker).clamp(MAX_INTERVAL, MAX_CHECK_INTERVAL);
-    let due = saved.as_mut().filter(|saved| saved.checked_at.elapsed() >= interval);
+    let is_doubted = broker.tiering.is_token_missing();
+    let due = saved.as_mut().filter(|saved| is_doubted || saved.checked_at.elapsed() >= interval);
     let (Some(due), Some(store)) = (due, broker.tiering.store()) else { return };
     match load_cluster(&*store).await {
         Ok(Some(stored)) if stored.owner == owner && due.has_settings_in(&stored) => {

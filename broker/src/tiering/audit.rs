@@ -67,7 +67,9 @@ impl Auditor {
         let has_suspect = log.state.lock().suspect.is_some();
         let is_urgent = has_suspect || log.state.lock().audit.is_some();
         let intervals = if is_urgent { 1 } else { AUDIT_INTERVALS };
-        if self.audited_at.is_some_and(|at| at.elapsed() < uploads.saturating_mul(intervals)) {
+        let doubted_at = log.state.lock().doubted_at;
+        let is_recent = |at: Instant| at.elapsed() < uploads.saturating_mul(intervals);
+        if doubted_at.is_none() && self.audited_at.is_some_and(is_recent) {
             return Ok(());
         }
         self.is_unfinished = true;
@@ -90,6 +92,7 @@ impl Auditor {
         if let Some(error) = finding.filter(|error| before.as_ref() != Some(error)) {
             error!(partition = %log.partition, %error, "uploaded records are unreadable");
         }
+        log.state.lock().doubted_at.take_if(|at| Some(*at) == doubted_at);
         self.is_unfinished = false;
         (self.audited_at, self.intact_end) = (Some(Instant::now()), intact_end);
         Ok(())

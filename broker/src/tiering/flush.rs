@@ -37,8 +37,9 @@ impl Tiering {
             // Until it has claimed the manifest, another writer can still change that.
             let is_claimed = partition.tier().is_reconciled(partition.leader_epoch())
                 && !log.state.lock().error.as_ref().is_some_and(TieringError::is_conflict);
+            let is_doubted = log.state.lock().doubted_at.is_some();
             let confirmed_end = reader.uploaded_end()?.max(start);
-            let uploaded_end = if is_claimed { confirmed_end } else { start };
+            let uploaded_end = if is_claimed && !is_doubted { confirmed_end } else { start };
             let stable_end = partition.last_stable_offset();
             let is_disabled = self.topic_settings(partition)?.is_copy_disabled;
             let state = log.state.lock();

@@ -221,6 +221,8 @@ pub(super) struct TokenState {
     pub(super) has_rival: AtomicBool,
     /// Whether it has taken the token from another directory, to overwrite the bucket.
     pub(super) has_displaced: AtomicBool,
+    /// Whether the last check has found no token, although this process had taken it.
+    pub(super) is_missing: AtomicBool,
 }
 
 impl TokenState {
@@ -232,6 +234,7 @@ impl TokenState {
             was_held: AtomicBool::new(false),
             has_rival: AtomicBool::new(false),
             has_displaced: AtomicBool::new(false),
+            is_missing: AtomicBool::new(false),
         }
     }
 }

@@ -53,6 +53,8 @@ pub(super) struct RemoteLogState {
     failed_read: Option<(Offset, Instant, TieringError)>,
     /// The first lost or unreadable object that the last audit or a follower has found.
     pub(super) audit: Option<TieringError>,
+    /// When the bucket showed a sign of loss, until a later audit has checked this partition.
+    pub(super) doubted_at: Option<Instant>,
     /// An object that the scrubber could not read, until an audit has checked it.
     pub(super) suspect: Option<ObjectId>,
     /// The scrubber continues with the objects that start below this offset.
@@ -241,6 +243,7 @@ impl RemoteLog {
         let is_sound = partition.is_leading()
             && partition.tier().is_reconciled(partition.leader_epoch())
             && state.audit.is_none()
+            && state.doubted_at.is_none()
             && state.damage.as_ref().is_none_or(|(at, _)| *at < offsets.log_start_offset)
             && state.error.as_ref().is_none_or(|it| !it.is_damage() && !it.is_conflict());
         let complete_at = match offsets.high_watermark <= end_offset {

@@ -118,6 +118,11 @@ impl Tiering {
         self.token_flag(|token| &token.has_rival)
     }
 
+    /// Whether the bucket has lost the token that this process holds.
+    pub fn is_token_missing(&self) -> bool {
+        self.token_flag(|token| &token.is_missing)
+    }
+
     /// What an operator must do if [`Self::has_rival`].
     pub fn rival_error(&self) -> Option<TierError> {
         self.bucket().ok().filter(|_| self.has_rival()).map(|bucket| bucket.origin.rival_error())
@@ -195,9 +200,10 @@ impl Tiering {
     async fn step_token(&self, bucket: &Bucket, holder: &mut TokenHolder) -> TokenCheck {
         let (store, clock) = (&*bucket.store, self.replicas.shared().clock());
         let time = (clock.now(), self.token_poll_pause() * CHALLENGE_PAUSES);
-        let Some(stored) = StoredToken::load(store, self.owner(), self.node).await? else {
-            return Ok(TokenStanding::NoBucket);
-        };
+        let stored = StoredToken::load(store, self.owner(), self.node).await?;
+        let is_stored = stored.as_ref().is_some_and(|stored| stored.token.is_some());
+        self.note_missing(bucket, self.holds_token() && !is_stored);
+        let Some(stored) = stored else { return Ok(TokenStanding::NoBucket) };
         let (token, may_overwrite) =
             (stored.token, self.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET));
         match holder.decide(time, token, may_overwrite) {
@@ -226,6 +232,7 @@ impl Tiering {
                 let id = persist_new_id(bucket, holder, token).await;
                 stored.replace(store, WriterToken { id, is_challenged: false }).await?;
                 holder.note_held(Some(id));
+                self.note_missing(bucket, false);
                 bucket.token.revision.store(revision.0, Ordering::Release);
                 self.note_token(bucket, true);
                 return Ok(TokenStanding::Held);
@@ -241,6 +248,16 @@ impl Tiering {
             }
         }
         Ok(TokenStanding::Contested)
+    }
+
+    /// A bucket that has lost the token may have lost any partition, which an idle leader would
+    /// notice only at its next audit. The audit is repeated when the token is back, because a
+    /// deletion may have continued in between.
+    fn note_missing(&self, bucket: &Bucket, is_missing: bool) {
+        if bucket.token.is_missing.swap(is_missing, Ordering::AcqRel) != is_missing {
+            let logs: Vec<_> = self.partitions.read().values().cloned().collect();
+            logs.iter().for_each(|log| log.state.lock().doubted_at = Some(Instant::now()));
+        }
     }
 
     /// Publishes that this node has taken the token, or that a rival has it.

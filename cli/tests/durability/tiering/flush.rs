@@ -66,6 +66,18 @@ fn lost_offsets_and_a_lost_tree_are_named_and_a_flush_saves_them_again() {
 }
 
 #[test]
+fn a_flush_into_a_replaced_bucket_includes_idle_partitions() {
+    let tiered = with_fresh_records(&[]);
+    tiered.run("tier flush");
+    tiered.set_store_away(true);
+    std::fs::create_dir(tiered.bucket()).unwrap();
+    tiered.run("cluster config set milena.tier.overwrite.bucket=true");
+    tiered.run("tier flush");
+    succeeded(tiered.on_bucket("verify"));
+    assert_restorable(&tiered);
+}
+
+#[test]
 fn a_flush_waits_for_metadata_from_after_the_last_change_of_the_settings() {
     let tiered = with_fresh_records(&[]);
     tiered.run("topic alter t --set remote.log.delete.on.disable=true");
