@@ -259,9 +259,14 @@ async fn fill(
     while buffer.len() < needed {
         // Space is made at every poll: once bytes arrive, the previous frame is usually dropped.
         let count = poll_fn(|context| pin!(read.read_buf(buffer.space_for(needed))).poll(context));
-        let count = count.await.map_err(|error| shared.disconnected(error))?;
-        if count == 0 {
-            return Err(shared.disconnected(CLOSED));
+        match count.await {
+            Ok(0) => return Err(shared.disconnected(CLOSED)),
+            Ok(_) => {}
+            // Brokers close TLS connections without a close_notify.
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+                return Err(shared.disconnected(CLOSED));
+            }
+            Err(error) => return Err(shared.disconnected(error)),
         }
     }
     Ok(())

@@ -35,6 +35,8 @@ fn a_secure_node_serves_only_those_who_log_in() {
 
     let server = format!("127.0.0.1:{}", node.client_port);
     failed(milena_at(&server, "topic list --timeout 2").output().unwrap());
+    let without_sasl = node.output_as("local.properties", &format!("topic list -b {server}"));
+    assert_contains(&failed(without_sasl), &["if it requires authentication"]);
     let text = node.read("admin.properties");
     let wrong = node.file("wrong.properties");
     std::fs::write(&wrong, text.replace("password=\"", "password=\"x")).unwrap();
