@@ -13,6 +13,7 @@ static COMMAND: OnceLock<String> = OnceLock::new();
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 const CLUSTER: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+const TRANSACTION: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
 
 /// What a command needs after an error. The first row that starts the command's name applies.
 const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
@@ -32,6 +33,7 @@ const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
     ("group seek", TOPIC, "READ on the topic"),
     ("group config", GROUP, "DESCRIBE_CONFIGS on the group, and ALTER_CONFIGS for changes"),
     ("group delete", GROUP, "DELETE on the group"),
+    ("txn list", TRANSACTION, "DESCRIBE on all transactional ids, to rule out running ones"),
     ("acl list", CLUSTER, "DESCRIBE on the cluster"),
     ("acl check", CLUSTER, "DESCRIBE on the cluster"),
     ("acl", CLUSTER, "ALTER on the cluster"),
@@ -59,11 +61,7 @@ pub fn remember_command(matches: &ArgMatches) {
 pub fn is_denial(code: ErrorCode) -> bool {
     matches!(
         code,
-        TOPIC
-            | GROUP
-            | CLUSTER
-            | ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED
-            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        TOPIC | GROUP | CLUSTER | TRANSACTION | ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED
     )
 }
 

@@ -6,7 +6,7 @@ use std::io::Write;
 use clap::Args;
 use milena_admin::acls::{Grant, parse_host, parse_principal};
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
-use milena_protocol::acl::CLUSTER_NAME;
+use milena_protocol::acl::{CLUSTER_NAME, WILDCARD};
 use serde_json::{Value, json};
 
 use crate::output::{CliError, CliResult, write_json};
@@ -27,8 +27,8 @@ pub struct Resources {
     /// The cluster resource.
     #[arg(long)]
     cluster: bool,
-    /// A user resource, which controls access to that user's delegation tokens.
-    #[arg(long, value_name = "USER", value_parser = parse_principal)]
+    /// A user resource, which controls access to that user's delegation tokens; `*` for all users.
+    #[arg(long, value_name = "USER", value_parser = parse_user_resource)]
     user: Vec<String>,
     /// A delegation token id.
     #[arg(long, value_name = "ID")]
@@ -51,6 +51,11 @@ impl Resources {
         });
         named.chain(cluster.map(|_| (AclResourceType::Cluster, CLUSTER_NAME))).collect()
     }
+}
+
+/// Unlike that of a principal, the wildcard of a resource has no `User:`.
+fn parse_user_resource(text: &str) -> Result<String, String> {
+    if text == WILDCARD { Ok(text.to_owned()) } else { parse_principal(text) }
 }
 
 /// The fields of an ACL other than its principal.

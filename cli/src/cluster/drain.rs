@@ -118,6 +118,9 @@ pub async fn drain(
     let goal = PlacementGoal::DrainBroker(node);
     let migration = ReplicaMigration { goal, may_shrink: leaving.fewer_replicas };
     if !balance::is_available(&cluster) {
+        // A hidden topic would keep its replicas on a broker that is reported as empty.
+        let visible = admin.check_all_topics_visible().await;
+        visible.map_err(|error| CliError::from(error).with_permission("DESCRIBE on all topics"))?;
         let throttle = leaving.throttle.map(ReplicationThrottle::new);
         let moved = migration.run(admin, throttle, progress).await?;
         return Ok(Drained { moved, is_removed: false });

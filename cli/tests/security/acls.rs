@@ -2,7 +2,8 @@
 //! enforced for authenticated users.
 
 use milena_harness::command::{CommandLine, assert_exit, stdout, succeeded};
-use milena_harness::process::broker::until;
+use milena_harness::group_client::write_in_open_transaction;
+use milena_harness::process::broker::{now_ms, until};
 use milena_harness::process::cluster::free_ports;
 use milena_harness::process::shell::Shell;
 use milena_harness::rest_client::Rest;
@@ -37,6 +38,45 @@ fn users_may_do_what_entries_allow() {
     node.run("acl remove alice --producer --topic orders");
     assert!(!node.output_as("alice", PRODUCE).status.success());
     node.assert_fails("acl remove alice --producer --topic orders", &["no matching ACLs"]);
+}
+
+#[test]
+fn an_asterisk_as_the_user_resource_means_all_users() {
+    let node = Shell::start();
+    node.run("acl add alice create-tokens --user *");
+    assert!(is_allowed(&node.json("acl check alice --user bob"), "CREATE_TOKENS"));
+    node.run("acl add alice all --deny --user * --token *");
+    assert!(!is_allowed(&node.json("acl check alice --user bob"), "CREATE_TOKENS"));
+}
+
+/// An abort in one partition would let the producer commit the rest.
+#[test]
+fn a_transaction_with_a_hidden_id_is_not_listed_as_hanging() {
+    const LIST: &str = "txn list --hanging --open-for 0";
+    let node = Shell::with_topic("t");
+    write_in_open_transaction(&mut node.node.connect(), "payments-1", "t", now_ms());
+    node.run("acl add alice read --topic *");
+    let assert_denied = || assert_exit(&node.output_as("alice", LIST), 1, &["all transactional"]);
+    assert_denied();
+    node.run("acl add alice describe --txn *");
+    assert_eq!(succeeded(node.output_as("alice", LIST)), "there are no hanging transactions\n");
+    node.run("acl add alice alter --cluster");
+    node.run("acl add alice describe --txn payments --prefixed --deny");
+    assert_denied();
+}
+
+/// Below the balancer's level, the command itself finds the broker's replicas.
+#[test]
+fn a_broker_with_a_hidden_topic_is_not_reported_as_drained() {
+    let node = Shell::start_with(&["milena.initial.version=0"]);
+    node.run("topic create orders");
+    node.run("acl add alice all --cluster");
+    let assert_fails = |why| assert_exit(&node.output_as("alice", "cluster drain 1"), 1, &[why]);
+    assert_fails("DESCRIBE on all topics");
+    node.run("acl add alice describe --topic *");
+    assert_fails("orders-0");
+    node.run("acl add alice describe --topic ord --prefixed --deny");
+    assert_fails("DESCRIBE on all topics");
 }
 
 /// The check reports the same decision that the node makes, and the ACL responsible for it.

@@ -26,6 +26,7 @@ mod tokens;
 mod topics;
 mod transactions;
 mod users;
+mod visibility;
 mod written;
 
 pub use crate::offsets::{FoundOffset, OffsetSpec};

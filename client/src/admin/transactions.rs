@@ -254,7 +254,8 @@ impl Admin {
     /// does not know that it covers the partition.
     ///
     /// # Errors
-    /// When a broker does not respond.
+    /// When a broker does not respond. `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` if a transaction
+    /// seems to hang, but may be running under an id that the caller may not describe.
     pub async fn hanging_transactions(
         &self,
         topics: &[&str],
@@ -273,7 +274,7 @@ impl Admin {
     /// Like [`Admin::hanging_transactions`], for the given partitions.
     ///
     /// # Errors
-    /// When a broker does not respond.
+    /// The same.
     pub async fn hanging_transactions_in(
         &self,
         partitions: &[TopicPartition],
@@ -297,6 +298,9 @@ impl Admin {
             open.iter().map(|one| one.producer.producer_id).collect_btree();
         let known = self.known_partitions(producer_ids).await?;
         open.retain(|one| !known.contains(&(one.producer.producer_id, one.place.clone())));
+        if !open.is_empty() {
+            self.check_all_transactions_visible().await?;
+        }
         Ok(open)
     }
 
