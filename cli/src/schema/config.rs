@@ -22,7 +22,8 @@ const DOCUMENTS: [&str; 4] =
 /// The arguments of `milena schema config`.
 #[derive(Args, Clone, Debug)]
 pub struct Configure {
-    /// The subject, or :.NAME: for a context. By default the whole registry.
+    /// The subject, :.NAME: for a context, or :.__GLOBAL: for all contexts. Without it, the default
+    /// context.
     #[arg(value_parser = subject())]
     subject: Option<String>,
     /// Sets the compatibility level.

@@ -14,7 +14,8 @@ use crate::output::{CliResult, write_json};
 /// The arguments of `milena schema mode`.
 #[derive(Args, Clone, Debug)]
 pub struct ChooseMode {
-    /// The subject, or :.NAME: for a context. By default the whole registry.
+    /// The subject, :.NAME: for a context, or :.__GLOBAL: for all contexts. Without it, the default
+    /// context.
     #[arg(value_parser = subject())]
     subject: Option<String>,
     /// Sets the mode. With IMPORT, schemas bring their own ids, and are not checked.
