@@ -180,7 +180,8 @@ fn encode<Q: ServedQuery>(
     name: &str,
     mut report: Q::Report,
 ) -> Option<String> {
-    if !view.sees_all() {
+    // A health report also adds what Metadata omits, which ClusterAction does not change.
+    if !view.sees_all() || Q::KIND == StatusKind::Health {
         Q::hide(view, name, &mut report)?;
     }
     serde_json::to_string(&report).ok()

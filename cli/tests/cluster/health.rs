@@ -19,3 +19,17 @@ fn a_partition_below_a_hidden_minimum_is_reported_as_under_replicated() {
     until("the ACL", || cluster.succeeds("acl add ANONYMOUS describe --topic t"));
     until("the lesser finding", || finds("under-replicated partitions"));
 }
+
+/// Without ACLs on the cluster, the caller has ClusterAction.
+#[test]
+fn a_hidden_topic_counts_for_a_caller_with_all_permissions_on_the_cluster() {
+    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &SETTINGS);
+    cluster.until_live(&[2, 3]);
+    cluster.run("topic create t -r 2");
+    until("the ACL", || cluster.succeeds("acl add bob read --topic t"));
+    until("a hidden topic", || cluster.json("topic list") == serde_json::json!([]));
+    cluster.node(3).stop();
+    let health = || stdout(&cluster.output("cluster health --json"));
+    until("the finding", || health().contains("under-replicated partitions"));
+    cluster.assert_fails("cluster can-stop 2", &[]);
+}

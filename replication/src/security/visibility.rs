@@ -49,9 +49,12 @@ impl<'a> Visibility<'a> {
         by_topic.retain(|topic, _| self.sees(AclResource::Topic(topic)));
     }
 
-    /// The partitions of the topics that the requester may not describe.
+    /// The partitions that Metadata omits for the requester, even if it [sees all](Self::sees_all).
     pub fn hidden_partitions(&self) -> impl Iterator<Item = &PartitionImage> {
-        let hidden = self.image.topics().filter(|it| !self.sees(AclResource::Topic(it.name())));
+        let hidden = self.image.topics().filter(|topic| {
+            let resource = AclResource::Topic(topic.name());
+            !self.authorizer.sees(self.requester, AclOperation::Describe, resource)
+        });
         hidden.flat_map(|topic| topic.partitions()).map(|(_, partition)| partition)
     }
 
