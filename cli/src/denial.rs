@@ -34,6 +34,7 @@ const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
     ("group config", GROUP, "DESCRIBE_CONFIGS on the group, and ALTER_CONFIGS for changes"),
     ("group delete", GROUP, "DELETE on the group"),
     ("txn list", TRANSACTION, "DESCRIBE on all transactional ids, to rule out running ones"),
+    ("txn list", CLUSTER, "DESCRIBE on the cluster"),
     ("acl list", CLUSTER, "DESCRIBE on the cluster"),
     ("acl check", CLUSTER, "DESCRIBE on the cluster"),
     ("acl", CLUSTER, "ALTER on the cluster"),

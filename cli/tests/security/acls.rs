@@ -56,11 +56,12 @@ fn a_transaction_with_a_hidden_id_is_not_listed_as_hanging() {
     let node = Shell::with_topic("t");
     write_in_open_transaction(&mut node.node.connect(), "payments-1", "t", now_ms());
     node.run("acl add alice read --topic *");
+    assert_exit(&node.output_as("alice", LIST), 1, &["DESCRIBE on the cluster"]);
+    node.run("acl add alice alter --cluster");
     let assert_denied = || assert_exit(&node.output_as("alice", LIST), 1, &["all transactional"]);
     assert_denied();
     node.run("acl add alice describe --txn *");
     assert_eq!(succeeded(node.output_as("alice", LIST)), "there are no hanging transactions\n");
-    node.run("acl add alice alter --cluster");
     node.run("acl add alice describe --txn payments --prefixed --deny");
     assert_denied();
 }

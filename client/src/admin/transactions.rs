@@ -254,8 +254,8 @@ impl Admin {
     /// does not know that it covers the partition.
     ///
     /// # Errors
-    /// When a broker does not respond. `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` if a transaction
-    /// seems to hang, but may be running under an id that the caller may not describe.
+    /// When a broker does not respond. If a transaction seems to hang, also when the caller may not
+    /// describe the cluster and all transactional ids, because it may run under a hidden id.
     pub async fn hanging_transactions(
         &self,
         topics: &[&str],

@@ -16,12 +16,11 @@ use super::ask::Admin;
 use crate::error::{ClientError, Refused};
 
 impl Admin {
-    /// Checks that [`Admin::list_topics`] omits no topic. An ACL that hides only some topics is
-    /// found only if the caller may describe the cluster.
+    /// Checks that [`Admin::list_topics`] omits no topic.
     ///
     /// # Errors
-    /// `TOPIC_AUTHORIZATION_FAILED` if the caller may not describe every topic name, or when no
-    /// broker responds.
+    /// `TOPIC_AUTHORIZATION_FAILED` if the caller may not describe every topic name,
+    /// `CLUSTER_AUTHORIZATION_FAILED` if it may not read the ACLs, or when no broker responds.
     pub async fn check_all_topics_visible(&self) -> Result<(), ClientError> {
         let Some(names) = self.probe_names(AclResourceType::Topic).await? else { return Ok(()) };
         let named = |name| MetadataRequestTopic { name: Some(name), topic_id: Uuid::ZERO };
@@ -56,13 +55,9 @@ impl Admin {
     ) -> Result<Option<Vec<Text>>, ClientError> {
         let filter = AclFilter { resource_type: Some(resource_type), ..AclFilter::default() };
         let acls = match self.describe_acls(&filter).await {
-            Ok(acls) => acls,
             Err(ClientError::Unsupported { .. }) => return Ok(None),
-            Err(error) => match error.code() {
-                Some(ErrorCode::SECURITY_DISABLED) => return Ok(None),
-                Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => Vec::new(),
-                _ => return Err(error),
-            },
+            Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => return Ok(None),
+            acls => acls?,
         };
         let names: BTreeSet<&str> =
             acls.iter().map(|acl| acl.resource_name.as_str()).chain([WILDCARD]).collect_btree();
