@@ -55,6 +55,8 @@ pub struct FlushedPartition {
     pub uploaded_end: i64,
     /// Why the partition cannot be uploaded completely.
     pub obstacle: Option<String>,
+    /// The lost or damaged object that the last audit could not upload again.
+    pub damage: Option<String>,
 }
 
 /// Tiered storage on one broker or, after [`TierReport::add`], on several.

@@ -75,6 +75,7 @@ pub(super) fn tree_flush_progress(broker: &Broker, end: Offset) -> Option<Flushe
         committed_end: end.0,
         uploaded_end: broker.zookeeper.backup_progress()?.saved_end.0,
         obstacle: broker.metrics.observed.tier_backup.failure(BackupTask::ZooKeeper),
+        damage: None,
     })
 }
 

@@ -55,6 +55,7 @@ impl Tiering {
                 committed_end: state.flush_end.0,
                 uploaded_end: uploaded_end.0,
                 obstacle,
+                damage: state.audit.as_ref().filter(|it| it.is_damage()).map(ToString::to_string),
             };
             Some((partition.topic().clone(), partition.index(), progress))
         };

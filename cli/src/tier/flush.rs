@@ -39,6 +39,7 @@ struct PartitionProgress {
     target: Option<i64>,
     uploaded_end: i64,
     obstacle: Option<String>,
+    damage: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -50,7 +51,8 @@ struct Progress {
 
 pub fn run(arguments: &Flush, out: &mut impl Write) -> CliResult {
     let progress = block_on(flush(arguments))?;
-    let (partitions, pending) = (progress.partitions.len(), progress.pending());
+    let (partitions, mut pending) = (progress.partitions.len(), progress.pending());
+    pending.extend(progress.damage());
     if let Some(topic) = arguments.topic.as_ref().filter(|_| partitions == 0) {
         return Err(CliError::Cannot(format!("there is no tiered topic {topic}")));
     }
@@ -112,16 +114,23 @@ impl Progress {
             for (name, mut topic) in report.topics {
                 for index in 0..topic.partitions as i32 {
                     let known = self.partitions.entry((name.clone(), index)).or_default();
-                    let Some(led) = topic.led.remove(&index).filter(|_| !known.is_done()) else {
-                        continue;
-                    };
-                    has_advanced |= led.uploaded_end > known.uploaded_end;
+                    let Some(led) = topic.led.remove(&index) else { continue };
+                    // A partition is pending again if its leader finds that the bucket has lost it.
+                    has_advanced |= !known.is_done() && led.uploaded_end > known.uploaded_end;
                     known.target.get_or_insert(led.committed_end);
                     (known.uploaded_end, known.obstacle) = (led.uploaded_end, led.obstacle);
+                    known.damage = led.damage;
                 }
             }
         }
         Ok(has_advanced)
+    }
+
+    /// What the bucket has lost of the uploaded records. Waiting does not bring it back.
+    fn damage(&self) -> impl Iterator<Item = String> {
+        self.partitions.iter().filter_map(|((topic, index), known)| {
+            Some(format!("{topic}-{index} has lost uploaded records: {}", known.damage.as_ref()?))
+        })
     }
 
     /// What is not in the bucket, and why.
@@ -140,5 +149,28 @@ impl Progress {
         let brokers =
             brokers.filter_map(|(node, why)| Some(format!("broker {node}: {}", why.as_ref()?)));
         partitions.chain(brokers).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_admin::tier::FlushedPartition;
+    use milena_protocol::ids::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_later_report_undoes_the_completion_of_a_partition() {
+        let mut progress = Progress::default();
+        for (uploaded_end, is_pending) in [(5, false), (0, true), (5, false)] {
+            let mut report = FlushReport::default();
+            let topic = report.topics.entry("t".to_owned()).or_default();
+            topic.partitions = 1;
+            let led = FlushedPartition { committed_end: 5, uploaded_end, ..Default::default() };
+            topic.led.insert(0, led);
+            let responses = vec![(NodeId(1), Some(report))];
+            progress.add(BrokerResponses { responses, failures: Vec::new() }).unwrap();
+            assert_eq!(!progress.pending().is_empty(), is_pending, "at {uploaded_end}");
+        }
     }
 }

@@ -78,6 +78,14 @@ fn a_flush_into_a_replaced_bucket_includes_idle_partitions() {
 }
 
 #[test]
+fn a_flush_fails_if_uploaded_records_are_in_neither_tier() {
+    let tiered = Tiered::offloaded(batch(&[1]));
+    std::fs::remove_file(&tiered.objects()[0]).unwrap();
+    tiered.until_unhealthy("t-0");
+    tiered.assert_fails("tier flush", &["t-0 has lost uploaded records"]);
+}
+
+#[test]
 fn a_flush_waits_for_metadata_from_after_the_last_change_of_the_settings() {
     let tiered = with_fresh_records(&[]);
     tiered.run("topic alter t --set remote.log.delete.on.disable=true");
