@@ -37,13 +37,24 @@ print_usage() {
 
 data_mib() { du -smc "$data/$broker"-*/ | awk 'END { print $1 }'; }
 
+# A request creates at most 10,000 partitions.
+create_topic() {
+    local count action=create
+    for count in $(seq 10000 10000 $((partitions - 1))) "$partitions"; do
+        "$milena" topic "$action" milena-bench --bootstrap "$(address "$broker")" \
+            --partitions "$count" --timeout 120 >/dev/null
+        action=alter
+    done
+}
+
 # With a rate, it writes to all partitions in turn.
-produce=("$milena" bench produce --bootstrap "$(address "$broker")" --partitions "$partitions" --json)
+produce=("$milena" bench produce --bootstrap "$(address "$broker")" --json)
 
 configure "$broker"
 timed_start "empty directory"
 [[ $broker != milena ]] || upgrade_features
 print_usage "idle"
+create_topic
 "${produce[@]}" --rate "$partitions" --seconds 1 >/dev/null
 print_usage "idle with $partitions partitions"
 while (($(data_mib) < gib * 1024)); do
