@@ -1,7 +1,7 @@
 //! Log benchmarks, for comparison with the claims in `docs/internals/storage-format.md`.
 //!
 //! `cargo run --release -p milena-storage --example measurements -- DIRECTORY WHAT…` where WHAT is
-//! one of: `durable` (group commit), `many` (creating, writing and reopening many partitions),
+//! one of: `durable` (blocking syncs), `many` (creating, writing and reopening many partitions),
 //! `reopen` (10 GiB after a kill).
 
 use std::path::Path;
