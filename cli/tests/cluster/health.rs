@@ -1,6 +1,6 @@
 //! `milena cluster health` with limited permissions.
 
-use milena_harness::command::{CommandLine, stdout};
+use milena_harness::command::{CommandLine, assert_contains, stdout};
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_harness::settings::AUTHORIZER;
@@ -31,5 +31,7 @@ fn a_hidden_topic_counts_for_a_caller_with_all_permissions_on_the_cluster() {
     cluster.node(3).stop();
     let health = || stdout(&cluster.output("cluster health --json"));
     until("the finding", || health().contains("under-replicated partitions"));
-    cluster.assert_fails("cluster can-stop 2", &[]);
+    let verdict = cluster.output("cluster can-stop 2");
+    assert!(!verdict.status.success());
+    assert_contains(&stdout(&verdict), &["would fall below min.insync.replicas"]);
 }
