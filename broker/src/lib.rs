@@ -44,7 +44,7 @@ pub mod server {
     #[cfg(feature = "simulation")]
     pub use crate::tiering::TieringBug;
     #[cfg(feature = "simulation")]
-    pub use milena_replication::replicas::planted::MirrorBug;
+    pub use milena_replication::replicas::planted::{DurabilityBug, MirrorBug};
     pub use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
 }
 

@@ -1,5 +1,5 @@
-//! Bugs that a simulation plants in mirroring, to show that its checks find them. Without the
-//! feature `simulation` none can be planted, and the compiler removes their code.
+//! Bugs that a simulation plants, to show that its checks find them. Without the feature
+//! `simulation` none can be planted, and the compiler removes their code.
 
 /// A rule of mirroring that a simulation can break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,8 +20,37 @@ pub enum MirrorBug {
     TopicIdIgnored,
 }
 
+/// A rule about syncs or full disks that a simulation can break.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DurabilityBug {
+    /// `__transaction_state` is synced only in the background.
+    TransactionLogNotSynced,
+    /// A marker that cannot be restored is acknowledged without a sync.
+    MarkerNotSynced,
+    /// The offsets of a transaction are acknowledged without a sync.
+    OffsetsNotSynced,
+    /// A transaction that has lost its marker stays open.
+    OrphanNotEnded,
+    /// A follower joins the ISR with records that are only in its page cache.
+    JoinsIsrUnsynced,
+    /// A reassignment removes a replica before those that replace it have synced.
+    ReplacementNotSynced,
+    /// A repair counts as done before it is synced.
+    RepairNotSynced,
+    /// A leader keeps leading in a full directory.
+    FullLeaderKeepsLeading,
+    /// A follower stays in the ISR in a full directory.
+    FullFollowerStaysInIsr,
+    /// A node does not report a full directory to health checks.
+    FullDiskIsHealthy,
+    /// The log of a topic that was deleted while the node was down is kept.
+    DeletedTopicIsKept,
+}
+
 #[cfg(feature = "simulation")]
 thread_local! {
+    static PLANTED_DURABILITY: std::cell::Cell<Option<DurabilityBug>> =
+        const { std::cell::Cell::new(None) };
     static PLANTED: std::cell::Cell<Option<MirrorBug>> = const { std::cell::Cell::new(None) };
 }
 
@@ -35,6 +64,22 @@ impl MirrorBug {
     pub fn is_planted(self) -> bool {
         #[cfg(feature = "simulation")]
         if PLANTED.get() == Some(self) {
+            return true;
+        }
+        false
+    }
+}
+
+impl DurabilityBug {
+    /// Plants the bug in the simulated nodes of this thread.
+    #[cfg(feature = "simulation")]
+    pub fn plant(self) {
+        PLANTED_DURABILITY.set(Some(self));
+    }
+
+    pub fn is_planted(self) -> bool {
+        #[cfg(feature = "simulation")]
+        if PLANTED_DURABILITY.get() == Some(self) {
             return true;
         }
         false
