@@ -8,6 +8,7 @@ mod internal_topic;
 mod key_migration;
 mod leadership;
 mod load;
+pub mod lost_markers;
 pub mod producer_ids;
 mod resources;
 mod shard;

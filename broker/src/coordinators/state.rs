@@ -15,6 +15,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::groups::group_coordinators;
 use super::leadership::{follow_leadership, load_all, maintain_groups};
+use super::lost_markers::LostMarkers;
 use super::producer_ids::ProducerIds;
 use super::resources::CoordinatorResources;
 use super::shard::CoordinatorShard;
@@ -29,6 +30,7 @@ pub struct Coordinators {
     pub producer_ids: ProducerIds,
     /// Adds partitions to transactions whose coordinator is on another broker.
     pub txn_partitions: BatchingClient<TxnPartitionBatch>,
+    lost_markers: Arc<LostMarkers>,
 }
 
 impl Coordinators {
@@ -55,11 +57,22 @@ impl Coordinators {
             leaders: BatchingClient::new(connector(PeerPurpose::TxnMarkers)),
             tracer,
         }));
+        let (connector, replicas) =
+            (connector(PeerPurpose::TxnPartitions), resources.replicas.clone());
         let transactions = Arc::new(transaction_coordinators(config, resources, markers));
-        Self { groups, transactions, producer_ids: ProducerIds::default(), txn_partitions }
+        let lost_markers = Arc::new(LostMarkers {
+            node_id,
+            replicas,
+            groups: groups.clone(),
+            transactions: transactions.clone(),
+            connector,
+        });
+        let producer_ids = ProducerIds::default();
+        Self { groups, transactions, producer_ids, txn_partitions, lost_markers }
     }
 
-    /// Starts the tasks that load coordinators and remove the offsets of deleted topics.
+    /// Starts the tasks that load coordinators, restore lost markers, and remove the offsets of
+    /// deleted topics.
     pub fn spawn_tasks(
         &self,
         replicas: &Arc<ReplicaManager>,
@@ -72,6 +85,7 @@ impl Coordinators {
             "transaction coordinators",
             follow_leadership(transactions.clone(), replicas.clone()),
         );
+        tasks.spawn("lost transaction markers", self.lost_markers.clone().run());
         tasks.spawn("group coordinators", follow_leadership(groups.clone(), replicas.clone()));
         tasks.spawn("groups", maintain_groups(groups.clone(), deleted_topics));
     }

@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::group::GroupCoordinator;
 use milena_coordinators::transaction::{
@@ -325,12 +326,20 @@ pub async fn append_marker(
     partition: &Arc<Partition>,
     marker: TxnMarker,
 ) -> Result<AppendReceipt, ErrorCode> {
-    let now = WallClock.now();
+    let append = |partition: &Partition| partition.append_marker(marker, WallClock.now());
+    append_marker_with(groups, partition, (marker.producer, marker.is_commit), append).await
+}
+
+/// As [`append_marker`], for a marker that `append` appends.
+pub(super) async fn append_marker_with(
+    groups: &CoordinatorShards<GroupCoordinator>,
+    partition: &Arc<Partition>,
+    (producer, is_commit): (ProducerIdentity, bool),
+    append: impl FnOnce(&Partition) -> Result<AppendReceipt, ProduceError>,
+) -> Result<AppendReceipt, ErrorCode> {
     if *partition.topic() != *OFFSETS_TOPIC {
-        return partition.append_marker(marker, now).map_err(|error| produce_code(&error));
+        return append(partition).map_err(|error| produce_code(&error));
     }
-    let TxnMarker { producer, is_commit, .. } = marker;
-    let append = |partition: &Partition| partition.append_marker(marker, now);
     let decided = match groups.of_partition(partition.index()).await {
         Ok(groups) => groups.decide(producer, is_commit, append),
         Err(code) => Err(ProduceError::Rejected(code)),

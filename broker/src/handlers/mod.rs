@@ -63,6 +63,7 @@ pub mod produce;
 pub mod push_telemetry;
 pub mod quorum;
 pub mod relay_zookeeper;
+pub mod resolve_transactions;
 pub mod sasl;
 pub mod share_acknowledge;
 pub mod share_fetch;

@@ -5,6 +5,7 @@ mod crash;
 mod disk_full;
 mod failed_disks;
 mod fast_writes;
+mod lost_markers;
 mod lost_replicas;
 mod metadata_directory;
 mod released_formats;

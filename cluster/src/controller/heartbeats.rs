@@ -87,6 +87,10 @@ impl Controller {
             if is_idle { self.next(broker, beat, sessions) } else { BrokerTransition::Stays };
         records.extend(self.step(broker, next));
         records.extend(self.cordon(broker, beat.cordoned_log_dirs.as_deref()));
+        // Other records may change the same partitions.
+        if records.is_empty() {
+            records = self.complete_applied(sessions);
+        }
         let is_fenced = match next {
             BrokerTransition::Stays | BrokerTransition::BeginsToStop => broker.fenced,
             BrokerTransition::IsUnfenced => false,

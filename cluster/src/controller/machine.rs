@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_protocol::codec::Text;
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
+use milena_protocol::partition::TopicIdPartition;
 
 use crate::configs::{ConfigResolver, StaticValues, broker_keys};
 use crate::metadata::delta::ReplayError;
@@ -51,12 +53,19 @@ pub struct Controller {
     pub(super) image: MetadataImage,
     /// Topics whose names contain dots or underscores, by their name in metrics.
     pub(super) metric_names: BTreeMap<String, BTreeSet<Text>>,
+    /// The reassignments that remove replicas, each with an offset by which it had its target.
+    pub(super) removals: BTreeMap<TopicIdPartition, Offset>,
 }
 
 impl Controller {
     pub fn new(node: NodeId, static_values: StaticValues, image: MetadataImage) -> Self {
         let names: Vec<Text> = image.topics().map(|topic| topic.name().clone()).collect();
-        let mut controller = Self { node, static_values, image, metric_names: BTreeMap::new() };
+        let removals = image.reassignments().filter(|(.., it)| !it.removing_replicas.is_empty());
+        let removals = removals
+            .map(|(topic, index, _)| (TopicIdPartition::new(topic.id(), index), image.offset()))
+            .collect_btree();
+        let metric_names = BTreeMap::new();
+        let mut controller = Self { node, static_values, image, metric_names, removals };
         names.into_iter().for_each(|name| controller.note_name(name));
         controller
     }
@@ -88,12 +97,28 @@ impl Controller {
         for (index, record) in records.iter().enumerate() {
             match record {
                 MetadataRecord::Topic(record) => self.note_name(record.name.detach()),
-                MetadataRecord::RemoveTopic(record) => self.forget_name(record.topic_id),
+                MetadataRecord::RemoveTopic(record) => {
+                    self.forget_name(record.topic_id);
+                    self.removals.retain(|key, _| key.topic_id != record.topic_id);
+                }
                 _ => {}
             }
             self.image.replay(base_offset.plus(index as i64), epoch, record)?;
+            if let MetadataRecord::PartitionChange(change) = record
+                && (change.replicas.is_some() || change.removing_replicas.is_some())
+            {
+                self.note_assignment(TopicIdPartition::new(change.topic_id, change.partition_id));
+            }
         }
         Ok(())
+    }
+
+    fn note_assignment(&mut self, key: TopicIdPartition) {
+        let partition = self.image.partition(key.topic_id, key.partition);
+        match partition.is_some_and(|it| !it.removing_replicas.is_empty()) {
+            true => self.removals.insert(key, self.image.offset()),
+            false => self.removals.remove(&key),
+        };
     }
 
     /// Advances the offset over control records.

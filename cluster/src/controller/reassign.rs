@@ -6,9 +6,10 @@
 //! the original assignment. A replica of an abandoned target that is in sync is both adding and
 //! removing: it stays until the new target has its acknowledged records.
 //!
-//! The reassignment completes with the change that brings the whole target into the ISR. Every
-//! change that removes a replica starts a new leader epoch, so that the leader no longer counts
-//! that replica.
+//! The reassignment completes with the change that brings the whole target into the ISR: a replica
+//! syncs before it joins. If the target is in the ISR from the start, it completes once those
+//! brokers have applied its record, which makes them sync. Every change that removes a replica
+//! starts a new leader epoch, so that the leader no longer counts that replica.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
+use super::sessions::BrokerSessions;
 use crate::configs::{self, topic_keys};
 use crate::metadata::batch::DIRECTORIES;
 use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
@@ -26,6 +28,8 @@ use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 const LEADER_UNCHANGED: NodeId = NodeId(-2);
 /// The leader has not recovered from an unclean election yet.
 const RECOVERING: i8 = 1;
+/// The most reassignments that one heartbeat completes, which bounds the size of its batch.
+const MAX_COMPLETED: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReassignment {
@@ -80,6 +84,10 @@ fn without(nodes: &[NodeId], gone: &[NodeId]) -> Vec<NodeId> {
     nodes.iter().copied().filter(|id| !gone.contains(id)).collect()
 }
 
+fn is_target_in_sync(partition: &PartitionImage) -> bool {
+    partition.target_replicas().all(|id| partition.isr.contains(&id))
+}
+
 fn invalid(message: String) -> ControllerError {
     ControllerError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message)
 }
@@ -132,7 +140,8 @@ impl Controller {
                     check_factor(partition, target)?;
                 }
                 let record = self.begin(partition, target);
-                self.complete(partition, record)
+                let removes_in_sync = partition.isr.iter().any(|id| !target.contains(id));
+                if removes_in_sync { record } else { self.complete(partition, record) }
             }
         };
         let is_idle = record == PartitionChangeRecord::default();
@@ -260,9 +269,24 @@ impl Controller {
     pub(super) fn completed(&self, record: MetadataRecord) -> MetadataRecord {
         let MetadataRecord::PartitionChange(change) = record else { return record };
         match self.image.partition(change.topic_id, change.partition_id) {
-            Some(partition) => self.complete(partition, change).into(),
-            None => change.into(),
+            Some(partition) if !is_target_in_sync(partition) => {
+                self.complete(partition, change).into()
+            }
+            _ => change.into(),
         }
+    }
+
+    /// Completes the reassignments whose target is in sync, and has applied their records.
+    pub(super) fn complete_applied(&self, sessions: &BrokerSessions) -> Vec<MetadataRecord> {
+        let completed = self.removals.iter().filter_map(|(key, began_at)| {
+            let partition = self.image.partition(key.topic_id, key.partition)?;
+            let is_due = is_target_in_sync(partition)
+                && partition.target_replicas().all(|id| sessions.has_applied(id, *began_at));
+            let (topic_id, partition_id) = (key.topic_id, key.partition);
+            let record = PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
+            is_due.then(|| self.complete(partition, record).into())
+        });
+        completed.take(MAX_COMPLETED).collect()
     }
 
     fn complete(
@@ -272,8 +296,7 @@ impl Controller {
     ) -> PartitionChangeRecord {
         let after = partition.changed(&record);
         let target = without(&after.replicas, &after.removing_replicas);
-        let is_over = !target.is_empty() && target.iter().all(|id| after.isr.contains(id));
-        if !after.is_reassigning() || !is_over {
+        if !after.is_reassigning() || target.is_empty() || !is_target_in_sync(&after) {
             return record;
         }
         let isr = without(&after.isr, &after.removing_replicas);

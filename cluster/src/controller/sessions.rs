@@ -173,6 +173,11 @@ impl BrokerSessions {
         self.unfenced().map(|(_, known)| lapses(known)).min()
     }
 
+    /// Whether a broker has applied the metadata record at an offset.
+    pub fn has_applied(&self, id: NodeId, offset: Offset) -> bool {
+        self.brokers.get(&id).is_some_and(|known| known.metadata_offset >= offset)
+    }
+
     /// Whether all other unfenced brokers have read that this one is shutting down.
     pub fn may_stop(&self, id: NodeId) -> bool {
         let Some(offset) = self.brokers.get(&id).and_then(|known| known.stops_after) else {

@@ -11,6 +11,7 @@ pub mod quota;
 pub mod read_replica;
 pub mod rejected_batches;
 mod rules;
+pub mod sync_duty;
 mod throttled;
 pub mod tombstones;
 

@@ -22,11 +22,12 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use milena_protocol::partition::TopicPartition;
 
 use super::attempt::MarkerAttempt;
 use super::decision::{TransactionContext, TransactionDecision};
+use super::fate::{CommitHistory, OpenTransaction, TransactionFate};
 use super::marking::{FIRST_ATTEMPT, PendingMarkers};
 use super::metadata::{RAISES_EPOCH, TransactionMetadata};
 use super::request::{
@@ -71,6 +72,7 @@ pub struct TransactionMachine<R> {
 #[derive(Debug)]
 struct TransactionEntry {
     transaction: TransactionMetadata,
+    history: CommitHistory,
     /// The progress of the markers, while a decision is not complete.
     marking: Option<PendingMarkers>,
     waiting: Vec<WaitingRequest>,
@@ -170,6 +172,22 @@ impl<R: TransactionRules> TransactionMachine<R> {
 
     pub fn waiting_count(&self) -> usize {
         self.waits.len()
+    }
+
+    /// A partition knows only the producer id, so this visits all transactional ids.
+    fn resolve(&self, open: &[OpenTransaction]) -> Vec<TransactionFate> {
+        let mut wanted: Vec<ProducerId> = open.iter().map(|it| it.producer.id).collect();
+        wanted.sort_unstable();
+        let mut fates = vec![TransactionFate::Unknown; open.len()];
+        for TransactionEntry { transaction, history, .. } in self.entries.values() {
+            let mut known = history.producer_ids().chain([transaction.producer.id]);
+            if known.any(|id| wanted.binary_search(&id).is_ok()) {
+                for (fate, open) in fates.iter_mut().zip(open) {
+                    *fate = history.fate(transaction, open).max(*fate);
+                }
+            }
+        }
+        fates
     }
 
     fn begin(&mut self, now: ClockReading) {
@@ -474,6 +492,9 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
                 self.report(report, &mut step);
                 step.respond(ticket, TransactionResponse::Noted);
             }
+            TransactionRequest::Resolve(open) => {
+                step.respond(ticket, TransactionResponse::Resolved(self.resolve(&open)));
+            }
         }
         step.finish(outputs);
     }
@@ -513,10 +534,12 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
             .map(|_| PendingMarkers::new(decision, transaction.partitions.clone()));
         if let Some(entry) = self.entries.get_mut(&id) {
             let last_epoch = entry.transaction.last_epoch;
+            entry.history.note(&transaction);
             entry.transaction = TransactionMetadata { last_epoch, ..transaction };
             entry.marking = marking;
         } else {
-            let entry = TransactionEntry { transaction, marking, waiting: Vec::new(), timer: None };
+            let (history, waiting) = (CommitHistory::begin(&transaction), Vec::new());
+            let entry = TransactionEntry { transaction, history, marking, waiting, timer: None };
             self.entries.insert(id.clone(), entry);
         }
         if self.is_loaded {

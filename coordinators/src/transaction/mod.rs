@@ -5,6 +5,7 @@ mod attempt;
 mod decision;
 mod describe;
 mod end_transaction;
+mod fate;
 mod id_filter;
 mod init_producer_id;
 mod machine;
@@ -19,6 +20,7 @@ pub mod verification;
 
 pub use attempt::MarkerAttempt;
 pub use describe::empty_list_response;
+pub use fate::{OpenTransaction, TransactionFate};
 pub use id_filter::TransactionIdFilter;
 pub use machine::{TransactionCoordinator, TransactionMachine};
 pub use metadata::TransactionMetadata;

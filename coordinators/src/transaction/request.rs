@@ -18,6 +18,7 @@ use milena_protocol::ids::{PartitionIndex, ProducerId};
 use milena_protocol::partition::TopicPartition;
 
 use super::attempt::MarkerAttempt;
+use super::fate::{OpenTransaction, TransactionFate};
 
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
@@ -27,6 +28,8 @@ pub enum TransactionRequest {
     /// ListTransactions for this coordinator's partition.
     List(ListTransactionsRequest),
     Report(MarkerReport),
+    /// What has become of these transactions.
+    Resolve(Vec<OpenTransaction>),
 }
 
 #[derive(Clone, Debug)]
@@ -63,6 +66,8 @@ pub enum TransactionResponse {
     EndTransaction(EndTxnResponse),
     Describe(DescribeTransactionsTransaction),
     List(ListTransactionsResponse),
+    /// In the order of the request.
+    Resolved(Vec<TransactionFate>),
     /// Nothing has changed: repeat the request with an unused producer id.
     NeedsProducerId,
     Noted,

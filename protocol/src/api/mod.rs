@@ -83,6 +83,7 @@ pub mod relay_zookeeper;
 pub mod remove_raft_voter;
 pub mod renew_delegation_token;
 mod request;
+pub mod resolve_transactions;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod share_acknowledge;

@@ -367,8 +367,10 @@ impl<'a> FollowerStep<'a> {
         if !error.is_transient() {
             return self.failed(error);
         }
-        let partition = self.partition();
-        warn!(%partition, %error, "a follower is waiting for disk space");
+        if self.following.troubles == 0 {
+            let partition = self.partition();
+            warn!(%partition, %error, "a follower is waiting for disk space");
+        }
         self.schedule_refetch();
         StepEnd::Retry
     }

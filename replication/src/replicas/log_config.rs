@@ -19,6 +19,7 @@ use milena_storage::{
     LocalRetention, LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
 };
 
+use super::planted::DurabilityBug;
 use super::replication_quotas::ThrottledReplicaCache;
 
 /// The local retention of a log whose tiering is being switched off.
@@ -137,6 +138,10 @@ fn resolve(
     if matches!(topic, TRANSACTIONS_TOPIC | "__consumer_offsets") {
         // Without its record, a transaction stays open forever and a group loses its offset.
         log.cleanup = LogCleanupPolicy { delete: false, compact: true };
+    }
+    if topic == TRANSACTIONS_TOPIC && !DurabilityBug::TransactionLogNotSynced.is_planted() {
+        // Records and markers in other logs outlive a power cut, so what they rest on must too.
+        log.flush_messages = 1;
     }
     if topic == ZOOKEEPER_TOPIC {
         pin_zookeeper_settings(resolver, &mut log, &mut leader);

@@ -6,6 +6,7 @@
 use std::cell::Cell;
 
 use milena_cluster::mirror::role::{MirrorRole, WriteAccess};
+use milena_cluster::replica::sync_duty::FollowerSync;
 use milena_cluster::replica::{
     LeaderInput, LeaderOutput, LeadershipStart, PartitionEpochState, PartitionLeader,
 };
@@ -39,6 +40,9 @@ pub(super) struct ReplicaState {
     stable: StableOffsetTracker,
     /// As of the latest metadata, whose leader epoch may not have begun yet.
     pub(super) mirror: MirrorRole,
+    pub(super) follower_sync: FollowerSync,
+    /// Whether a reassignment relies on this replica to replace another.
+    pub(super) is_replacement: bool,
 }
 
 impl ReplicaState {
@@ -47,6 +51,8 @@ impl ReplicaState {
         let mut stable = StableOffsetTracker::new(log.first_open_transaction_offset());
         stable.publish(log.high_watermark());
         Self {
+            follower_sync: FollowerSync::new(log.log_end_offset()),
+            is_replacement: false,
             log,
             role: ReplicaRole::Following(FollowerState::default()),
             transactions: TransactionGate::default(),

@@ -263,6 +263,9 @@ macro_rules! with_api_rows {
         // The registry checks the permissions that each of its routes needs.
         call_schema_registry::CallSchemaRegistryRequest 0..=0, Broker, []
             => respond_later(call_schema_registry::handle);
+        resolve_transactions::ResolveTransactionsRequest 0..=0 (is_listed false), Broker,
+            [ClusterAction Cluster]
+            => respond_later(resolve_transactions::handle);
     } };
 }
 pub use with_api_rows;

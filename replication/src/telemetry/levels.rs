@@ -25,6 +25,7 @@ pub const LOGGERS: &[&str] = &[
     "milena_broker::balancer",
     "milena_broker::ca",
     "milena_broker::config",
+    "milena_broker::coordinators",
     "milena_broker::debug",
     "milena_broker::drivers",
     "milena_broker::handlers",

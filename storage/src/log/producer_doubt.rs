@@ -70,6 +70,11 @@ impl LogState {
 }
 
 impl Log {
+    /// Whether damaged batches may hide the start or the marker of a transaction.
+    pub fn are_producers_in_doubt(&self) -> bool {
+        self.state.tail.lock().producers.doubt().is_some()
+    }
+
     /// Lets idempotent producers continue although damaged batches leave their state in doubt. Call
     /// it once no replica has a copy of them.
     pub fn accept_damage(&mut self) {

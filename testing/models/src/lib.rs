@@ -26,3 +26,4 @@ pub mod restart;
 pub mod runs;
 pub mod tier;
 pub mod transaction;
+pub mod transaction_syncs;

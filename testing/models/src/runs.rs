@@ -16,6 +16,7 @@ use crate::replication::{
 use crate::restart::{RestartDesign, RestartModel, RestartScope};
 use crate::tier::{TierDesign, TierModel, TierScope};
 use crate::transaction::{TransactionDesign, TransactionModel, TransactionScope};
+use crate::transaction_syncs::{SyncDesign, SyncModel, SyncScope, TopicKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExplorationSize {
@@ -40,6 +41,7 @@ pub fn run(
     explore(restarts(size), wrong_restarts(), threads, only, &mut each);
     explore(consensuses(size), wrong_consensuses(), threads, only, &mut each);
     explore(transactions(size), wrong_transactions(), threads, only, &mut each);
+    explore(transaction_syncs(size), wrong_transaction_syncs(), threads, only, &mut each);
     explore(tiers(size), wrong_tiers(), threads, only, &mut each);
     explore(mirrors(size), wrong_mirrors(), threads, only, &mut each);
     explore(mirrored_offsets(size), wrong_mirrored_offsets(), threads, only, &mut each);
@@ -325,6 +327,41 @@ pub fn wrong_transactions() -> Vec<TransactionModel> {
         wrong(TransactionDesign::NoVerification, (1, 1, 0)),
         wrong(TransactionDesign::OlderMarkerAccepted, (1, 2, 0)),
         wrong(TransactionDesign::MarkersNotResumed, (1, 1, 1)),
+    ]
+}
+
+/// Returns the models of a transaction's syncs with the correct rules, for both versions.
+pub fn transaction_syncs(size: ExplorationSize) -> Vec<SyncModel> {
+    use TopicKind::{Offsets, Synced, Unsynced};
+    let (transactions, power_cuts) = match size {
+        ExplorationSize::Quick => (2, 1),
+        ExplorationSize::Small => (2, 2),
+        ExplorationSize::Large => (2, 4),
+    };
+    let both_versions = |topics| {
+        [false, true].map(|bumps_epoch| SyncModel {
+            design: SyncDesign::Correct,
+            scope: SyncScope { bumps_epoch, topics, transactions, power_cuts },
+        })
+    };
+    let topics = [[Synced, Offsets], [Unsynced, Synced], [Unsynced, Unsynced]];
+    topics.into_iter().flat_map(both_versions).collect()
+}
+
+/// Returns the faulty models of a transaction's syncs, each with a scope that exposes the fault.
+pub fn wrong_transaction_syncs() -> Vec<SyncModel> {
+    use TopicKind::{Offsets, Synced, Unsynced};
+    let wrong = |design, bumps_epoch, topics| SyncModel {
+        design,
+        scope: SyncScope { bumps_epoch, topics, transactions: 2, power_cuts: 1 },
+    };
+    vec![
+        wrong(SyncDesign::LogNotSynced, true, [Synced, Synced]),
+        wrong(SyncDesign::AbortNotSynced, false, [Unsynced, Synced]),
+        wrong(SyncDesign::OldCommitNotSynced, false, [Unsynced, Synced]),
+        wrong(SyncDesign::OffsetsNotSynced, true, [Synced, Offsets]),
+        wrong(SyncDesign::MarkerNotRestored, true, [Unsynced, Synced]),
+        wrong(SyncDesign::NextDoesNotWait, true, [Unsynced, Synced]),
     ]
 }
 

@@ -2,6 +2,7 @@
 
 mod describe;
 mod ending;
+mod fates;
 mod markers;
 mod node;
 mod partitions;

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use milena_cluster::replica::LeaderInput;
+use milena_cluster::replica::sync_duty::SyncReason;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
+use milena_protocol::record::Batch;
 use milena_storage::SyncListener;
 
+use super::super::planted::DurabilityBug;
 use super::{AckRequirement, NotAcknowledged, Partition};
 use crate::system::thread_work::Work;
 
@@ -16,6 +19,15 @@ impl Partition {
         let leading_since = self.leadership.own_since();
         let end = self.reader.offsets().log_end_offset;
         AckRequirement { end, must_flush: false, leading_since }
+    }
+
+    /// Whether a batch must be synced even if the topic is not durable. See [`SyncReason::of`].
+    pub(super) fn must_sync(&self, batch: &Batch<'_>, keeps_epoch: impl FnOnce() -> bool) -> bool {
+        match SyncReason::of(self.topic(), batch, keeps_epoch) {
+            None => false,
+            Some(SyncReason::Offsets) => !DurabilityBug::OffsetsNotSynced.is_planted(),
+            Some(SyncReason::Marker) => !DurabilityBug::MarkerNotSynced.is_planted(),
+        }
     }
 
     /// Whether an append can be acknowledged now.

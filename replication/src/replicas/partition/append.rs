@@ -5,7 +5,7 @@ use milena_cluster::mirror::role::WriteAccess;
 use milena_cluster::replica::LeaderInput;
 use milena_coordinators::transaction::verification::{InitialSequence, VerificationGuard};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::{
@@ -32,8 +32,13 @@ enum Appender {
     /// A coordinator of this broker. It was loaded in this leader epoch, and may write only in the
     /// same one. With an offset, it may write only there.
     Coordinator(LeaderEpoch, Option<Offset>),
-    /// The coordinator of a transaction, which ends it.
-    TransactionEnd { producer: ProducerIdentity, is_epoch_raised: bool },
+    /// The coordinator of a transaction, which ends it. With `only_if`, this broker does so, unless
+    /// the producer's state has changed.
+    TransactionEnd {
+        producer: ProducerIdentity,
+        is_epoch_raised: bool,
+        only_if: Option<ActiveProducer>,
+    },
 }
 
 impl Appender {
@@ -42,6 +47,19 @@ impl Appender {
             Self::Producer | Self::TransactionalProducer(_) => AppendOrigin::Client,
             Self::TransactionEnd { is_epoch_raised: true, .. } => AppendOrigin::BumpedEpochMarker,
             Self::Coordinator(..) | Self::TransactionEnd { .. } => AppendOrigin::Coordinator,
+        }
+    }
+
+    /// The producer of the batch's transaction, if the batch proves that all transactions of
+    /// earlier epochs have ended.
+    fn transaction(&self) -> Option<ProducerIdentity> {
+        match *self {
+            Self::TransactionalProducer(write) => Some(write.producer),
+            Self::TransactionEnd { producer, is_epoch_raised: true, .. } => {
+                let epoch = ProducerEpoch(producer.epoch.0.saturating_sub(1));
+                Some(ProducerIdentity { epoch, ..producer })
+            }
+            Self::Producer | Self::Coordinator(..) | Self::TransactionEnd { .. } => None,
         }
     }
 }
@@ -148,12 +166,23 @@ impl Partition {
         marker: TxnMarker,
         now: Timestamp,
     ) -> Result<AppendReceipt, ProduceError> {
+        self.append_marker_if(marker, None, now)
+    }
+
+    /// As [`Partition::append_marker`], but fails with INVALID_TXN_STATE unless the producer's
+    /// state is `only_if`.
+    pub(super) fn append_marker_if(
+        &self,
+        marker: TxnMarker,
+        only_if: Option<ActiveProducer>,
+        now: Timestamp,
+    ) -> Result<AppendReceipt, ProduceError> {
         let TxnMarker { producer, is_commit, coordinator_epoch, is_raised } = marker;
         let control = if is_commit { ControlType::Commit } else { ControlType::Abort };
         let batch =
             end_transaction_marker(control, producer.id, producer.epoch, coordinator_epoch.0, now)
                 .map_err(|_| ProduceError::Rejected(ErrorCode::UNKNOWN_SERVER_ERROR))?;
-        let appender = Appender::TransactionEnd { producer, is_epoch_raised: is_raised };
+        let appender = Appender::TransactionEnd { producer, is_epoch_raised: is_raised, only_if };
         self.append(single_batch(&batch)?, ALL_REPLICAS, now, &appender, None)
     }
 
@@ -166,6 +195,7 @@ impl Partition {
         check: Option<ContentCheck<'_>>,
     ) -> Result<AppendReceipt, ProduceError> {
         let (origin, bytes) = (appender.origin(), batch.total_bytes());
+        let must_sync = self.must_sync(&batch, || origin != AppendOrigin::BumpedEpochMarker);
         // Without the lock: checking a batch takes longer than copying it.
         let admitted = self.reader.admit(batch, origin, now, check);
         let mut state = self.state.lock(Work::Append);
@@ -194,8 +224,19 @@ impl Partition {
             Appender::Coordinator(_, Some(offset)) => admitted?.only_at(*offset),
             _ => admitted?,
         };
-        if let Appender::TransactionalProducer(write) = appender {
-            state.transactions.check(&state.log, write)?;
+        if let Some(producer) = appender.transaction() {
+            self.check_no_lost_marker(&state.log, producer)?;
+        }
+        match appender {
+            Appender::TransactionalProducer(write) => {
+                state.transactions.check(&state.log, write)?
+            }
+            Appender::TransactionEnd { only_if: Some(expected), .. }
+                if !state.log.producers().contains(expected) =>
+            {
+                return Err(ErrorCode::INVALID_TXN_STATE.into());
+            }
+            _ => {}
         }
         let context = AppendContext { leader_epoch, now, origin };
         let appended = match state.log.append_admitted(admitted, context) {
@@ -210,22 +251,22 @@ impl Partition {
         match appender {
             Appender::Producer | Appender::Coordinator(..) => {}
             Appender::TransactionalProducer(write) => state.transactions.opened(write.producer),
-            Appender::TransactionEnd { producer, is_epoch_raised } => {
+            Appender::TransactionEnd { producer, is_epoch_raised, .. } => {
                 state.transactions.ended(*producer, *is_epoch_raised);
             }
         }
         state.log_changed();
         self.update_footprint(&mut state, bytes);
-        let must_flush = self.is_durable();
+        let is_durable = self.is_durable();
         let acknowledgement = AckRequirement {
             end: appended.last_offset.plus(1),
-            must_flush,
+            must_flush: is_durable || must_sync,
             leading_since: self.leadership.own_since(),
         };
         let end = state.log.log_end_offset();
         assert!(appended.duplicate || acknowledgement.end == end, "a batch is not the log's last");
         let has_moved = !appended.duplicate
-            && !must_flush
+            && !is_durable
             && state.step(&self.context, LeaderInput::Appended(end));
         drop(state);
         if has_moved {

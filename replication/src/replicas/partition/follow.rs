@@ -6,9 +6,11 @@ use std::time::Duration;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
-use milena_storage::{NotSynced, StorageError};
+use milena_protocol::record::Batch;
+use milena_storage::{Log, NotSynced, StorageError};
 
 use super::super::follower_step::{FetchFollowUp, FetchResponseTiming, FollowerStep, records_of};
+use super::super::planted::DurabilityBug;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{NextFetch, ReplicaFetch, ReplicaRole};
 use super::Partition;
@@ -29,12 +31,11 @@ impl Partition {
             Some(following) => (following.next(now), following.lag(offsets.log_end_offset)),
             None => (NextFetch::Never, None),
         };
+        let sync_end = self.sync_end(&state, offsets.log_end_offset);
         drop(state);
-        let is_unsynced = offsets.flushed_offset < offsets.log_end_offset;
         match next {
-            NextFetch::Now(_) if is_unsynced && self.is_durable() => {
-                // A sync could not start, and a fetch would imply that everything before its offset
-                // is synced.
+            NextFetch::Now(_) if offsets.flushed_offset < sync_end => {
+                // A sync could not start, or an earlier process has left it undone.
                 self.syncs.request(offsets.log_end_offset, None);
                 NextFetch::Later { at: now.plus(SYNC_AGAIN), is_urgent: false }
             }
@@ -48,6 +49,30 @@ impl Partition {
             }
             other => other,
         }
+    }
+
+    /// The offset up to which a log that ends at `end` must be synced before the next fetch.
+    fn sync_end(&self, state: &ReplicaState, end: Offset) -> Offset {
+        // One sync at the end of a copy is enough.
+        let is_copying = || {
+            state.is_replacement
+                && state.following().and_then(|it| it.lag(end)).is_some_and(|lag| lag > 0)
+        };
+        if self.is_durable() && !is_copying() { end } else { state.follower_sync.end(end) }
+    }
+
+    /// Whether the leader acknowledges one of these batches only once it is synced. They are not in
+    /// the log yet.
+    fn has_batch_to_sync(&self, log: &Log, mut records: &[u8]) -> bool {
+        while let Ok((batch, rest)) = Batch::parse(records) {
+            let keeps_epoch =
+                || log.has_open_transaction(batch.producer_id(), batch.producer_epoch());
+            if self.must_sync(&batch, keeps_epoch) {
+                return true;
+            }
+            records = rest;
+        }
+        false
     }
 
     /// Backs off for at most `longest`, because the leader is unreachable.
@@ -88,6 +113,7 @@ impl Partition {
         let mut state = self.state.lock(Work::Follow);
         let end_before = state.log.log_end_offset();
         let high_watermark_before = state.log.high_watermark();
+        let has_batch_to_sync = self.has_batch_to_sync(&state.log, records_of(responded));
         let ReplicaState { log, mirror, role: ReplicaRole::Following(following), .. } = &mut *state
         else {
             return FetchFollowUp::default();
@@ -110,6 +136,15 @@ impl Partition {
         if end > end_before {
             self.update_footprint(&mut state, bytes);
         }
+        if has_batch_to_sync {
+            state.follower_sync.require(end);
+        }
+        let skips_sync = DurabilityBug::JoinsIsrUnsynced.is_planted()
+            || DurabilityBug::ReplacementNotSynced.is_planted();
+        if responded.error_code.is_none() && !skips_sync {
+            state.follower_sync.note_fetched((end_before, end), responded.high_watermark);
+        }
+        let sync_end = self.sync_end(&state, end);
         drop(state);
         if let Some(event) = event {
             self.notify(event);
@@ -123,7 +158,7 @@ impl Partition {
             self.tier.note_followed();
         }
         follow_up.syncs_marks &= self.is_durable();
-        if self.is_durable() && self.syncs.flushed_offset() < end {
+        if self.syncs.flushed_offset() < sync_end {
             follow_up.sync_to = Some(end);
         }
         if end != end_before {

@@ -9,6 +9,7 @@
 //! | `role_changes` | becomes leader or follower, or retires |
 //! | `append` | appends batches of clients and coordinators |
 //! | `acknowledge` | decides when an append is acknowledged |
+//! | `inherited` | ends transactions of earlier leaders that have lost their markers |
 //! | `followers` | serves the replicas that follow this leader |
 //! | `follow` | fetches from the leader and applies its responses |
 //! | `footprint` | lists its memory, for prefetching |
@@ -52,6 +53,7 @@ pub mod deletion;
 mod follow;
 pub mod followers;
 mod footprint;
+pub mod inherited;
 pub mod mirror;
 mod relocation;
 mod remote_tier;
@@ -86,7 +88,7 @@ pub struct Partition {
     tier: TierLink,
     reader: Arc<LogReader>,
     syncs: Arc<LogSyncs>,
-    /// Whether the topic has `flush.messages=1`.
+    /// Whether the topic has `flush.messages=1`, or this replica replaces another.
     is_durable: AtomicBool,
     /// Spares the producers of other topics a look at the log's configuration.
     validates_schemas: AtomicBool,
@@ -359,17 +361,18 @@ mod tests {
         }
     }
 
-    /// Markers are synced on durable topics only: elsewhere a sync would slow down every
-    /// transaction.
+    /// A sync would slow down every transaction of version 2, whose commit marker can be restored.
     #[tokio::test]
-    async fn a_marker_is_synced_if_the_topic_requires_it() {
-        let marker = TxnMarker {
-            producer: ProducerIdentity { id: ProducerId(4), epoch: ProducerEpoch(0) },
-            is_commit: true,
-            coordinator_epoch: LeaderEpoch(0),
-            is_raised: false,
-        };
-        for (flush_messages, flushed) in [(u64::MAX, Offset(0)), (1, Offset(1))] {
+    async fn a_marker_is_synced_unless_it_can_be_restored() {
+        for (flush_messages, is_commit, is_raised, flushed) in [
+            (u64::MAX, true, true, Offset(0)),
+            (1, true, true, Offset(1)),
+            (u64::MAX, false, true, Offset(1)),
+            (u64::MAX, true, false, Offset(1)),
+        ] {
+            let producer = ProducerIdentity { id: ProducerId(4), epoch: ProducerEpoch(0) };
+            let marker =
+                TxnMarker { producer, is_commit, coordinator_epoch: LeaderEpoch(0), is_raised };
             let root = tempfile::tempdir().unwrap();
             let config = LogConfig { flush_messages, ..LogConfig::default() };
             let partition = lead(&open(root.path()), config);

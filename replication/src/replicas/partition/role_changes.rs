@@ -9,7 +9,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_storage::{AppendError, LogConfig, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
-use super::super::planted::MirrorBug;
+use super::super::planted::{DurabilityBug, MirrorBug};
 use super::super::promotion::finish_promotion;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole};
@@ -158,20 +158,41 @@ impl Partition {
     /// Applies a topic's new configuration.
     pub fn configure(&self, config: LogConfig, settings: LeaderSettings) {
         let mut state = self.state.lock(Work::ChangeRole);
-        let is_durable = config.flush_messages == 1;
-        let was_durable = self.is_durable.swap(is_durable, Ordering::AcqRel);
         self.validates_schemas.store(config.schema_validation.is_some(), Ordering::Release);
         state.log.set_config(config);
-        let mut has_moved = state.step(&self.context, LeaderInput::Configured(settings));
-        if was_durable && !is_durable {
-            // Records that were waiting for a sync can be acknowledged immediately.
-            let end = state.log.log_end_offset();
-            has_moved |= state.step(&self.context, LeaderInput::Appended(end));
-        }
+        let has_moved = state.step(&self.context, LeaderInput::Configured(settings))
+            | self.update_durability(&mut state);
         drop(state);
         if has_moved {
             self.progress.wake();
         }
+    }
+
+    /// Sets whether a reassignment relies on this replica to replace another. If so, it syncs every
+    /// record from now on. Blocks until the earlier ones are synced, because the broker's next
+    /// heartbeat lets the controller remove the other replica.
+    pub fn set_replacement(&self, is_replacement: bool) -> Result<(), StorageError> {
+        let mut state = self.state.lock(Work::ChangeRole);
+        let is_replacement = is_replacement && !DurabilityBug::ReplacementNotSynced.is_planted();
+        if std::mem::replace(&mut state.is_replacement, is_replacement) == is_replacement {
+            return Ok(());
+        }
+        let has_moved = self.update_durability(&mut state);
+        let (log, end) = (state.log.flush_handle(), state.log.log_end_offset());
+        drop(state);
+        if has_moved {
+            self.progress.wake();
+        }
+        if is_replacement { log.flush(end) } else { Ok(()) }
+    }
+
+    /// Returns whether the high watermark has moved.
+    fn update_durability(&self, state: &mut ReplicaState) -> bool {
+        let is_durable = state.log.config().flush_messages == 1 || state.is_replacement;
+        let was_durable = self.is_durable.swap(is_durable, Ordering::AcqRel);
+        // Records that were waiting for a sync can be acknowledged immediately.
+        let end = state.log.log_end_offset();
+        was_durable && !is_durable && state.step(&self.context, LeaderInput::Appended(end))
     }
 
     pub(super) fn set_leadership(&self, leadership: LeaderAndEpoch) {

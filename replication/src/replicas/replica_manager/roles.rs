@@ -10,6 +10,7 @@ use milena_cluster::mirror::role::{MirrorRole, MirrorRoles};
 use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_cluster::replica::incomplete::IncompleteAction;
+use milena_cluster::replica::sync_duty::replaces_replica;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::sort::StableSort;
@@ -171,6 +172,15 @@ impl ReplicaManager {
         let ReplicaAssignment { image, topic, index, partition, config, .. } = assignment;
         let (leader, epoch) = (partition.leader, partition.leader_epoch);
         hosted.set_mirror_role(assignment.mirror)?;
+        let was_durable = hosted.is_durable();
+        let synced = hosted.set_replacement(replaces_replica(partition, self.node));
+        if was_durable != hosted.is_durable() {
+            self.lanes.reassign_lane(hosted);
+        }
+        // Its role must change all the same, or it could stay a leader that is none.
+        if let Err(error) = synced {
+            warn!(partition = %hosted, %error, "cannot sync a replica that replaces another");
+        }
         self.throttle(hosted, config);
         let is_paced = partition.adding_replicas.contains(&self.node)
             && ledger::is_own_move(image, topic.id(), *index);

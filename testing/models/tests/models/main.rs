@@ -66,6 +66,12 @@ fn only_the_correct_rules_of_transactions_hold() {
     assert_as_claimed(runs::transactions(size()), runs::wrong_transactions());
 }
 
+/// No power cut exposes an undecided record, aborts a commit, or leaves a transaction open.
+#[test]
+fn only_the_correct_syncs_of_transactions_hold() {
+    assert_as_claimed(runs::transaction_syncs(size()), runs::wrong_transaction_syncs());
+}
+
 /// The comparison in `docs/decisions/0007` assumes that this algorithm reaches consensus.
 #[test]
 fn only_the_correct_rules_of_ben_or_hold() {

@@ -1,0 +1,112 @@
+//! Transactions that were open when this broker began to lead.
+//!
+//! Most of them continue. But a power cut may have taken the marker of one, which no coordinator
+//! writes again. The broker finds out how such a transaction has ended, and appends its marker
+//! here. Until then, the producer's later transactions wait, or their marker would decide it too.
+
+use milena_cluster::coordinator::ProducerIdentity;
+use milena_coordinators::transaction::TransactionFate;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_storage::{ActiveProducer, Log};
+
+use super::super::planted::DurabilityBug;
+use super::{AppendReceipt, Partition, ProduceError, TxnMarker};
+use crate::system::thread_work::Work;
+
+/// An open transaction that began under an earlier leader, with its producer's state at one time.
+#[derive(Clone, Copy, Debug)]
+pub struct InheritedTransaction {
+    state: ActiveProducer,
+    first_offset: Offset,
+}
+
+impl InheritedTransaction {
+    pub fn producer(&self) -> ProducerIdentity {
+        ProducerIdentity { id: self.state.producer_id, epoch: self.state.producer_epoch }
+    }
+}
+
+impl Partition {
+    /// Whether this broker leads, and may have inherited a transaction that is still open. Takes no
+    /// lock. A mirror gets its markers from its source.
+    pub fn may_have_inherited_transactions(&self) -> bool {
+        self.is_leading()
+            && self.last_stable_offset() < self.leadership.epoch_start()
+            && !self.is_mirror()
+    }
+
+    /// Returns the inherited transactions that are open; none while damage may hide their markers.
+    pub fn inherited_transactions(&self) -> Vec<InheritedTransaction> {
+        let state = self.state.lock_unless_stuck(Work::CheckTransaction);
+        state.map(|state| self.inherited_in(&state.log)).unwrap_or_default()
+    }
+
+    fn inherited_in(&self, log: &Log) -> Vec<InheritedTransaction> {
+        let epoch_start = self.leadership.epoch_start();
+        if log.first_open_transaction_offset().is_none_or(|first| first >= epoch_start)
+            || log.are_producers_in_doubt()
+            || DurabilityBug::OrphanNotEnded.is_planted()
+        {
+            return Vec::new();
+        }
+        let inherited = log.producers().into_iter().filter_map(|state| {
+            let first_offset = state.transaction_start_offset.filter(|it| *it < epoch_start)?;
+            Some(InheritedTransaction { state, first_offset })
+        });
+        inherited.collect()
+    }
+
+    /// Returns a retriable error while an inherited transaction of an earlier epoch is open.
+    pub(super) fn check_no_lost_marker(
+        &self,
+        log: &Log,
+        producer: ProducerIdentity,
+    ) -> Result<(), ErrorCode> {
+        if self.last_stable_offset() >= self.leadership.epoch_start() {
+            return Ok(());
+        }
+        let is_earlier = |it: &InheritedTransaction| {
+            it.state.producer_id == producer.id && it.state.producer_epoch < producer.epoch
+        };
+        match self.inherited_in(log).iter().any(is_earlier) {
+            true => Err(ErrorCode::NOT_ENOUGH_REPLICAS),
+            false => Ok(()),
+        }
+    }
+
+    /// Appends the marker of a transaction that its coordinator has ended, or does not know. It
+    /// aborts unless the transaction is known to have committed. May block.
+    ///
+    /// # Errors
+    /// INVALID_TXN_STATE if the producer's state has changed since the transaction was listed, so
+    /// that `fate` may be outdated. Else as [`Partition::append_marker`].
+    pub fn end_inherited(
+        &self,
+        transaction: &InheritedTransaction,
+        fate: TransactionFate,
+        now: Timestamp,
+    ) -> Result<AppendReceipt, ProduceError> {
+        assert_ne!(fate, TransactionFate::Open, "a transaction is ended without its coordinator");
+        let InheritedTransaction { state, first_offset } = *transaction;
+        let marker = TxnMarker {
+            producer: transaction.producer(),
+            is_commit: fate == TransactionFate::Committed,
+            coordinator_epoch: LeaderEpoch(state.coordinator_epoch.max(0)),
+            is_raised: false,
+        };
+        let receipt = self.append_marker_if(marker, Some(state), now)?;
+        let name =
+            format!("the transaction of producer {} at offset {first_offset}", state.producer_id);
+        if marker.is_commit {
+            info!(partition = %self, "restored the commit marker of {name}");
+        } else if fate == TransactionFate::Unknown {
+            warn!(partition = %self, "aborted {name}, because no coordinator has it");
+        } else if let Err(error) = self.report_damage(&format!(
+            "{name} has lost its marker and is aborted, although it may have been committed"
+        )) {
+            error!(partition = %self, %error, "cannot write the report of lost records");
+        }
+        Ok(receipt)
+    }
+}
