@@ -116,6 +116,20 @@ impl SimulatedHost {
         setup: &ClusterSetup,
         history: &RunHistory,
     ) -> io::Result<Self> {
+        Self::with_disk(sim, below, node, setup, history, |disk, _| {
+            Arc::new(SimulatedDisk::new(disk.clone(), setup.bug))
+        })
+    }
+
+    /// As [`Self::new`], with the disk that `wrap` builds for the node's data directory.
+    pub(crate) fn with_disk(
+        sim: &mut Sim<'_>,
+        below: &Path,
+        node: usize,
+        setup: &ClusterSetup,
+        history: &RunHistory,
+        wrap: impl FnOnce(&FaultDisk, &Path) -> Arc<dyn Disk>,
+    ) -> io::Result<Self> {
         let root = below.join(name(setup.first_host + node));
         let disk = FaultDisk::new();
         format(&disk, &root, CLUSTER_IDS[usize::from(setup.first_host > 0)], node, setup.seed)?;
@@ -123,7 +137,7 @@ impl SimulatedHost {
         let (stops, must_stop) = watch::channel(false);
         let ended = Arc::new(AtomicBool::new(false));
         let machine = NodeEnvironment {
-            disk: Arc::new(SimulatedDisk::new(disk.clone(), setup.bug)),
+            disk: wrap(&disk, &root),
             writes: setup.writes,
             threads: ThreadingMode::None,
             end: {
@@ -194,6 +208,11 @@ impl SimulatedHost {
         }
     }
 
+    /// Changes what later power cuts tear.
+    pub(crate) fn seed_power_cuts(&mut self, seed: u64) {
+        self.rng = Rng::new(seed ^ self.rng.draw());
+    }
+
     /// Powers off the machine.
     pub fn cut_power(&mut self, sim: &mut Sim<'_>, how: PowerCut) -> io::Result<()> {
         if self.life == HostState::Off {
@@ -208,6 +227,22 @@ impl SimulatedHost {
             PowerCut::LosesUnsynced => self.disk.cut_power(&self.root),
             _ => self.disk.cut_power_torn(&self.root, || self.rng.draw()),
         }
+    }
+
+    /// Powers off the machine after the kernel has written back these logs, and no others.
+    pub(crate) fn cut_power_keeping(
+        &mut self,
+        sim: &mut Sim<'_>,
+        logs: &[String],
+    ) -> io::Result<()> {
+        self.crash(sim);
+        self.life = HostState::Off;
+        let disk = self.disk.clone().restarted();
+        for log in logs.iter().map(|log| self.root.join(log)).filter(|log| log.is_dir()) {
+            disk.sync_all(&log)?;
+            disk.sync_directory(&self.root)?;
+        }
+        disk.cut_power(&self.root)
     }
 
     fn crash(&mut self, sim: &mut Sim<'_>) {

@@ -16,6 +16,7 @@
 //! | [`run`] | the simulation driver |
 //! | [`processes`] | a range of seeds, in a process each |
 //! | [`enumeration`] | instead of a seed: every kind of stop, with every kind of damage to every file |
+//! | [`steps`] | or a power cut and a full disk at every step of an operation |
 //! | [`bucket`] | another simulation: a cluster with a bucket, and an operator's actions as faults |
 //! | [`mirror`] | another one: two clusters that mirror each other in turn |
 //!
@@ -40,3 +41,4 @@ pub mod processes;
 pub mod progress;
 mod registry_workload;
 pub mod run;
+pub mod steps;

@@ -3,6 +3,9 @@
 //! `simulate-brokers enumerate [PATTERN [N]]`: runs the cases of the enumeration whose names match,
 //! or one in N of them, and prints those that fail.
 //!
+//! `simulate-brokers steps [PATTERN [N [BUG]]]`: the same for the faults at every step of an
+//! operation. `step CASE [BUG]` prints the transcript of one case, and `step SCENARIO` its cases.
+//!
 //! `simulate-brokers bucket SEED|FIRST..END [BUG]`: runs the simulation with a bucket, for one seed
 //! or for a range without its end. `mirror` in place of `bucket` runs that of two clusters.
 //!
@@ -23,13 +26,15 @@ use milena_brokers::mirror;
 use milena_brokers::planted::PlantedBug;
 use milena_brokers::processes::run_range;
 use milena_brokers::run::{self, SimulationOutcome};
+use milena_brokers::steps::{self, StepBug};
 use milena_nemesis::operator::Plan;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
-const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]], or \
+const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]], \
+                     steps [PATTERN [N [BUG]]], step CASE|SCENARIO [BUG], or \
                      bucket|mirror SEED|FIRST..END [BUG]";
 const STACK_BYTES: usize = 16 << 20;
 
@@ -47,6 +52,8 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     match arguments.next().ok_or(USAGE)?.as_str() {
         "enumerate" => enumerate(arguments, directory.path()),
+        "steps" => run_steps(arguments),
+        "step" => run_step(arguments, directory.path()),
         "bucket" => run_bucket(arguments, directory.path()),
         "mirror" => run_mirror(arguments, directory.path()),
         seed => run_seed(seed.parse().map_err(|_| USAGE)?, arguments.next(), directory.path()),
@@ -57,12 +64,38 @@ fn enumerate(
     mut arguments: impl Iterator<Item = String>,
     directory: &Path,
 ) -> Result<ExitCode, Box<dyn Error>> {
-    let pattern = arguments.next().unwrap_or_else(|| "*".to_owned());
-    let one_in = arguments.next().map_or(Ok(1), |number| number.parse()).map_err(|_| USAGE)?;
-    let selection = Selection { pattern, one_in };
+    let selection = parse_selection(&mut arguments)?;
     let tally = with_seed(0, || enumeration::run(&selection, directory))?;
     println!("{tally}");
     Ok(if tally.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn parse_selection(
+    arguments: &mut impl Iterator<Item = String>,
+) -> Result<Selection, &'static str> {
+    let pattern = arguments.next().unwrap_or_else(|| "*".to_owned());
+    let one_in = arguments.next().map_or(Ok(1), |number| number.parse()).map_err(|_| USAGE)?;
+    Ok(Selection { pattern, one_in })
+}
+
+fn parse_step_bug(name: Option<String>) -> Result<Option<StepBug>, &'static str> {
+    let find_bug = |name: String| steps::BUGS.iter().copied().find(|bug| bug.name == name);
+    name.map(|name| find_bug(name).ok_or("no such bug")).transpose()
+}
+
+fn run_steps(mut arguments: impl Iterator<Item = String>) -> Result<ExitCode, Box<dyn Error>> {
+    let selection = parse_selection(&mut arguments)?;
+    let has_passed = steps::run_cases(&selection, parse_step_bug(arguments.next())?)?;
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn run_step(
+    mut arguments: impl Iterator<Item = String>,
+    directory: &Path,
+) -> Result<ExitCode, Box<dyn Error>> {
+    let case = steps::Case::parse(&arguments.next().ok_or(USAGE)?).ok_or("no such case")?;
+    let bug = parse_step_bug(arguments.next())?;
+    Ok(print_outcome(with_seed(0, || steps::simulate(&case, bug, directory))?))
 }
 
 fn run_seed(seed: u64, bug: Option<String>, directory: &Path) -> Result<ExitCode, Box<dyn Error>> {

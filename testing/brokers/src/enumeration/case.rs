@@ -171,13 +171,13 @@ pub struct Selection {
 
 impl Selection {
     /// Returns whether a name that begins with these parts can match.
-    pub(super) fn matches(&self, name: &str) -> bool {
+    pub(crate) fn matches(&self, name: &str) -> bool {
         self.pattern.split('/').zip(name.split('/')).all(|(pattern, part)| is_match(pattern, part))
     }
 
-    pub(super) fn includes(&self, case: &Case) -> bool {
-        let is_sampled = milena_seeds::Rng::new(!case.seed()).one_in(self.one_in);
-        is_sampled && self.matches(&case.to_string())
+    pub(crate) fn includes(&self, name: &str) -> bool {
+        let seed = u64::from(crc32fast::hash(name.as_bytes()));
+        milena_seeds::Rng::new(!seed).one_in(self.one_in) && self.matches(name)
     }
 }
 

@@ -28,10 +28,10 @@ const STARTS: usize = 3;
 /// Ends the reason why a directory is offline whose segments differ from its background journal.
 const NEEDS_REPLAY: &str = "which a restart restores from the journal";
 /// A day in milliseconds: longer than any run.
-pub(super) const DAY_MS: i32 = 86_400_000;
+pub(crate) const DAY_MS: i32 = 86_400_000;
 
 /// Why a run cannot go on.
-pub(super) type RunError = Box<dyn std::error::Error>;
+pub(crate) type RunError = Box<dyn std::error::Error>;
 
 type Command = Box<dyn FnOnce(&mut Sim<'static>)>;
 

@@ -33,4 +33,7 @@ mod script;
 mod verify;
 
 pub use case::{Scenario, Selection};
+pub(crate) use cluster::{DAY_MS, RunError};
+pub(crate) use records::{batches_of, records_of};
+pub(crate) use requests::{Partition, Session, Source, node_id};
 pub use runs::{Tally, run};

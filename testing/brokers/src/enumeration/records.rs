@@ -50,12 +50,12 @@ pub(super) fn value_at(partition: Partition, offset: i64) -> Vec<u8> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record {
-    pub(super) offset: i64,
+pub(crate) struct Record {
+    pub(crate) offset: i64,
     pub(super) leader_epoch: i32,
-    pub(super) kind: RecordKind,
-    pub(super) key: Vec<u8>,
-    pub(super) value: Vec<u8>,
+    pub(crate) kind: RecordKind,
+    pub(crate) key: Vec<u8>,
+    pub(crate) value: Vec<u8>,
 }
 
 impl Record {
@@ -64,12 +64,12 @@ impl Record {
     }
 }
 
-pub(super) fn batches_of(response: &FetchPartitionResponse) -> Batches<'_> {
+pub(crate) fn batches_of(response: &FetchPartitionResponse) -> Batches<'_> {
     Batches::new(response.records.as_ref().map_or(&[][..], |records| &records.0[..]))
 }
 
 /// Decodes the records of a response, markers included.
-pub(super) fn records_of(response: &FetchPartitionResponse) -> Result<Vec<Record>, String> {
+pub(crate) fn records_of(response: &FetchPartitionResponse) -> Result<Vec<Record>, String> {
     let mut records = Vec::new();
     for batch in batches_of(response) {
         let damaged = |error: &dyn std::error::Error| {

@@ -29,9 +29,9 @@ const DEBUGGING_REPLICA: NodeId = NodeId(-2);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Partition {
-    pub(super) topic: &'static str,
-    pub(super) index: i32,
+pub(crate) struct Partition {
+    pub(crate) topic: &'static str,
+    pub(crate) index: i32,
 }
 
 impl fmt::Display for Partition {
@@ -41,37 +41,37 @@ impl fmt::Display for Partition {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Producer {
-    pub(super) transactional_id: Option<&'static str>,
-    pub(super) id: ProducerId,
-    pub(super) epoch: ProducerEpoch,
-    pub(super) next_sequence: i32,
+pub(crate) struct Producer {
+    pub(crate) transactional_id: Option<&'static str>,
+    pub(crate) id: ProducerId,
+    pub(crate) epoch: ProducerEpoch,
+    pub(crate) next_sequence: i32,
 }
 
 /// Who is read, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(crate) enum Source {
     Leader(Isolation),
     Replica(NodeId),
 }
 
-pub(super) fn node_id(node: usize) -> NodeId {
+pub(crate) fn node_id(node: usize) -> NodeId {
     NodeId(node as i32 + 1)
 }
 
 /// Paces attempts, which cost more than the virtual time between them.
-pub(super) struct Backoff {
+pub(crate) struct Backoff {
     deadline: Instant,
     pause: Duration,
 }
 
 impl Backoff {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { deadline: Instant::now() + TIMEOUT, pause: Duration::from_millis(20) }
     }
 
     /// Waits for the next attempt, or returns false after the timeout.
-    pub(super) async fn wait(&mut self) -> bool {
+    pub(crate) async fn wait(&mut self) -> bool {
         if Instant::now() >= self.deadline {
             return false;
         }
@@ -82,7 +82,7 @@ impl Backoff {
 }
 
 /// Repeats an attempt until it succeeds, or returns its last error.
-pub(super) async fn retry<T>(
+pub(crate) async fn retry<T>(
     mut attempt: impl AsyncFnMut() -> Result<T, RunError>,
 ) -> Result<T, RunError> {
     let mut backoff = Backoff::new();
@@ -94,16 +94,16 @@ pub(super) async fn retry<T>(
     }
 }
 
-pub(super) struct Session {
-    pub(super) admin: Admin,
-    pub(super) nodes: usize,
+pub(crate) struct Session {
+    pub(crate) admin: Admin,
+    pub(crate) nodes: usize,
 }
 
 /// The part of a request for one node: topic ids, and something for each partition.
 type ByTopic<T> = BTreeMap<Uuid, (&'static str, Vec<T>)>;
 
 impl Session {
-    pub(super) async fn open(nodes: usize) -> Result<Self, RunError> {
+    pub(crate) async fn open(nodes: usize) -> Result<Self, RunError> {
         let client = retry(async || Ok(Client::connect(options_for(0..nodes)).await?)).await?;
         let session = Self { admin: Admin::new(client), nodes };
         session.refresh().await;
@@ -111,12 +111,12 @@ impl Session {
     }
 
     /// Learns the current leaders. After a failure, requests go to the previous ones.
-    pub(super) async fn refresh(&self) {
+    pub(crate) async fn refresh(&self) {
         let _ = self.admin.list_topics().await;
     }
 
     /// Returns a partition's metadata as of the last refresh.
-    pub(super) fn describe(&self, of: Partition) -> Option<milena_client::metadata::Partition> {
+    pub(crate) fn describe(&self, of: Partition) -> Option<milena_client::metadata::Partition> {
         self.admin.client().metadata().topic(of.topic)?.partitions.get(of.index as usize).cloned()
     }
 
@@ -138,7 +138,7 @@ impl Session {
     }
 
     /// Returns the responses of the partitions whose node has responded.
-    pub(super) async fn fetch(
+    pub(crate) async fn fetch(
         &self,
         source: Source,
         offsets: impl Iterator<Item = (Partition, i64)>,
@@ -182,7 +182,7 @@ impl Session {
     }
 
     /// Sends a batch to each partition. Returns the base offsets or errors of those that respond.
-    pub(super) async fn produce(
+    pub(crate) async fn produce(
         &self,
         transactional_id: Option<&str>,
         batches: impl Iterator<Item = (Partition, Bytes)>,
@@ -216,7 +216,7 @@ impl Session {
         results
     }
 
-    pub(super) async fn new_producer(
+    pub(crate) async fn new_producer(
         &self,
         transactional_id: Option<&'static str>,
     ) -> Result<Producer, RunError> {
@@ -239,7 +239,7 @@ impl Session {
     }
 
     /// Ends a producer's transaction, and returns the producer of the next one.
-    pub(super) async fn end_transaction(
+    pub(crate) async fn end_transaction(
         &self,
         producer: Producer,
         committed: bool,
@@ -262,7 +262,7 @@ impl Session {
     }
 
     /// Makes the damaged node the first replica of these partitions.
-    pub(super) async fn prefer_victim(&self, partitions: impl Iterator<Item = Partition>) {
+    pub(crate) async fn prefer_victim(&self, partitions: impl Iterator<Item = Partition>) {
         let is_other = |it: &Partition| {
             self.describe(*it).is_some_and(|it| it.replicas.first() != Some(&node_id(VICTIM)))
         };
@@ -278,7 +278,7 @@ impl Session {
         }
     }
 
-    pub(super) async fn elect_preferred_leaders(&self) {
+    pub(crate) async fn elect_preferred_leaders(&self) {
         // The metadata shows the result.
         let _ = self.admin.elect_leaders(Election::Preferred, None).await;
         self.refresh().await;

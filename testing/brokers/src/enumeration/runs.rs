@@ -125,7 +125,7 @@ async fn run_first_cluster(
     let files = FileCopies::of(&stopped.cluster.roots)?;
     let cases_of = |owner, directory: &str| {
         let mut cases = stopped.cases(&files, owner, directory);
-        cases.retain(|case| selection.includes(case));
+        cases.retain(|case| selection.includes(&case.to_string()));
         cases
     };
     let mut groups = BTreeMap::<_, CaseGroup>::new();
