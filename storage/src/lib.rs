@@ -8,9 +8,9 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `config`, `error` | settings and errors |
+//! | `config`, `error`, `planted` | settings, errors, and the bugs that a simulation plants |
 //! | `disk` | system calls, mapped files (the only unsafe code), small files |
-//! | `environment` | what the logs of a data directory share: checkpoints, health, write buffer |
+//! | `environment` | what the logs of a data directory share: checkpoints, health, free space, write buffer |
 //! | `index` | indexes, leader epochs and producer state |
 //! | `inspect` | the content of those files, for tools |
 //! | `segment` | one file with its indexes, and whether its batches are intact |
@@ -35,6 +35,7 @@ mod index;
 pub mod inspect;
 mod log;
 mod mirrored;
+mod planted;
 mod recovery;
 mod relocation;
 mod repair;
@@ -61,6 +62,7 @@ pub use disk::map::footprint::{Access, Footprint, FootprintRecorder};
 pub use disk::map::views::{ensure_intact, is_intact, send_views};
 pub use disk::{Disk, RealDisk};
 pub use environment::failure::{FailureScope, StorageFailure};
+pub use environment::space::{DirectorySpace, MetadataReserve, Shortage, SpaceState};
 pub use environment::write_options::WriteOptions;
 pub use error::{
     AppendError, CompactError, OpenDirectoryError, OpenLogError, ReadError, StorageError,
@@ -82,6 +84,7 @@ pub use log::remote_batches;
 pub use log::retention::{RemovedSegment, RetentionReason};
 pub use log::start_offset::StartHandle;
 pub use log::writer::{AppendContext, AppendInfo, Log};
+pub use planted::SpaceBug;
 pub use recovery::{RecoveryRules, SafeRecoveryRules};
 pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
 pub use repair::offline_check::{LogVerifier, VerifiedLog, verify_snapshot};

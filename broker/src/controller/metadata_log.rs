@@ -14,9 +14,9 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::record::batch::Batch;
 use milena_protocol::sort::StableSort;
-use milena_storage::LogDirectory;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
 use milena_storage::disk::{Disk, OpenMode};
+use milena_storage::{LogDirectory, MetadataReserve};
 
 /// The metadata log's name as a topic.
 pub const TOPIC: &str = "__cluster_metadata";
@@ -33,6 +33,7 @@ const MAX_HEADER_BYTES: u64 = 256;
 pub struct QuorumFiles {
     directory: PathBuf,
     disk: Arc<dyn Disk>,
+    reserve: MetadataReserve,
 }
 
 impl QuorumFiles {
@@ -42,7 +43,7 @@ impl QuorumFiles {
         if !directory.is_dir() {
             disk.create_directory(&directory)?;
         }
-        Ok(Self { directory, disk })
+        Ok(Self { directory, disk, reserve: root.metadata_reserve() })
     }
 
     /// The persisted quorum state; none on a new node.
@@ -68,7 +69,7 @@ impl QuorumFiles {
     /// # Errors
     /// When the write fails; the old state is then kept.
     pub fn write_state(&self, state: &QuorumState) -> io::Result<()> {
-        self.replace(QUORUM_STATE, state.to_text().as_bytes())
+        self.reserve.write(|| self.replace(QUORUM_STATE, state.to_text().as_bytes()))
     }
 
     /// The newest undamaged snapshot; an empty one if there is none. One that replaces no part of
@@ -174,9 +175,8 @@ impl QuorumFiles {
     pub fn write_piece(&self, snapshot: SnapshotId, position: u64, bytes: &[u8]) -> io::Result<()> {
         let path = self.download(snapshot);
         let is_new = position == 0 || !path.exists();
-        let file =
-            self.disk.open(&path, if is_new { OpenMode::Replace } else { OpenMode::Write })?;
-        self.disk.write_at(&file, bytes, position)
+        let mode = if is_new { OpenMode::Replace } else { OpenMode::Write };
+        self.reserve.write(|| self.disk.write_at(&self.disk.open(&path, mode)?, bytes, position))
     }
 
     pub fn read_download(&self, snapshot: SnapshotId) -> io::Result<Vec<u8>> {

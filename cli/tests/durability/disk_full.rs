@@ -125,7 +125,7 @@ fn every_remedy_frees_space_within_seconds() {
     let process = Process::launch(disk.command(milena()), &directory, &settings);
     let connection = process.connect();
     let mut broker = Broker { directory: tempfile::tempdir().unwrap(), process, connection };
-    // The records have timestamps of 1970, and each topic has a single, active segment.
+    // The records have timestamps of 1970.
     for topic in ["kept", "trimmed", "shortened", "dropped"] {
         assert!(create(&mut broker.connection, topic, 1, &[("retention.ms", "-1")]).is_none());
         assert!((0..40).all(|_| broker.produce(topic, large(BATCH_BYTES)).error_code.is_none()));
@@ -177,6 +177,43 @@ fn a_broker_survives_a_disk_filled_by_another_process() {
     assert!(broker.produce("late", batch(&[1])).error_code.is_none());
     assert!(!is_reported_full(&broker.process));
     assert_eq!(read(&mut broker.connection, "t"), taken + 1);
+}
+
+#[test]
+fn deleting_the_older_half_of_the_only_partition_frees_space() {
+    let Some(disk) = SmallDisk::make(24) else { return };
+    let mut broker = broker(&disk);
+    assert!(create(&mut broker.connection, "t", 1, &[]).is_none());
+    let count = fill(&mut broker.connection, "t");
+    assert!(broker.delete_records("t", count / 2).error_code.is_none());
+    until("room for a quarter of the records", || {
+        (0..count / 4).all(|_| broker.produce("t", large(BATCH_BYTES)).error_code.is_none())
+    });
+}
+
+/// As an earlier release leaves a disk that its followers have filled.
+#[test]
+fn a_node_starts_without_a_free_byte_or_a_reserve_and_deletes_a_topic() {
+    let Some(disk) = SmallDisk::make(24) else { return };
+    let mut broker = broker(&disk);
+    for topic in ["kept", "dropped"] {
+        assert!(create(&mut broker.connection, topic, 1, &[]).is_none());
+        assert!((0..50).all(|_| broker.produce(topic, large(BATCH_BYTES)).error_code.is_none()));
+    }
+    broker.process.kill();
+    for entry in std::fs::read_dir(disk.seen_from_outside().join("data")).unwrap() {
+        let entry = entry.unwrap();
+        if entry.file_name().to_string_lossy().starts_with("reserve") {
+            std::fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    disk.fill();
+    (broker.process, broker.connection) = start(&disk);
+    assert_eq!(read(&mut broker.connection, "kept"), 50);
+    assert!(broker.delete_topic("dropped").is_none());
+    until("space after deleting a topic", || {
+        broker.produce("kept", large(BATCH_BYTES)).error_code.is_none()
+    });
 }
 
 /// An in-memory file system without a limit must not count as full, and a service without access to

@@ -6,7 +6,7 @@ use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
 use milena_storage::disk::state_file::DamagedFile;
-use milena_storage::disk::{DirectoryEntry, Disk, DiskSpace, MountIdentity, OpenMode};
+use milena_storage::disk::{DirectoryEntry, Disk, DiskInodes, DiskSpace, MountIdentity, OpenMode};
 
 use super::thread_work::{self, Work, WorkKind};
 
@@ -92,6 +92,10 @@ impl<D: Disk> Disk for WatchedDisk<D> {
 
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
         watched(Work::ChangeDirectory, None, || self.0.space(path))
+    }
+
+    fn inodes(&self, path: &Path) -> io::Result<Option<DiskInodes>> {
+        watched(Work::ChangeDirectory, None, || self.0.inodes(path))
     }
 
     fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {

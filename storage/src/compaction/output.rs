@@ -16,6 +16,7 @@ use super::expiry::delete_horizon;
 use super::walk::{IoPacer, SegmentPosition};
 use crate::disk::OpenMode;
 use crate::disk::paths::with_suffix;
+use crate::environment::space::Purpose;
 use crate::error::{CompactError, StorageError};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 use crate::log::state::LogState;
@@ -165,9 +166,7 @@ impl<'s> SegmentWriter<'s> {
             return Ok(());
         }
         let environment = &*self.state.environment;
-        if !environment.has_room(environment.reserve_bytes + self.buffer.len() as u64)? {
-            return Err(StorageError::Full.into());
-        }
+        environment.claim_space(Purpose::Compaction, self.buffer.len() as u64)?;
         let (disk, log) = (&*environment.disk, &self.files.log);
         let written = disk.write_at(log, &self.buffer, self.written as u64);
         environment.check_io("write a compacted segment", written)?;

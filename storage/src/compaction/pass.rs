@@ -94,7 +94,7 @@ impl<'p> CompactionPass<'p> {
         replicated_end: Offset,
     ) -> Result<CompactionStats, CompactError> {
         let end = self.assessment.first_uncleanable_offset;
-        let segments = self.segments_below(end);
+        let mut segments = self.segments_below(end);
         for segment in &segments {
             // Readers that still have the old segment must not look for its files.
             segment.with_transactions(|_| ());
@@ -105,7 +105,7 @@ impl<'p> CompactionPass<'p> {
         let mut expiry = ExpiryBounds::new(replicated_end, self.assessment.first_dirty_offset);
         let offsets = self.build_offset_map(&segments, budget, &mut expiry)?;
         let known = segments.partition_point(|segment| segment.base_offset < offsets.end());
-        let segments = segments.get(..known).unwrap_or_default();
+        segments.truncate(known);
         let mut done = CompactionStats {
             first_dirty_offset: offsets.end(),
             keys: offsets.len() as u64,
@@ -122,16 +122,27 @@ impl<'p> CompactionPass<'p> {
                 _ => LeaderEpoch::NONE,
             },
         };
-        for group in plan::group(&self.sizes(segments, end), &self.config) {
-            let sources = segments.get(group).unwrap_or_default();
+        let limits = LogConfig { segment_bytes: self.group_bytes(), ..(*self.config).clone() };
+        for group in plan::group(&self.sizes(&segments, end), &limits) {
+            // Their space is free only once they are dropped, and the next group may need it.
+            let sources: Vec<_> = segments.drain(..group.len()).collect();
             done.before_bytes += sources.iter().map(|segment| segment.size()).sum::<u64>();
-            done.after_bytes += self.compact_segments(sources, &offsets, &mut walk)?;
+            done.after_bytes += self.compact_segments(&sources, &offsets, &mut walk)?;
             done.after_segments += 1;
         }
         done.retained_expired = walk.expiry.retained;
         done.read_bytes = self.pacer.read_bytes;
         self.checkpoint_clean_offset(offsets.end())?;
         Ok(done)
+    }
+
+    /// Returns the size up to which segments are merged. On a full disk, the result must fit into
+    /// the reserve.
+    fn group_bytes(&self) -> u32 {
+        let (space, limit) =
+            (&self.state.environment.space, self.state.segment_limit(&self.config));
+        let reserved = u32::try_from(space.compaction_bytes()).unwrap_or(u32::MAX);
+        if space.is_full() { limit.min(reserved) } else { limit }
     }
 
     fn segments_below(&self, end: Offset) -> Vec<Arc<Segment>> {
@@ -396,6 +407,9 @@ impl<'p> CompactionPass<'p> {
         state.recompute_sealed_bytes();
         drop(tail);
         environment.maintenance.mark_mapped(state.number);
+        if environment.space.is_full() {
+            sources.iter().for_each(|source| state.unlink_discarded(source));
+        }
         Ok(bytes)
     }
 

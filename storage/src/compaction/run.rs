@@ -10,10 +10,15 @@ use super::pass::{CompactionPass, CompactionStats};
 use super::plan::{self, CompactionAssessment, LogFacts, SegmentFacts};
 use super::walk::IoPacer;
 use crate::config::LogConfig;
+use crate::disk::DiskSpace;
 use crate::error::CompactError;
 use crate::log::state::{LogState, SegmentList};
 use crate::log::writer::Log;
 use crate::segment::Segment;
+
+/// A full directory compacts active segments from the size of its reserve divided by this. With 50
+/// partitions, that is before committed offsets have used up their share.
+const ROLLED_SHARE_OF_RESERVE: u64 = 256;
 
 /// A handle for compacting one log. Cheap to clone. Its methods block.
 #[derive(Clone, Debug)]
@@ -104,7 +109,11 @@ impl CompactionHandle {
             last_stable: open_from.map_or(high_watermark, |open| open.min(high_watermark)),
             first_dirty: marks.first_dirty,
         };
-        Ok(Some((plan::assess(&facts, &config, now), config)))
+        let space = &state.environment.space;
+        sealed.iter().for_each(|segment| space.note_compacted_segment(segment.bytes));
+        let mut assessment = plan::assess(&facts, &config, now);
+        assessment.is_dirty_enough |= space.is_full();
+        Ok(Some((assessment, config)))
     }
 
     fn facts(
@@ -140,8 +149,9 @@ impl CompactionHandle {
         Ok(facts)
     }
 
-    /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`, because
-    /// the active segment is never compacted. Returns whether it rolled.
+    /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`, or if
+    /// the directory is full, because the active segment is never compacted. Returns whether it
+    /// rolled.
     ///
     /// # Errors
     /// Fails on a disk error; the log keeps its old active segment.
@@ -156,7 +166,12 @@ impl CompactionHandle {
         }
         let first = state.first_timestamp(&mut tail, &active)?;
         let age = now.0.saturating_sub(first.0);
-        if first.0 < 0 || age <= config.max_compaction_lag_ms.max(0) {
+        let is_overdue = first.0 >= 0 && age > config.max_compaction_lag_ms.max(0);
+        let space = &state.environment.space;
+        let is_worth_it =
+            |it: DiskSpace| active.size() >= it.reserved_bytes() / ROLLED_SHARE_OF_RESERVE;
+        let frees_space = space.is_full() && space.current().disk.is_none_or(is_worth_it);
+        if !is_overdue && !frees_space {
             return Ok(false);
         }
         state.roll(&mut tail, state.log_end(), now)?;
@@ -183,6 +198,8 @@ impl CompactionHandle {
         if assessment.cleanable_bytes == 0 {
             return Ok(None);
         }
+        // A transaction's records supersede others only through its marker, which may be unsynced.
+        self.state.flush(self.state.log_end())?;
         self.state.check_ends(assessment.first_uncleanable_offset)?;
         let (reins, truncation_count) = (IoPacer::new(budget, pace), self.state.truncation_count());
         let pass = CompactionPass::new(&self.state, config, assessment, now, reins);

@@ -9,6 +9,7 @@ use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::identity::random;
+use super::maintenance::remove_log;
 use super::names::is_valid_name;
 use super::topic_id::read_topic_id;
 use super::{FoundPartition, LogDirectory};
@@ -19,6 +20,7 @@ use crate::disk::state_file::is_same_id;
 use crate::environment::checkpoint_store::TailMark;
 use crate::environment::health;
 use crate::environment::marks::StoredMarks;
+use crate::environment::space::Purpose;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::evidence::ReachedOffset;
 use crate::log::state::PARTITION_METADATA;
@@ -104,6 +106,10 @@ impl LogDirectory {
         let mut is_new = !self.known.lock().contains_key(&name);
         let mut is_link = self.links.contains(&name);
         if is_new {
+            let is_admitted = environment.space.admits_new_log(Purpose::of_log(&topic, topic_id));
+            if !environment.check_io("query the free space", is_admitted)? {
+                return Err(StorageError::Full.into());
+            }
             self.forget_checkpoints(&topic, partition)?;
             environment.marks.release(id);
             match environment.disk.create_directory(&directory) {
@@ -319,10 +325,23 @@ impl LogDirectory {
             if let Some(topic_id) = topic_id.filter(|id| Some(*id) != expected_id) {
                 environment.marks.release(TopicIdPartition::new(topic_id, partition));
             }
-            environment.disk.rename(&self.log_path(topic, partition), &path)
+            let log = self.log_path(topic, partition);
+            let disk = &*environment.disk;
+            let rename = || environment.check_io("rename a log", disk.rename(&log, &path));
+            match environment.with_reserve(rename) {
+                // The new name needs space, and unlinking does not.
+                Err(StorageError::Full) if suffix == "delete" => {
+                    environment.check_io("delete a log", remove_log(disk, &log))
+                }
+                renamed => renamed,
+            }
         };
         let renamed = state.map_or_else(rename, |state| state.with_segments_locked(rename));
-        environment.check_io("rename a log", renamed)?;
+        if renamed.as_ref().is_err_and(StorageError::is_transient) {
+            // The log is still there, and a later call finds it.
+            self.known.lock().insert(TopicPartition::new(topic, partition), None);
+        }
+        renamed?;
         let tail = environment.checkpoints.marks(topic, partition).tail;
         let may_be_expected = tail.map_or(has_no_id, |mark| Some(mark.topic_id) == expected_id);
         if expected_id.is_none() || !may_be_expected {

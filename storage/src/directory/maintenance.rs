@@ -3,7 +3,7 @@
 //! | thread | when | work |
 //! |---|---|---|
 //! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records, or journals them (`slow_logs`); writes the checkpoints every fifth second |
-//! | save | every second, or on a log's request | bounds recovery, parks and releases idle logs, unlinks |
+//! | save | every second, or on a log's request | measures the free space, unlinks, bounds recovery, parks and releases idle logs |
 //! | write | when a chunk of the write buffer is full | writes it to its segment |
 //! | pages | when a log grows | populates pages and creates the next segment's file ahead of the writer |
 //! | read | when a reader is sequential | loads and verifies the batches ahead of it |
@@ -26,6 +26,7 @@ use crate::disk::map::budget::excess_maps;
 use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::read_ahead::ReadAheadRequest;
+use crate::environment::space::Purpose;
 use crate::environment::{
     DirectoryEnvironment, LogNumber, PageRequest, PopulateRequest, SYNC_INTERVAL, SyncCall,
 };
@@ -96,6 +97,7 @@ impl LogRegistry {
         logs.by_key.insert(key, Arc::downgrade(state));
         logs.by_number.insert(state.number, Arc::downgrade(state));
         drop(logs);
+        state.report_size(0);
         if !state.unfinished_segments().is_empty() {
             self.environment.maintenance.mark_active(state.number);
             self.environment.maintenance.request_save(state.number);
@@ -106,6 +108,7 @@ impl LogRegistry {
         let mut logs = self.logs.lock();
         let state = logs.by_key.remove(key)?.upgrade()?;
         logs.by_number.remove(&state.number);
+        self.environment.space.note_log_size(state.number.0, 0);
         Some(state)
     }
 
@@ -156,34 +159,36 @@ impl LogRegistry {
         if let Some(others) = others.filter(|_| candidates.len() == dirty.len()) {
             dirty = others;
         }
-        let is_synced = dirty.len() > most && self.sync_together(&dirty)?;
+        let is_synced = dirty.len() > most && self.sync_together(&dirty).or_else(unless_full)?;
         if is_synced {
             dirty.clear();
         }
         // A link may lead to another file system, which `syncfs` does not cover.
-        for state in dirty.iter().chain(&linked) {
-            match state.flush(state.log_end()) {
-                Ok(()) | Err(StorageError::Deleted) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        if writes_ledger {
-            self.write_outdated_checkpoints()?;
-        }
-        if writes_ledger && self.environment.checkpoints.take_log_start_changed() {
-            let written =
-                self.write_checkpoint(CheckpointFile::LogStart, DurabilityLevel::PowerLoss);
-            if written.is_err() {
-                self.environment.checkpoints.mark_log_start_changed();
-            }
-            written?;
-        }
-        if writes_ledger && !awake.is_empty() {
+        let flushed = flush_each(dirty.into_iter().chain(linked));
+        let written = if writes_ledger { self.write_checkpoints(&awake) } else { Ok(()) };
+        // Also if a full disk has failed one of those, because the marks need no space.
+        self.environment.sync_marks().and(flushed).and(written)
+    }
+
+    fn write_checkpoints(&self, awake: &[Arc<LogState>]) -> Result<(), StorageError> {
+        self.write_outdated_checkpoints()?;
+        self.write_changed_log_starts()?;
+        if !awake.is_empty() {
             awake.iter().for_each(|state| state.record_checkpoints());
             self.write_checkpoint(CheckpointFile::RecoveryPoint, DurabilityLevel::PowerLoss)?;
             self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)?;
         }
-        self.environment.sync_marks()
+        Ok(())
+    }
+
+    fn write_changed_log_starts(&self) -> Result<(), StorageError> {
+        let (environment, file) = (&self.environment, CheckpointFile::LogStart);
+        if !environment.checkpoints.take_log_start_changed() {
+            return Ok(());
+        }
+        environment
+            .with_reserve(|| self.write_checkpoint(file, DurabilityLevel::PowerLoss))
+            .inspect_err(|_| environment.checkpoints.mark_log_start_changed())
     }
 
     /// Frees space in the sync journal, and creates or removes it. Call it after a round of syncs.
@@ -210,14 +215,7 @@ impl LogRegistry {
 
     /// Syncs the logs that requested a sync before the next tick.
     fn sync_due(&self, numbers: &[LogNumber]) -> Result<(), StorageError> {
-        for state in self.by_numbers(numbers) {
-            state.sync_started();
-            match state.flush(state.log_end()) {
-                Ok(()) | Err(StorageError::Deleted) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
+        flush_each(self.by_numbers(numbers).iter().inspect(|state| state.sync_started()))
     }
 
     /// Syncs the whole file system. Returns false if the system does not support that.
@@ -267,6 +265,13 @@ impl LogRegistry {
 
     /// Runs one round of the save thread. `urgent` logs are saved regardless of their unsaved size.
     pub(crate) fn save(&self, urgent: &[LogNumber]) -> Result<(), StorageError> {
+        // What is left is for the metadata and for deletions. A start reads more instead.
+        let environment = &self.environment;
+        if environment.space.is_full() && environment.available_bytes(Purpose::Compaction)? == 0 {
+            self.release_parked();
+            self.unmap_idle();
+            return Ok(());
+        }
         let mut saved: Vec<Arc<LogState>> = Vec::new();
         let mut save = |state: &Arc<LogState>, scope| match state.save_as(scope) {
             Ok(()) => {
@@ -301,8 +306,13 @@ impl LogRegistry {
                 Err(error) => return Err(error),
             }
         }
-        self.unlink_due(Instant::now());
         Ok(())
+    }
+
+    /// Measures the free space, and unlinks what is due.
+    pub(crate) fn reclaim_space(&self) {
+        self.environment.space.measure();
+        self.unlink_due(Instant::now());
     }
 
     /// Releases the parked logs that are too old, or whose maps or space are needed.
@@ -312,10 +322,7 @@ impl LogRegistry {
         if parked.is_empty() {
             return;
         }
-        let space = environment.disk.space(&environment.root).ok().flatten();
-        let free_bytes = space.map_or(u64::MAX, |space| {
-            if space.is_full() { 0 } else { space.usable_bytes - space.reserved_bytes() }
-        });
+        let free_bytes = environment.space.available_bytes(Purpose::Records).unwrap_or(u64::MAX);
         let budget =
             IdleBudget { now: environment.seconds(), excess_maps: excess_maps(), free_bytes };
         self.release(idle_logs::select_for_release(parked, budget));
@@ -378,7 +385,12 @@ impl LogRegistry {
             let unlinks = self.unlinks.lock();
             !unlinks.files.is_empty() || !unlinks.directories.is_empty()
         };
-        let is_full = is_waiting && self.environment.is_full();
+        let is_full = is_waiting && self.environment.space.is_full();
+        if is_full {
+            // Until then, only the deleted files show that their segments are not lost. If it
+            // fails, the space that they free lets the next attempt succeed.
+            let _ = self.write_changed_log_starts();
+        }
         let is_due = |at: Instant| is_full || at <= now;
         let mut unlinks = self.unlinks.lock();
         let mut files: Vec<_> = unlinks.files.extract_if(|_, at| is_due(*at)).collect();
@@ -395,10 +407,13 @@ impl LogRegistry {
         for (path, _) in directories {
             let _ = remove_log(disk, &path);
         }
+        if is_full {
+            self.environment.space.measure();
+        }
     }
 
     pub(crate) fn run_sync(&self) {
-        self.keep_reserve();
+        self.environment.space.replenish();
         let mut ticks = 0u32;
         let mut tick_at = Instant::now() + SYNC_INTERVAL;
         loop {
@@ -415,16 +430,11 @@ impl LogRegistry {
                     let _ = self.maintain_journal(SWEEP_TIME);
                     if is_ledgers {
                         self.environment.probe();
-                        self.keep_reserve();
+                        self.environment.space.replenish();
                     }
                 }
             }
         }
-    }
-
-    fn keep_reserve(&self) {
-        let environment = &self.environment;
-        environment.reserve.replenish(&environment.root, &*environment.disk);
     }
 
     pub(crate) fn run_save(&self) {
@@ -436,6 +446,7 @@ impl LogRegistry {
                 break;
             }
             let _ = self.save(&urgent);
+            self.reclaim_space();
             if !urgent.is_empty() && ticked_at.elapsed() >= SYNC_INTERVAL {
                 let _ = self.save(&[]);
             }
@@ -479,9 +490,26 @@ impl LogRegistry {
     }
 }
 
+/// Syncs logs. One that lacks space or descriptors does not keep the others from being synced.
+fn flush_each<'a>(logs: impl Iterator<Item = &'a Arc<LogState>>) -> Result<(), StorageError> {
+    let mut result = Ok(());
+    for state in logs {
+        match state.flush(state.log_end()) {
+            Ok(()) | Err(StorageError::Deleted) => {}
+            Err(error) if error.is_transient() => result = Err(error),
+            Err(error) => return Err(error),
+        }
+    }
+    result
+}
+
+fn unless_full(error: StorageError) -> Result<bool, StorageError> {
+    if error == StorageError::Full { Ok(false) } else { Err(error) }
+}
+
 /// Removes a log's directory and its files. Logs have no subdirectories, so if there is one,
 /// neither Milena nor Kafka created it and nothing is removed.
-fn remove_log(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+pub(super) fn remove_log(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let entries = disk.list(path)?;
     if entries.iter().any(|entry| entry.is_directory) {
         return Err(io::Error::other("a log holds no directories"));

@@ -6,7 +6,7 @@
 //! | `.lock` | held with `flock` and `fcntl` while the process lives |
 //! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
 //! | `milena-identity` | a copy of those ids, from which the file is restored |
-//! | `reserve` | space to fall back on: see `environment/emergency_reserve.rs` |
+//! | `reserve`, `reserve-*` | space to fall back on: see `environment/space` |
 //! | `loss-witness` | the page cache, directory id, broker epoch: see [`LossWitness`] |
 //! | `milena-written-marks`, `milena-durable-marks` | where each log ended: see `environment/marks` |
 //! | `write-buffer`, `write-buffer-table` | the newest records of busy logs |
@@ -45,10 +45,10 @@ use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
-use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::failure::StorageFailure;
 use crate::environment::file_witness::add_mirror_guard;
 use crate::environment::marks::LogMark;
+use crate::environment::space::{DirectorySpace, MetadataReserve, SpaceMonitor};
 use crate::environment::write_options::WriteOptions;
 use crate::error::{OpenDirectoryError, StorageError};
 
@@ -67,6 +67,7 @@ pub(crate) mod previous_process;
 pub(crate) mod replay;
 mod restart;
 mod slow_logs;
+mod start_space;
 mod stop;
 #[cfg(test)]
 mod tests;
@@ -183,9 +184,9 @@ impl LogDirectory {
                 _ => {}
             }
         }
-        let space = disk.space(path).map_err(at(path))?;
-        // Find the reserve before anything is written, because the disk may be full.
-        let reserve = EmergencyReserve::find(path, space, &*disk);
+        disk.space(path).map_err(at(path))?;
+        let space = Arc::new(SpaceMonitor::new(Arc::clone(&disk), path.to_owned()));
+        start_space::make_room(&*disk, path, &space, options.runs_threads);
         let mut ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
         if marks::follows_other_program(previous.as_ref(), &ledger) {
             adoption::adopt(&*disk, path, &ledger).map_err(at(path))?;
@@ -194,10 +195,14 @@ impl LogDirectory {
         let before_reboot = last.as_ref().filter(|it| it.is_of_other_boot(&witness));
         let marks_before_reboot = marks::previous_written_marks(path, before_reboot, &ledger);
         let (witnesses, chunk_bytes) = ((last.as_ref(), &witness), options.writes.chunk_bytes);
-        let replayed = replay::replay(&*disk, path, witnesses, &ledger, chunk_bytes, || {
+        let mut replayed = replay::replay(&*disk, path, witnesses, &ledger, chunk_bytes, || {
             assume_power_loss(&*disk, path, previous.as_mut())
         })
         .map_err(at(path))?;
+        if space.is_full() {
+            // Its space is free only once it is closed.
+            replayed.old_buffer = None;
+        }
         if replayed.has_lost_buffer || replayed.has_damaged_journal {
             // Without the tail marks.
             ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
@@ -211,8 +216,7 @@ impl LogDirectory {
             disk,
             path.to_owned(),
             (options.descriptor_budget, options.writes),
-            space.map_or(0, |space| space.reserved_bytes()),
-            reserve,
+            space,
             (ledger, marks.map_err(at(path))?),
             vec![path.join(WITNESS), path.join(CheckpointFile::Tail.name())],
         ));
@@ -373,9 +377,35 @@ impl LogDirectory {
         }
     }
 
-    /// Whether its disk is full for clients.
+    /// Returns its free space and state as they were last measured, at most about a second ago.
+    pub fn space(&self) -> DirectorySpace {
+        self.registry.environment.space.current()
+    }
+
+    /// Measures its free space now. Blocks.
+    pub fn measure_space(&self) -> DirectorySpace {
+        self.registry.environment.space.measure()
+    }
+
+    /// Whether its state is [full](crate::SpaceState::Full).
     pub fn is_full(&self) -> bool {
-        self.registry.environment.is_full()
+        self.registry.environment.space.is_full()
+    }
+
+    /// Calls `listener` whenever the state of its space changes, on any thread and possibly under
+    /// a log's locks. It must not block, or measure the space. Only the first listener is kept.
+    pub fn on_space_change(&self, listener: impl Fn(&DirectorySpace) + Send + Sync + 'static) {
+        self.registry.environment.space.listen(listener);
+    }
+
+    /// Returns the share of its reserve that the files beside the metadata log may use.
+    pub fn metadata_reserve(&self) -> MetadataReserve {
+        MetadataReserve(Arc::clone(&self.registry.environment.space))
+    }
+
+    /// Creates the missing reserve files, as the directory's threads do every few seconds. Blocks.
+    pub fn keep_reserve(&self) {
+        self.registry.environment.space.replenish();
     }
 
     /// Returns whether a failed write or sync has taken the directory offline.
@@ -397,6 +427,8 @@ impl LogDirectory {
     /// Runs the periodic work of the directory's threads now: reads ahead, syncs, saves, parks
     /// and releases idle logs, writes the checkpoints and unlinks files that are due.
     pub fn maintain(&self) -> Result<(), StorageError> {
+        // First, because the other work may fail for lack of space.
+        self.registry.reclaim_space();
         let maintenance = &self.registry.environment.maintenance;
         maintenance.take_page_requests().into_iter().for_each(|one| self.registry.make_ready(one));
         let reads = self.registry.environment.read_ahead.take_all();

@@ -18,6 +18,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use crate::disk::paths::with_suffix;
+use crate::disk::verified_writes::is_full;
 use crate::disk::{Disk, OpenMode};
 
 /// The kind of failure that a replaced file must survive.
@@ -41,7 +42,13 @@ pub fn replace_atomically(
 ) -> io::Result<()> {
     let temporary = &with_suffix(path, ".tmp");
     let file = disk.open(temporary, OpenMode::Replace)?;
-    disk.write_at(&file, content, 0)?;
+    if let Err(error) = disk.write_at(&file, content, 0) {
+        if is_full(&error) {
+            // The part that was written has the last free space.
+            let _ = disk.remove_file(temporary);
+        }
+        return Err(error);
+    }
     check_written(&file, content)?;
     if survives == DurabilityLevel::PowerLoss {
         disk.sync_data(&file)?;

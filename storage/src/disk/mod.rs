@@ -19,6 +19,7 @@ pub(crate) mod verified_writes;
 
 pub use fault::{FaultDisk, InjectedFault};
 pub use mount_identity::MountIdentity;
-pub use operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
+pub(crate) use operations::BATCH_BYTES;
+pub use operations::{DirectoryEntry, Disk, DiskInodes, DiskSpace, OpenMode};
 pub use real::{RealDisk, create_data_directory};
 pub(crate) use unsupported::is_unsupported;

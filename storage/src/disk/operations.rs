@@ -49,11 +49,18 @@ pub struct DiskSpace {
     pub usable_bytes: u64,
 }
 
-/// The space reserved for internal logs: this much, or a 64th of the file system if that is less.
+/// The inodes of a file system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskInodes {
+    pub total: u64,
+    pub free: u64,
+}
+
+/// The space that records leave free: this much, or a 64th of the file system if that is less.
 const MAX_RESERVED_BYTES: u64 = 64 << 20;
 /// The space for the largest batch at the default `max.message.bytes`, plus one growth step of its
 /// log.
-const BATCH_BYTES: u64 = (1 << 20) + (128 << 10);
+pub(crate) const BATCH_BYTES: u64 = (1 << 20) + (128 << 10);
 
 impl DiskSpace {
     /// Returns the space that client records may not use, so that topics can be deleted on a full
@@ -62,8 +69,9 @@ impl DiskSpace {
         MAX_RESERVED_BYTES.min(self.total_bytes / 64)
     }
 
-    /// Returns whether the disk is full for clients. A batch is rejected if it does not fit outside
-    /// the reserved space, and accepted again as soon as it does.
+    /// Returns whether a large batch does not fit outside the reserved space. This is an estimate
+    /// for nodes that report only their free bytes: [`DirectorySpace`](crate::DirectorySpace) has
+    /// the state of a directory.
     pub fn is_full(&self) -> bool {
         self.usable_bytes < self.reserved_bytes() + BATCH_BYTES
     }
@@ -131,6 +139,10 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// Returns the space of the file system that holds `path`, or `None` if it is unlimited or not
     /// reported.
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>>;
+    /// Returns the inodes of that file system, or `None` if they are unlimited or not reported.
+    fn inodes(&self, _path: &Path) -> io::Result<Option<DiskInodes>> {
+        Ok(None)
+    }
     /// Returns the kernel, mount and file system that hold `path`, or `None` if they are hidden.
     fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
         MountIdentity::of(path)

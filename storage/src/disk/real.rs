@@ -10,7 +10,7 @@ use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
 use super::kernel_version;
-use super::operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
+use super::operations::{DirectoryEntry, Disk, DiskInodes, DiskSpace, OpenMode};
 use super::unsupported::is_unsupported;
 
 /// Other users have no access, because files contain client records and password hashes. Group
@@ -168,6 +168,14 @@ impl Disk for RealDisk {
             total_bytes: space.f_blocks.saturating_mul(space.f_frsize),
             usable_bytes: space.f_bavail.saturating_mul(space.f_frsize),
         }))
+    }
+
+    fn inodes(&self, path: &Path) -> io::Result<Option<DiskInodes>> {
+        let space = match rustix::fs::statvfs(path) {
+            Err(error) if is_unsupported(&error.into()) => return Ok(None),
+            space => space?,
+        };
+        Ok((space.f_files > 0).then_some(DiskInodes { total: space.f_files, free: space.f_ffree }))
     }
 }
 

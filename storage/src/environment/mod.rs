@@ -17,10 +17,10 @@ use crate::disk::Disk;
 use crate::disk::descriptors::DescriptorCache;
 use crate::disk::map::SegmentMap;
 use crate::environment::checkpoint_store::CheckpointStore;
-use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::health::DirectoryHealth;
 use crate::environment::marks::MarkStore;
 use crate::environment::read_ahead::ReadAheadQueue;
+use crate::environment::space::{Purpose, SpaceMonitor};
 use crate::environment::suspected_logs::SuspectedLogs;
 use crate::environment::sync_journal::SyncJournal;
 use crate::environment::write_buffer::WriteBuffer;
@@ -28,13 +28,13 @@ use crate::environment::write_options::WriteOptions;
 use crate::error::StorageError;
 
 pub(crate) mod checkpoint_store;
-pub(crate) mod emergency_reserve;
 pub(crate) mod failure;
 pub(crate) mod file_witness;
 pub(crate) mod health;
 pub(crate) mod marks;
 pub(crate) mod read_ahead;
 pub(crate) mod segment_address;
+pub(crate) mod space;
 pub(crate) mod suspected_logs;
 pub(crate) mod sync_journal;
 pub(crate) mod write_buffer;
@@ -61,10 +61,8 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) sync_journal: SyncJournal,
     pub(crate) maintenance: MaintenanceQueue,
     pub(crate) read_ahead: ReadAheadQueue<LogNumber>,
-    /// Space that only deletions and internal logs may use, so that a full disk can be recovered
-    /// from.
     pub(crate) reserve_bytes: u64,
-    pub(crate) reserve: EmergencyReserve,
+    pub(crate) space: Arc<SpaceMonitor>,
     pub(crate) checkpoints: CheckpointStore,
     pub(crate) marks: MarkStore,
     /// The logs that have a file `lost-records`.
@@ -79,14 +77,19 @@ impl DirectoryEnvironment {
         disk: Arc<dyn Disk>,
         root: PathBuf,
         (descriptors, writes): (usize, WriteOptions),
-        reserve_bytes: u64,
-        reserve: EmergencyReserve,
+        space: Arc<SpaceMonitor>,
         (ledger, marks): (CheckpointStore, MarkStore),
         vouchers: Vec<PathBuf>,
     ) -> Self {
         let health = Arc::new(DirectoryHealth::new(root.clone(), Arc::clone(&disk), vouchers));
         Self {
-            write_buffer: WriteBuffer::new(disk.clone(), health.clone(), root.clone(), writes),
+            write_buffer: WriteBuffer::new(
+                disk.clone(),
+                health.clone(),
+                space.clone(),
+                root.clone(),
+                writes,
+            ),
             sync_journal: SyncJournal::new(disk.clone(), health.clone(), root.clone(), writes),
             health,
             disk,
@@ -95,8 +98,8 @@ impl DirectoryEnvironment {
             descriptors: DescriptorCache::new(descriptors),
             maintenance: MaintenanceQueue::default(),
             read_ahead: ReadAheadQueue::new(),
-            reserve_bytes,
-            reserve,
+            reserve_bytes: space.current().disk.map_or(0, |disk| disk.reserved_bytes()),
+            space,
             checkpoints: ledger,
             marks,
             loss_reports: Mutex::default(),
@@ -139,16 +142,24 @@ impl DirectoryEnvironment {
         synced.map_err(|error| self.health.classify_sync_failure("sync the durable marks", &error))
     }
 
-    /// Runs work that must not fail on a full disk, retrying with the emergency reserve if there is
-    /// no space.
+    /// Runs work that must not fail on a full disk, retrying with the reserve file for deletions if
+    /// there is no space.
     pub(crate) fn with_reserve<T>(
         &self,
-        mut work: impl FnMut() -> Result<T, StorageError>,
+        work: impl FnMut() -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
-        match work() {
-            Err(StorageError::Full) if self.reserve.release(&*self.disk) => work(),
-            result => result,
-        }
+        self.space.write_for(Purpose::Deletion, 0, work)
+    }
+
+    /// Returns the bytes that a purpose may use now.
+    pub(crate) fn available_bytes(&self, purpose: Purpose) -> Result<u64, StorageError> {
+        self.check_io("query the free space", self.space.available_bytes(purpose))
+    }
+
+    /// Fails unless a purpose may use `bytes`, which the caller is about to write.
+    pub(crate) fn claim_space(&self, purpose: Purpose, bytes: u64) -> Result<(), StorageError> {
+        let is_granted = self.check_io("query the free space", self.space.claim(purpose, bytes))?;
+        if is_granted { Ok(()) } else { Err(StorageError::Full) }
     }
 
     /// Returns whether the disk has `bytes` free. True if the disk does not report its space, in
@@ -156,12 +167,6 @@ impl DirectoryEnvironment {
     pub(crate) fn has_room(&self, bytes: u64) -> Result<bool, StorageError> {
         let space = self.check_io("query the free space", self.disk.space(&self.root))?;
         Ok(space.is_none_or(|space| space.usable_bytes >= bytes))
-    }
-
-    /// Whether the disk is full for clients.
-    pub(crate) fn is_full(&self) -> bool {
-        let space = self.disk.space(&self.root);
-        space.is_ok_and(|space| space.is_some_and(|space| space.is_full()))
     }
 
     /// Takes the directory offline if its disk has failed or was unmounted, which a directory

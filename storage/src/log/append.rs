@@ -15,6 +15,7 @@ use crate::disk::map::{MapError, MapWriter};
 use crate::disk::paths::create_segment_file;
 use crate::environment::LogNumber;
 use crate::environment::health;
+use crate::environment::space::Purpose;
 use crate::error::{AppendError, StorageError};
 use crate::log::admission::{self, AdmittedBatch, AppendOrigin, ContentCheck};
 use crate::log::buffering::AppendTarget;
@@ -25,8 +26,8 @@ use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 /// Batches from this size on are written to the file instead of copied into the map.
 pub(crate) const WRITE_FROM_BYTES: usize = 8 << 10;
 
-/// A write through the map, one with a system call, and one with the emergency reserve.
-const WRITE_ATTEMPTS: usize = 3;
+/// A write through a map, and one with a system call.
+const WRITE_ATTEMPTS: usize = 2;
 
 /// The outcome of a write to a segment. After a failure, part of the batch may be in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +47,7 @@ pub(crate) struct IncomingBatch<'a> {
     pub(crate) record_count: i32,
     pub(crate) max_timestamp: Timestamp,
     pub(crate) leader_epoch: LeaderEpoch,
-    /// Whether it may use the space reserved for internal logs.
-    pub(crate) is_internal: bool,
+    pub(crate) purpose: Purpose,
 }
 
 impl IncomingBatch<'_> {
@@ -110,16 +110,20 @@ impl LogState {
             );
         }
         let bytes = incoming.total_bytes();
-        let mut segment = self.active();
-        if self.must_roll(tail, &segment, incoming, bytes, now)? {
-            self.roll(tail, log_end, now)?;
-            segment = self.active();
-        }
-        let position = usize::try_from(segment.size()).unwrap_or(usize::MAX);
-        segment.observe(incoming.record_count);
-        segment.witness_gap(&self.environment, incoming.head, log_end)?;
-        self.unpark(tail);
-        self.store(tail, &segment, incoming, position)?;
+        let space = &self.environment.space;
+        space.admit(incoming.purpose)?;
+        let (segment, position) = space.write_for(incoming.purpose, bytes as u64, || {
+            let mut segment = self.active();
+            if self.must_roll(tail, &segment, incoming, bytes, now)? {
+                self.roll(tail, log_end, now)?;
+                segment = self.active();
+            }
+            let position = usize::try_from(segment.size()).unwrap_or(usize::MAX);
+            segment.observe(incoming.record_count);
+            segment.witness_gap(&self.environment, incoming.head, log_end)?;
+            self.unpark(tail);
+            self.store(tail, &segment, incoming, position).map(|()| (segment, position))
+        })?;
         debug_assert!(
             reads_back(tail, incoming, position),
             "the data at byte {position} of segment {} does not read back as it was written",
@@ -181,7 +185,7 @@ impl LogState {
             return Ok(false);
         }
         let config = self.config.load();
-        if size + bytes as u64 > u64::from(config.segment_bytes)
+        if size + bytes as u64 > u64::from(self.segment_limit(&config))
             || incoming.last_offset.0 - segment.base_offset.0 > i64::from(i32::MAX)
         {
             return Ok(true);
@@ -303,9 +307,8 @@ impl LogState {
         incoming: IncomingBatch<'_>,
         position: usize,
     ) -> Result<(), StorageError> {
-        let environment = &self.environment;
         for _ in 0..WRITE_ATTEMPTS {
-            self.make_room(tail, segment, position, incoming.total_bytes(), incoming.is_internal)?;
+            self.make_room(tail, segment, position, incoming.total_bytes(), incoming.purpose)?;
             let outcome = self.copy(tail, segment, incoming, position)?;
             if outcome == WriteOutcome::Written {
                 return Ok(());
@@ -313,13 +316,11 @@ impl LogState {
             tail.writer = None;
             segment.note_failed_write();
             // After a fault the next attempt uses system calls, which return the cause.
-            let may_succeed = outcome == WriteOutcome::Faulted
-                || incoming.is_internal && environment.reserve.release(&*environment.disk);
-            if !may_succeed {
+            if outcome == WriteOutcome::NoSpace {
                 break;
             }
         }
-        segment.remove_partial_batch(environment)?;
+        segment.remove_partial_batch(&self.environment, &self.key())?;
         Err(StorageError::Full)
     }
 
@@ -352,10 +353,10 @@ impl LogState {
                 is_durable: self.config.load().flush_messages == 1 || self.topic_id.is_reserved(),
             };
             match tail.buffering.append(&target, writer, parts) {
-                Err(error) if health::is_exhaustion(&error) => {
+                Err(MapError::Io(error)) if health::is_exhaustion(&error) => {
                     return Err(environment.health.classify_failure("open a segment", &error));
                 }
-                appended => appended.map_err(MapError::Io),
+                appended => appended,
             }
         } else if incoming.total_bytes() >= WRITE_FROM_BYTES || writer.avoids_mapped_writes {
             let file = environment.check_io("open a segment", segment.file(environment))?;
@@ -427,7 +428,7 @@ mod tests {
             record_count: 1,
             max_timestamp: Timestamp(1),
             leader_epoch: LeaderEpoch(0),
-            is_internal: false,
+            purpose: Purpose::Records,
         };
         let (next, behind) = (Offset(1), Offset(5));
         let bad = [

@@ -11,7 +11,8 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
 
 use crate::disk::aligned::needs_larger_blocks;
-use crate::disk::map::{MapWriter, SegmentMap};
+use crate::disk::map::{MapError, MapWriter, SegmentMap};
+use crate::disk::verified_writes::is_full;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::write_buffer::{BufferedSegment, Chunk, ReadActivity};
@@ -70,21 +71,21 @@ impl Buffering {
         }
     }
 
-    /// Writes a batch window by window, in order, and publishes it. An error is transient only if
-    /// no part of the batch is in the buffer.
+    /// Writes a batch window by window, in order, and publishes it. After a fault or a full disk,
+    /// part of the batch may be in the buffer. Other errors are transient only if none is.
     pub(crate) fn append(
         &mut self,
         target: &AppendTarget<'_>,
         writer: &mut MapWriter,
         batch: [&[u8]; 2],
-    ) -> io::Result<()> {
+    ) -> Result<(), MapError> {
         let (environment, disk) = (target.environment, &*target.environment.disk);
         let chunk_bytes = environment.write_buffer.options.chunk_bytes;
         let (mut position, mut rest) = (writer.map().published(), batch);
         // Opened first, because running out of descriptors in the middle could not be undone.
         let file = match self.chunk.as_ref().map(|chunk| &chunk.segment) {
             Some(known) if known.file_id == target.segment.file_id => Arc::clone(&known.cached),
-            _ => target.segment.file(environment)?,
+            _ => target.segment.file(environment).map_err(MapError::Io)?,
         };
         let mut has_buffered = false;
         while rest.iter().any(|part| !part.is_empty()) {
@@ -101,8 +102,10 @@ impl Buffering {
             } else {
                 self.chunk = None;
                 match disk.write_parts_at(&file, [head, body], position as u64) {
-                    Err(error) if has_buffered => return Err(io::Error::other(error.to_string())),
-                    written => written?,
+                    Err(error) if has_buffered && !is_full(&error) => {
+                        return Err(MapError::Io(io::Error::other(error.to_string())));
+                    }
+                    written => written.map_err(MapError::Io)?,
                 }
             }
             position += head.len() + body.len();

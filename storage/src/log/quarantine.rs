@@ -18,9 +18,11 @@ use milena_protocol::ids::{Offset, Timestamp};
 
 use crate::disk::{Disk, OpenMode};
 use crate::environment::health;
+use crate::environment::space::Purpose;
 use crate::error::StorageError;
 use crate::log::state::LogState;
 use crate::log::writer::Log;
+use crate::planted::SpaceBug;
 use crate::segment::SegmentFileKind;
 
 pub(crate) const COMMITTED_SUFFIX: &str = ".quarantined";
@@ -48,7 +50,7 @@ impl Log {
     /// Blocks.
     ///
     /// # Errors
-    /// When the disk fails, or has no space for committed records. Nothing is kept then.
+    /// When the disk fails or is full. Nothing is kept then, and the truncation must wait.
     pub fn quarantine_from(
         &mut self,
         offset: Offset,
@@ -71,18 +73,20 @@ impl Log {
             return Ok(None);
         }
         let suffix = if is_committed { COMMITTED_SUFFIX } else { UNCONFIRMED_SUFFIX };
-        let mut files = Vec::new();
-        if let Err(error) = self.state.keep_from(from, &format!("{}{suffix}", now.0), &mut files) {
-            for file in files {
+        let (state, suffix) = (&self.state, format!("{}{suffix}", now.0));
+        let kept = state.environment.space.write_for(self.purpose, 0, || {
+            let mut files = Vec::new();
+            let kept = state.keep_from(from, &suffix, self.purpose, &mut files);
+            if kept.is_err() {
                 // A file that cannot be removed is only a redundant copy.
-                let _ = self.state.environment.disk.remove_file(&file);
+                files.iter().for_each(|file| _ = state.environment.disk.remove_file(file));
             }
-            return if error == StorageError::Full && !is_committed {
-                Ok(None)
-            } else {
-                Err(error)
-            };
+            kept.map(|()| files)
+        });
+        if kept == Err(StorageError::Full) && SpaceBug::QuarantineNeedsSpace.is_planted() {
+            return Ok(None);
         }
+        let files = kept?;
         if !is_committed {
             remove_expired(&*self.state.environment.disk, &self.state.directory, now);
         }
@@ -97,6 +101,7 @@ impl LogState {
         &self,
         from: Offset,
         suffix: &str,
+        purpose: Purpose,
         files: &mut Vec<PathBuf>,
     ) -> Result<(), StorageError> {
         let _alone = self.replacing.lock();
@@ -120,6 +125,7 @@ impl LogState {
             if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {
                 continue;
             }
+            environment.claim_space(purpose, segment.size() - position as u64)?;
             let copied = copy(&*environment.disk, &source, position as u64..segment.size(), &path);
             environment.check_io("quarantine records", copied)?;
         }
@@ -152,7 +158,7 @@ pub(crate) fn copy(
 }
 
 /// Removes unconfirmed batches that have expired. Failures are retried the next time.
-fn remove_expired(disk: &dyn Disk, directory: &Path, now: Timestamp) {
+pub(crate) fn remove_expired(disk: &dyn Disk, directory: &Path, now: Timestamp) {
     for entry in disk.list(directory).unwrap_or_default() {
         let stem = entry.name.strip_suffix(UNCONFIRMED_SUFFIX);
         let time = stem.and_then(|stem| stem.rsplit_once('.')?.1.parse::<i64>().ok());

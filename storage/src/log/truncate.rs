@@ -22,6 +22,7 @@ use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::map::SegmentMap;
 use crate::disk::paths::with_suffix;
+use crate::disk::verified_writes::is_full;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::health;
@@ -84,6 +85,11 @@ impl LogState {
             let removed = with_suffix(&path, DELETED_SUFFIX);
             match environment.disk.rename(&path, &removed) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                // The new name needs space, and unlinking does not.
+                Err(error) if is_full(&error) => {
+                    let unlinked = environment.disk.remove_if_present(&path);
+                    environment.check_io("remove a segment", unlinked)?;
+                }
                 renamed => {
                     environment.check_io("remove a segment", renamed)?;
                     environment.maintenance.schedule_unlink(Some(self.number), removed);
@@ -91,6 +97,17 @@ impl LogState {
             }
         }
         Ok(())
+    }
+
+    /// Unlinks the files of a segment that was [discarded](Self::discard), without the delay.
+    pub(crate) fn unlink_discarded(&self, segment: &Segment) {
+        for kind in SegmentFileKind::ALL {
+            // They are also scheduled.
+            let _ = self
+                .environment
+                .disk
+                .remove_file(&with_suffix(&segment.path(kind), DELETED_SUFFIX));
+        }
     }
 
     /// Lowers checkpointed offsets that are past `end`.

@@ -15,6 +15,7 @@ use milena_protocol::record::batch::{Batch, HEADER_BYTES, patch};
 use milena_protocol::record::expected_offset::OffsetConflict;
 
 use crate::config::{LogConfig, LogTimestamps};
+use crate::environment::space::Purpose;
 use crate::error::{AppendError, StorageError};
 use crate::index::producers::{ActiveProducer, ProducerChange, ProducerWrite};
 use crate::log::admission::{self, AdmittedBatch, AppendOrigin, StoredForm};
@@ -27,6 +28,7 @@ use crate::log::reader::LogReader;
 use crate::log::retention::RemovedSegment;
 use crate::log::start_offset::StartHandle;
 use crate::log::state::{LogState, LogTail};
+use crate::planted::SpaceBug;
 
 /// The parameters of a leader append.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +58,7 @@ pub struct AppendInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PlacedBy {
     Replica,
-    /// Another cluster. Its checksum has been verified, and it must not use the reserved space.
+    /// Another cluster. Its checksum has been verified.
     Source,
 }
 
@@ -66,6 +68,8 @@ pub struct Log {
     pub(crate) state: Arc<LogState>,
     /// The same state, for handles that follow the log when it moves to another directory.
     pub(crate) place: Arc<LogPlace>,
+    /// The share of the reserve that its batches may use.
+    pub(crate) purpose: Purpose,
     pub(crate) incomplete: Option<IncompleteLog>,
     /// See [`Log::reserve_offsets`].
     pub(crate) reserved_end: Option<Offset>,
@@ -88,6 +92,7 @@ impl Log {
         let (place, recovered_end) = (LogPlace::new(Arc::clone(&state)), state.log_end());
         let opened_start = state.log_start();
         Self {
+            purpose: Purpose::of_log(&state.topic, state.topic_id),
             state,
             place,
             incomplete: None,
@@ -135,8 +140,13 @@ impl Log {
         self.state.durable_end()
     }
 
-    /// Makes sure that `bytes` more can be written without the emergency reserve. Allocates them if
-    /// they fit into the active segment.
+    /// Returns whether its data directory is [full](crate::SpaceState::Full).
+    pub fn is_directory_full(&self) -> bool {
+        self.state.environment.space.is_full()
+    }
+
+    /// Makes sure that the metadata log can take `bytes` more, and still leaves the space for
+    /// changes that cannot be rejected. Allocates them if they fit into the active segment.
     ///
     /// # Errors
     /// [`StorageError::Full`], or when the directory is offline.
@@ -303,7 +313,7 @@ impl Log {
             last_offset,
             record_count: batch.record_count(),
             leader_epoch: context.leader_epoch,
-            is_internal: context.origin != AppendOrigin::Client,
+            purpose: self.purpose_of(&batch),
         };
         state.append(&mut tail, incoming, context.now)?;
         update_producer_state(state, &mut tail, change, log_append_time);
@@ -365,13 +375,25 @@ impl Log {
                 record_count: batch.record_count(),
                 max_timestamp: batch.max_timestamp(),
                 leader_epoch: batch.leader_epoch(),
-                is_internal: placed_by == PlacedBy::Replica,
+                purpose: match SpaceBug::FollowersUseReserve.is_planted() {
+                    true => Purpose::Metadata,
+                    false => self.purpose_of(&batch),
+                },
             };
             state.append(&mut tail, incoming, now)?;
             let change = admission::producer_change(&batch, batch.base_offset());
             update_producer_state(state, &mut tail, change, None);
         }
         Ok(state.log_end())
+    }
+
+    #[inline]
+    fn purpose_of(&self, batch: &Batch<'_>) -> Purpose {
+        if self.purpose == Purpose::Coordinators && SpaceBug::OffsetsUseReserve.is_planted() {
+            return Purpose::Metadata;
+        }
+        let is_control = batch.attributes().is_control();
+        self.purpose.of_batch(is_control && !SpaceBug::MarkersNeedSpace.is_planted())
     }
 
     /// Advances the high watermark. It never decreases and never exceeds the log end.

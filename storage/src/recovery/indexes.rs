@@ -110,7 +110,10 @@ fn rebuild(
     }
     map.ensure_intact()?;
     segment.note_time(largest);
-    segment.persist_indexes(environment)?;
-    segment.release_index_memory();
+    // On a full disk the entries stay in memory, and the next start rebuilds them again.
+    if !environment.space.is_full() {
+        segment.persist_indexes(environment)?;
+        segment.release_index_memory();
+    }
     Ok(())
 }

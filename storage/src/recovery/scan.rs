@@ -278,9 +278,10 @@ impl LogRecovery<'_> {
             let written = written_bytes(&path, bytes, start)?;
             if let Some(kept) = bytes.get(start..start + written).filter(|_| written > 0) {
                 let stem = self.directory.join(format!("{:020}", next_offset.0));
-                let aside = unused_name(&stem, QUARANTINED_SUFFIX);
-                let aside = disk.open(&aside, OpenMode::CreateNew)?;
-                disk.write_at(&aside, kept, 0)?;
+                let name = unused_name(&stem, QUARANTINED_SUFFIX);
+                let aside = disk.open(&name, OpenMode::CreateNew)?;
+                // Every attempt to open the log on a full disk would leave another partial copy.
+                disk.write_at(&aside, kept, 0).inspect_err(|_| _ = disk.remove_file(&name))?;
                 damage.insert(begin_damage(segment, end, next_offset)).observe(kept);
                 disk.sync_data(&aside)?;
             }
@@ -288,7 +289,8 @@ impl LogRecovery<'_> {
             drop(map);
             disk.set_len(&file, end)
         };
-        self.environment.check_io("truncate a torn log", cut())?;
+        let environment = self.environment;
+        environment.with_reserve(|| environment.check_io("truncate a torn log", cut()))?;
         self.damage = self.damage.take().or(damage);
         self.trimmed.push(segment.base_offset);
         Ok(())

@@ -21,6 +21,7 @@ use super::error::RepairError;
 use crate::disk::OpenMode;
 use crate::disk::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
 use crate::disk::paths::{unused_name, with_suffix};
+use crate::environment::space::Purpose;
 use crate::error::StorageError;
 use crate::index::producers::{ProducerChange, ProducerStateManager};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
@@ -129,9 +130,7 @@ impl SegmentRewrite {
 
     fn write(&self, file: &File, bytes: &[u8], position: u64) -> Result<(), StorageError> {
         let environment = &self.state.environment;
-        if !environment.has_room(environment.reserve_bytes + bytes.len() as u64)? {
-            return Err(StorageError::Full);
-        }
+        environment.claim_space(Purpose::Records, bytes.len() as u64)?;
         let written = environment.disk.write_at(file, bytes, position);
         environment.check_io("write a repaired segment", written)
     }

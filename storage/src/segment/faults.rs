@@ -12,6 +12,8 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_protocol::partition::TopicPartition;
+
 use super::{Segment, SegmentFileKind};
 use crate::disk::OpenMode;
 use crate::disk::map::{self, MapWriter, SegmentMap};
@@ -116,10 +118,13 @@ impl Segment {
     pub(crate) fn remove_partial_batch(
         &self,
         environment: &DirectoryEnvironment,
+        log: &TopicPartition,
     ) -> Result<(), StorageError> {
         if !self.has_partial_batch.load(Ordering::Relaxed) {
             return Ok(());
         }
+        // The write buffer may have some of them, and would put them back.
+        environment.write_buffer.forget(log)?;
         let file = environment.check_io("open a segment", self.file(environment))?;
         self.ensure_not_truncated(environment, &file)?;
         environment.check_io("trim a segment", environment.disk.set_len(&file, self.size()))?;
@@ -131,13 +136,14 @@ impl Segment {
     pub(crate) fn open_writer(
         &self,
         environment: &DirectoryEnvironment,
+        log: &TopicPartition,
         capacity: usize,
     ) -> Result<MapWriter, StorageError> {
         environment.write_buffer.release_segment(self.file_id)?;
         if let Some(map) = self.map.load_full().filter(|map| map.fault_position().is_some()) {
             self.discard_map(environment, &map)?;
         }
-        self.remove_partial_batch(environment)?;
+        self.remove_partial_batch(environment, log)?;
         let file = environment.check_io("open a segment", self.file(environment))?;
         self.ensure_not_truncated(environment, &file)?;
         let size = usize::try_from(self.size()).unwrap_or(usize::MAX);

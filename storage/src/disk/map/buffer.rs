@@ -8,11 +8,16 @@
 //!
 //! Each slot has an entry in a table file: an atomic word with the slot's length and checksum, or
 //! [`FREE_WORD`], and then a description. The word is stored after the bytes that it covers.
+//!
+//! A store faults if a copy shares the file's blocks and the disk is full. The buffer's file and the
+//! windows of the segments still have all appended bytes then, but the buffer's own mappings do not,
+//! and the table's file may keep entries that have been cleared.
 
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -20,7 +25,7 @@ use memmap2::{Advice, MmapOptions, MmapRaw};
 
 use super::registry::Registration;
 use super::views::PAGE_BYTES;
-use super::{SegmentMap, sigbus};
+use super::{MapError, SegmentMap, sigbus};
 
 /// The size of a slot's entry in the table.
 pub(crate) const ENTRY_BYTES: usize = 512;
@@ -50,6 +55,24 @@ struct BufferMap {
     table: Mapping,
     slot_bytes: usize,
     filled: Vec<AtomicUsize>,
+}
+
+impl BufferMap {
+    fn is_intact(&self) -> bool {
+        std::sync::atomic::fence(Ordering::AcqRel);
+        [&self.slots, &self.table].iter().all(|it| it.registration.fault_position().is_none())
+    }
+}
+
+/// The mappings of a buffer.
+#[derive(Debug)]
+pub(crate) struct MappedBuffer(Arc<BufferMap>);
+
+impl MappedBuffer {
+    /// Whether every store so far has reached the files.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.0.is_intact()
+    }
 }
 
 /// A slot that no segment map shows.
@@ -84,7 +107,7 @@ pub(crate) fn map_slots(
     table: &File,
     slot_bytes: usize,
     count: usize,
-) -> io::Result<Vec<FreeSlot>> {
+) -> io::Result<(MappedBuffer, Vec<FreeSlot>)> {
     // SAFETY: no preconditions.
     let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
     // With larger pages, one folio of the page cache could span two windows.
@@ -102,7 +125,8 @@ pub(crate) fn map_slots(
     // Huge pages make attaching and direct writes cheaper, where the kernel has them.
     let _ = map.slots.raw.advise(Advice::HugePage);
     let _ = map.slots.raw.advise(Advice::Random);
-    Ok((0..count).map(|index| FreeSlot(Slot { map: Arc::clone(&map), index })).collect())
+    let slots = (0..count).map(|index| FreeSlot(Slot { map: Arc::clone(&map), index })).collect();
+    Ok((MappedBuffer(map), slots))
 }
 
 /// Splits an entry's word into the slot's length and checksum.
@@ -134,15 +158,8 @@ impl Slot {
         self.word().store(word.to_le(), Ordering::Release);
     }
 
-    fn ensure_intact(&self) -> io::Result<()> {
-        std::sync::atomic::fence(Ordering::AcqRel);
-        let BufferMap { slots, table, .. } = &*self.map;
-        match slots.registration.fault_position().or(table.registration.fault_position()) {
-            None => Ok(()),
-            Some(_) => Err(io::Error::other(
-                "the write buffer is not accessible: I/O error, or another program truncated it",
-            )),
-        }
+    fn ensure_intact(&self) -> Result<(), MapError> {
+        if self.map.is_intact() { Ok(()) } else { Err(MapError::Faulted) }
     }
 }
 
@@ -201,9 +218,9 @@ impl SlotWriter {
     }
 
     /// Appends `parts`, which survive the process from then on.
-    pub(crate) fn append(&mut self, parts: [&[u8]; 2]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, parts: [&[u8]; 2]) -> Result<(), MapError> {
         if parts[0].len() + parts[1].len() > self.room() {
-            return Err(io::Error::other("the bytes do not fit into the slot"));
+            return Err(MapError::CapacityExceeded);
         }
         let mut filled = self.slot.filled().load(Ordering::Relaxed);
         let mut hasher = crc32fast::Hasher::new_with_initial(self.checksum);
@@ -238,9 +255,16 @@ impl SlotReader {
         unsafe { std::slice::from_raw_parts(start, filled) }
     }
 
-    /// Fails if something that was read from [`bytes`](Self::bytes) may not have been its content.
-    pub(crate) fn ensure_intact(&self) -> io::Result<()> {
-        self.slot.ensure_intact()
+    /// Whether everything that was read from [`bytes`](Self::bytes) so far was its content.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.slot.map.is_intact()
+    }
+
+    /// Reads appended bytes from the buffer's file, which no fault affects.
+    pub(crate) fn read(&self, from: usize, target: &mut [u8]) -> io::Result<()> {
+        self.slot.map.file.read_exact_at(target, (self.slot.start() + from) as u64).map_err(|it| {
+            io::Error::other(format!("the write buffer cannot be read or was truncated: {it}"))
+        })
     }
 
     /// Removes the slot's entry, once the segment's file has all its bytes and no more follow.

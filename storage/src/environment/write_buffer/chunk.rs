@@ -6,6 +6,8 @@
 //! | closed | it is full, or its segment is sealed |
 //! | written | the segment's file has its bytes; it stays if the log has readers |
 //! | released | the slot is free again |
+//!
+//! If its segment has no space for a write, a chunk keeps its bytes and its status until it has.
 
 use std::fs::File;
 use std::io;
@@ -19,9 +21,11 @@ use parking_lot::Mutex;
 
 use super::read_activity::ReadActivity;
 use crate::disk::Disk;
-use crate::disk::aligned::{BLOCK_BYTES, Block};
+use crate::disk::aligned::{BLOCK_BYTES, Block, sector_aligned};
 use crate::disk::descriptors::FileId;
+use crate::disk::map::MapError;
 use crate::disk::map::buffer::{FreeSlot, SlotReader, SlotWriter};
+use crate::disk::verified_writes::is_full;
 use crate::environment::health::DirectoryHealth;
 use crate::error::StorageError;
 
@@ -89,12 +93,12 @@ impl Chunk {
 
     /// Appends bytes that fit into the window. Returns false if the chunk was released: the
     /// segment's file then has all earlier bytes, and takes these too.
-    pub(crate) fn append(&self, disk: &dyn Disk, parts: [&[u8]; 2]) -> io::Result<bool> {
+    pub(crate) fn append(&self, disk: &dyn Disk, parts: [&[u8]; 2]) -> Result<bool, MapError> {
         let mut writer = self.writer.lock();
         let Some(writer) = writer.as_mut() else { return Ok(false) };
         let len = parts[0].len() + parts[1].len();
         if disk.admit_mapped_write(len) < len {
-            return Err(io::Error::other("the copy is incomplete"));
+            return Err(MapError::Io(io::Error::other("the copy is incomplete")));
         }
         writer.append(parts).map(|()| true)
     }
@@ -161,7 +165,12 @@ impl Chunk {
         health: &DirectoryHealth,
     ) -> Result<usize, StorageError> {
         health.ensure_online()?;
-        let failed = |error| health.take_offline(OPERATION, &error);
+        let failed = |error: io::Error| match is_full(&error) {
+            true => StorageError::Full,
+            false => health.take_offline(OPERATION, &error),
+        };
+        // A fault of a concurrent append would put zeros over bytes that the file has already.
+        let is_mapped = self.status() != OPEN && slot.is_intact();
         let bytes = slot.bytes();
         let (end, len) = (self.position + bytes.len(), file.metadata().map_err(failed)?.len());
         if len < end as u64 {
@@ -172,15 +181,22 @@ impl Chunk {
             health.take_log_offline(*log, path.clone(), OPERATION, cause);
             return Ok(bytes.len());
         }
-        let (whole, rest) = bytes.split_at(bytes.len() - bytes.len() % BLOCK_BYTES);
-        // The rest of the slot's last page has the bytes of its previous use.
-        let mut last = Block([0; BLOCK_BYTES]);
-        last.0.split_at_mut(rest.len()).0.copy_from_slice(rest);
-        let last = last.0.split_at(rest.len().next_multiple_of(BLOCK_BYTES)).0;
-        let parts = [whole.split_at(from).1, last];
-        slot.ensure_intact()
-            .and_then(|()| disk.write_parts_at(file, parts, (self.position + from) as u64))
-            .map_err(failed)?;
+        let position = (self.position + from) as u64;
+        if is_mapped {
+            let (whole, rest) = bytes.split_at(bytes.len() - bytes.len() % BLOCK_BYTES);
+            // The rest of the slot's last page has the bytes of its previous use.
+            let mut last = Block([0; BLOCK_BYTES]);
+            last.0.split_at_mut(rest.len()).0.copy_from_slice(rest);
+            let last = last.0.split_at(rest.len().next_multiple_of(BLOCK_BYTES)).0;
+            disk.write_parts_at(file, [whole.split_at(from).1, last], position).map_err(failed)?;
+        }
+        if !is_mapped || !slot.is_intact() {
+            let (mut scratch, len) = (Vec::new(), bytes.len() - from);
+            let copy = sector_aligned(&mut scratch, len);
+            slot.read(from, copy.split_at_mut(len).0).map_err(failed)?;
+            let blocks = copy.split_at(len.next_multiple_of(BLOCK_BYTES)).0;
+            disk.write_at(file, blocks, position).map_err(failed)?;
+        }
         Ok(bytes.len())
     }
 
@@ -196,16 +212,19 @@ impl Chunk {
         let mut output = self.output.lock();
         let Some(attached) = output.as_mut() else { return Ok(None) };
         let mut writer = self.writer.lock();
-        let is_open = self.status() == OPEN;
-        if is_open {
-            self.write(&attached.slot, 0, &self.segment.cached, disk, health)?;
-        } else {
+        let write_cached = || self.write(&attached.slot, 0, &self.segment.cached, disk, health);
+        let is_cached = match (self.status() == OPEN).then(write_cached) {
+            // If a copy shares the blocks that the file has, writing them again needs space.
+            None | Some(Err(StorageError::Full)) => false,
+            Some(written) => written.map(|_| true)?,
+        };
+        if !is_cached {
             self.write_direct(attached, disk, health)?;
         }
         let Some((ChunkOutput { slot, written }, half)) = output.take().zip(writer.take()) else {
             return Ok(None);
         };
-        match slot.detach(half, &self.segment.cached, is_open) {
+        match slot.detach(half, &self.segment.cached, is_cached) {
             Ok(free) => {
                 self.status.store(RELEASED, Ordering::Release);
                 Ok(Some(free))

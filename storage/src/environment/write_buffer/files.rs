@@ -10,7 +10,7 @@ use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::sort::StableSort;
 
 use crate::disk::aligned::{BLOCK_BYTES, Block};
-use crate::disk::map::buffer::{self, ENTRY_BYTES, FREE_WORD, FreeSlot, WORD_BYTES};
+use crate::disk::map::buffer::{self, ENTRY_BYTES, FREE_WORD, FreeSlot, MappedBuffer, WORD_BYTES};
 use crate::disk::{Disk, OpenMode};
 use crate::environment::file_witness::FileWitness;
 use crate::environment::segment_address::SegmentAddress;
@@ -28,6 +28,7 @@ const MAX_TABLE_BYTES: u64 = 16 << 20;
 pub(super) struct BufferFiles {
     pub(super) chunks: Arc<File>,
     pub(super) table: File,
+    pub(super) mapped: MappedBuffer,
 }
 
 impl BufferFiles {
@@ -51,10 +52,10 @@ impl BufferFiles {
         }
         entries.extend_from_slice(&id.to_be_bytes());
         disk.write_at(&table, &entries, 0)?;
-        let slots = buffer::map_slots(&chunks, &table, options.chunk_bytes, count)?;
+        let (mapped, slots) = buffer::map_slots(&chunks, &table, options.chunk_bytes, count)?;
         disk.sync_data(&table)?;
         FileWitness::BUFFER.write(disk, root, id)?;
-        Ok((Self { chunks, table }, slots))
+        Ok((Self { chunks, table, mapped }, slots))
     }
 
     /// Whether another program has removed one of the files, so that a crash would lose them.

@@ -22,6 +22,7 @@ use crate::disk::map::buffer::FreeSlot;
 use crate::disk::{Disk, is_unsupported};
 use crate::environment::health::DirectoryHealth;
 use crate::environment::segment_address::SegmentAddress;
+use crate::environment::space::{Purpose, SpaceMonitor};
 use crate::environment::write_options::WriteOptions;
 use crate::error::StorageError;
 
@@ -43,6 +44,7 @@ const SHARE_OF_SPACE: usize = 4;
 pub(crate) struct WriteBuffer {
     disk: Arc<dyn Disk>,
     health: Arc<DirectoryHealth>,
+    space: Arc<SpaceMonitor>,
     root: PathBuf,
     pub(crate) options: WriteOptions,
     is_allowed: AtomicBool,
@@ -95,6 +97,10 @@ impl Pool {
         self.chunks.iter().find(is_unread).cloned()
     }
 
+    fn has_faulted(&self) -> bool {
+        self.files.as_ref().is_some_and(|files| !files.mapped.is_intact())
+    }
+
     fn capacity(&self) -> usize {
         self.unallocated.len() + self.free.len() + self.chunks.len()
     }
@@ -104,12 +110,14 @@ impl WriteBuffer {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         health: Arc<DirectoryHealth>,
+        space: Arc<SpaceMonitor>,
         root: PathBuf,
         options: WriteOptions,
     ) -> Self {
         Self {
             disk,
             health,
+            space,
             root,
             options,
             is_allowed: AtomicBool::new(false),
@@ -185,7 +193,8 @@ impl WriteBuffer {
             pool = self.pool.lock();
         }
         // Checked under the lock, so that `shut_down` sees every chunk.
-        let slot = (self.is_available() && !pool.is_draining).then(|| pool.free.pop())??;
+        let is_usable = self.is_available() && !pool.is_draining && !pool.has_faulted();
+        let slot = is_usable.then(|| pool.free.pop())??;
         let position = address.position as usize;
         let description = files::describe(slot.range().start, address);
         match slot.attach(map, position, &description) {
@@ -235,14 +244,18 @@ impl WriteBuffer {
 
     fn write_out(&self, chunks: &[Arc<Chunk>]) -> Result<(), StorageError> {
         chunks.iter().try_for_each(|chunk| {
-            let written = chunk.write_out(&*self.disk, &self.health);
+            let write = || chunk.write_out(&*self.disk, &self.health);
+            let written = self.space.write_for(Purpose::Deletion, 0, write);
             self.update_congestion(&self.pool.lock());
             written
         })
     }
 
     fn release(&self, chunk: &Chunk) -> Result<(), StorageError> {
-        let Some(slot) = chunk.release(&*self.disk, &self.health)? else { return Ok(()) };
+        let release = || chunk.release(&*self.disk, &self.health);
+        let Some(slot) = self.space.write_for(Purpose::Deletion, 0, release)? else {
+            return Ok(());
+        };
         let mut pool = self.pool.lock();
         let count = pool.chunks.len();
         pool.chunks.retain(|other| !std::ptr::eq(&**other, chunk));
@@ -254,7 +267,9 @@ impl WriteBuffer {
     }
 
     fn release_each(&self, is_wanted: impl Fn(&Chunk) -> bool) -> Result<(), StorageError> {
-        self.select(is_wanted).iter().try_for_each(|chunk| self.release(chunk))
+        // One that finds no space must not hold back the others.
+        let results: Vec<_> = self.select(is_wanted).iter().map(|it| self.release(it)).collect();
+        results.into_iter().collect()
     }
 
     /// Returns a segment to the page cache: its maps show only its file afterwards. Blocks.
@@ -276,10 +291,17 @@ impl WriteBuffer {
 
     /// Makes sure that no power loss brings back a chunk of the log that is written. Blocks.
     pub(crate) fn sync_table(&self, partition: &TopicPartition) -> Result<(), StorageError> {
-        let _resizing = self.has_files.load(Ordering::Acquire).then(|| self.resizing.lock());
-        let files = {
-            let pool = self.pool.lock();
-            pool.files.clone().filter(|_| pool.partitions.contains(partition))
+        let (_resizing, files) = loop {
+            let resizing = self.has_files.load(Ordering::Acquire).then(|| self.resizing.lock());
+            let mut pool = self.pool.lock();
+            let files = pool.files.clone().filter(|_| pool.partitions.contains(partition));
+            if files.is_none() || !pool.has_faulted() {
+                break (resizing, files);
+            }
+            // Cleared entries may not have reached the table, so only its removal ends them.
+            pool.is_draining = true;
+            drop((pool, resizing, files));
+            self.shut_down()?;
         };
         let synced = files.map_or(Ok(()), |files| self.disk.sync_data(&files.table));
         synced.map_err(|error| self.health.take_offline("sync the write buffer", &error))
@@ -299,7 +321,10 @@ impl WriteBuffer {
         drop(pool);
         if old.files.is_some() {
             let removed = files::remove(&*self.disk, &self.root);
-            removed.map_err(|error| self.health.classify_failure("remove a file", &error))?;
+            removed.map_err(|error| match old.has_faulted() {
+                true => self.health.take_offline("remove a file", &error),
+                false => self.health.classify_failure("remove a file", &error),
+            })?;
         }
         self.has_files.store(false, Ordering::Release);
         Ok(())
@@ -312,7 +337,8 @@ impl WriteBuffer {
         let mut pool = self.pool.lock();
         let is_complete = pool.files.is_some() && pool.unallocated.is_empty();
         let spare_slots = SPARE_BYTES.div_ceil(self.options.chunk_bytes);
-        pool.should_grow &= !is_complete && pool.free.len() < pool.count(OPEN) + spare_slots;
+        pool.should_grow &=
+            !is_complete && !pool.has_faulted() && pool.free.len() < pool.count(OPEN) + spare_slots;
         if !std::mem::take(&mut pool.should_grow) || !self.is_available() {
             return false;
         }
@@ -340,7 +366,8 @@ impl WriteBuffer {
 
     fn has_space(&self, bytes: usize) -> bool {
         let space = self.disk.space(&self.root);
-        space.is_ok_and(|space| space.is_none_or(|it| it.usable_bytes >= bytes as u64))
+        !self.space.is_full()
+            && space.is_ok_and(|space| space.is_none_or(|it| it.usable_bytes >= bytes as u64))
     }
 
     fn create(&self) -> bool {
@@ -386,8 +413,9 @@ impl WriteBuffer {
             (pool.files.clone(), pool.wanted_at, pool.is_draining)
         };
         // A snapshot or reflink copy shares the buffer's blocks, and an append then needs new ones.
-        let is_at_risk =
-            files.is_some_and(|it| it.is_unlinked() || !self.has_space(self.options.buffer_bytes));
+        let is_at_risk = files.is_some_and(|it| {
+            it.is_unlinked() || !it.mapped.is_intact() || !self.has_space(self.options.buffer_bytes)
+        });
         let is_idle = wanted_at.is_some_and(|at| at.elapsed() >= IDLE_TIME);
         if is_draining || is_at_risk || is_idle || !self.is_allowed.load(Ordering::SeqCst) {
             self.pool.lock().is_draining = true;

@@ -5,7 +5,7 @@
 //! append that needs the blocks waits. So a log that takes much gets space for ten seconds at once
 //! (`log/growth_rate.rs`), and the file of its next segment is made by a thread of the directory. A
 //! log that takes little grows in small steps. What was not used is given back when the segment is
-//! sealed or the idle log is released.
+//! sealed or the idle log is released. Nothing is taken ahead from the reserve.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,9 +14,11 @@ use std::time::Instant;
 
 use milena_protocol::ids::Offset;
 
+use crate::config::LogConfig;
 use crate::disk::OpenMode;
 use crate::disk::map::MapWriter;
 use crate::disk::paths::with_suffix;
+use crate::environment::space::Purpose;
 use crate::environment::{PageRequest, PopulateRequest};
 use crate::error::StorageError;
 use crate::log::append::WRITE_FROM_BYTES;
@@ -38,8 +40,24 @@ const PREPARED_FROM_BYTES: usize = 16 << 20;
 const PREPARED_SUFFIX: &str = ".tmp";
 
 impl LogState {
-    /// Ensures that there is space for `bytes` more, in the active segment or the next one, without
-    /// the emergency reserve.
+    /// Returns the size at which a segment is rolled: `segment.bytes`, or less on a small disk.
+    #[inline]
+    pub(crate) fn segment_limit(&self, config: &LogConfig) -> u32 {
+        let limit = self.environment.space.segment_limit_bytes();
+        config.segment_bytes.min(u32::try_from(limit).unwrap_or(u32::MAX))
+    }
+
+    /// Reports to the directory how large the log is, with `added_bytes` in its active segment.
+    pub(crate) fn report_size(&self, added_bytes: u64) {
+        let space = &self.environment.space;
+        space.note_log_size(self.number.0, self.size_bytes() + added_bytes);
+        if self.config.load().cleanup.compact {
+            space.note_compacted_segment(self.active().size() + added_bytes);
+        }
+    }
+
+    /// Ensures that there is space for `bytes` more of optional metadata, in the active segment or
+    /// the next one.
     pub(crate) fn ensure_capacity(
         &self,
         tail: &mut LogTail,
@@ -47,13 +65,11 @@ impl LogState {
     ) -> Result<(), StorageError> {
         let active = self.active();
         let position = active.size() as usize;
-        if position + bytes <= self.config.load().segment_bytes as usize {
-            return self.make_room(tail, &active, position, bytes, false);
+        if position + bytes <= self.segment_limit(&self.config.load()) as usize {
+            return self.make_room(tail, &active, position, bytes, Purpose::OptionalMetadata);
         }
         // The bytes go into a segment that does not exist yet.
-        let needed = (bytes + SMALLEST_CHUNK) as u64;
-        let has_room = self.environment.has_room(needed + self.environment.reserve_bytes)?;
-        if has_room { Ok(()) } else { Err(StorageError::Full) }
+        self.environment.claim_space(Purpose::OptionalMetadata, (bytes + SMALLEST_CHUNK) as u64)
     }
 
     /// Ensures that `bytes` can be written at `position`.
@@ -63,12 +79,12 @@ impl LogState {
         segment: &Segment,
         position: usize,
         bytes: usize,
-        is_internal: bool,
+        purpose: Purpose,
     ) -> Result<(), StorageError> {
-        match self.try_allocate_for_write(tail, segment, position, bytes, is_internal) {
+        match self.try_allocate_for_write(tail, segment, position, bytes, purpose) {
             // The space of the next segment is of more use here.
             Err(StorageError::Full) if self.drop_prepared(tail) => {
-                self.try_allocate_for_write(tail, segment, position, bytes, is_internal)
+                self.try_allocate_for_write(tail, segment, position, bytes, purpose)
             }
             made => made,
         }
@@ -80,11 +96,11 @@ impl LogState {
         segment: &Segment,
         position: usize,
         bytes: usize,
-        is_internal: bool,
+        purpose: Purpose,
     ) -> Result<(), StorageError> {
-        let environment = &self.environment;
+        let (environment, config) = (&self.environment, self.config.load());
         let end = position + bytes;
-        let capacity = (self.config.load().segment_bytes as usize).max(end);
+        let capacity = (self.segment_limit(&config) as usize).max(end);
         // A faulted mapping, or one for a smaller `segment.bytes`, is left to its readers.
         if tail.writer.as_ref().is_some_and(|it| it.capacity() < end || !it.is_intact()) {
             tail.writer = None;
@@ -92,8 +108,8 @@ impl LogState {
         let writer = match &mut tail.writer {
             Some(writer) => writer,
             empty => {
-                let open = || segment.open_writer(environment, capacity);
-                let writer = if is_internal { environment.with_reserve(open)? } else { open()? };
+                let mapped_bytes = (config.segment_bytes as usize).max(end);
+                let writer = segment.open_writer(environment, &self.key(), mapped_bytes)?;
                 tail.is_trimmed = false;
                 environment.maintenance.mark_active(self.number);
                 empty.insert(writer)
@@ -101,45 +117,33 @@ impl LogState {
         };
         let allocated = writer.allocated();
         let chunk = (allocated / 4).clamp(SMALLEST_CHUNK, LARGEST_CHUNK);
-        let is_ample = end <= allocated && (allocated - end >= chunk / 4 || allocated >= capacity);
+        let low_bytes = chunk.min(tail.pace.taken_bytes) / 4;
+        let is_ample = end <= allocated && (allocated - end >= low_bytes || allocated >= capacity);
         if !is_ample {
-            let is_whole = self.config.load().preallocate;
-            let now = Instant::now();
+            let (now, free) = (Instant::now(), environment.available_bytes(Purpose::Records)?);
             let paced = tail.pace.filled(now);
             let step = match () {
-                () if is_whole => capacity,
-                () if allocated >= PACED_FROM_BYTES && paced > chunk => {
-                    self.share_of_space(paced)?.max(chunk)
-                }
-                () => chunk,
+                () if config.preallocate => capacity,
+                () if allocated >= PACED_FROM_BYTES => share_of(free, paced.max(chunk)),
+                () => share_of(free, chunk),
             };
             let wanted = (end.max(allocated) + step).next_multiple_of(4096).min(capacity);
-            let needed = end.next_multiple_of(4096).min(capacity);
-            // A preallocated segment must not use up the reserve for internal logs.
-            let may_use_all = is_internal && !is_whole;
-            let grown = self.grow(writer, segment, wanted, may_use_all).or_else(|error| {
-                // It is not an error if only the preallocation failed. Otherwise retry with just
-                // what this batch needs.
-                match error {
-                    StorageError::Offline { .. } => Err(error),
-                    _ if end <= allocated => Ok(()),
-                    StorageError::Full => self.grow(writer, segment, needed, is_internal),
-                    error => Err(error),
-                }
-            });
+            let grown = match (wanted - allocated.min(wanted)) as u64 <= free {
+                true => self.allocate(writer, segment, wanted),
+                false => Err(StorageError::Full),
+            };
             match grown {
-                // btrfs reports freed space only after its next commit, which allocating forces.
-                // The metadata log, whose topic id is reserved, always tries: the node needs it.
-                Err(StorageError::Full)
-                    if is_internal
-                        && (environment.reserve.release(&*environment.disk)
-                            || self.topic_id.is_reserved()) =>
-                {
+                // It is not an error if only the preallocation failed.
+                Err(error) if !error.is_offline() && end <= allocated => {}
+                Err(StorageError::Full) => {
+                    let needed = end.next_multiple_of(4096).min(capacity);
+                    environment.claim_space(purpose, (needed - allocated) as u64)?;
                     self.allocate(writer, segment, needed)?;
                 }
                 grown => grown?,
             }
             tail.pace.took(writer.allocated() - allocated, now);
+            self.report_size((writer.allocated() - position) as u64);
         }
         // Populated pages are dirty, so those that are not filled before the next sync would be
         // written twice, and fault again.
@@ -158,22 +162,6 @@ impl LogState {
         Ok(())
     }
 
-    fn grow(
-        &self,
-        writer: &mut MapWriter,
-        segment: &Segment,
-        end: usize,
-        is_internal: bool,
-    ) -> Result<(), StorageError> {
-        let environment = &self.environment;
-        let step = end.saturating_sub(writer.allocated()) as u64;
-        let kept_back = if is_internal { 0 } else { environment.reserve_bytes };
-        if !environment.has_room(step + kept_back)? {
-            return Err(StorageError::Full);
-        }
-        self.allocate(writer, segment, end)
-    }
-
     fn allocate(
         &self,
         writer: &mut MapWriter,
@@ -184,15 +172,6 @@ impl LogState {
         let file = environment.check_io("open a segment", segment.file(environment))?;
         segment.ensure_not_truncated(environment, &file)?;
         environment.check_io("allocate", writer.reserve(&*environment.disk, &file, end))
-    }
-
-    /// Caps `bytes` at the share of the free space that one log may preallocate.
-    fn share_of_space(&self, bytes: usize) -> Result<usize, StorageError> {
-        let environment = &self.environment;
-        let space = environment.disk.space(&environment.root);
-        let space = environment.check_io("query the free space", space)?;
-        let share = space.map_or(u64::MAX, |space| space.usable_bytes / SHARE_OF_SPACE);
-        Ok(bytes.min(usize::try_from(share).unwrap_or(usize::MAX)))
     }
 
     /// Requests the next segment if the active one will be full within ten seconds.
@@ -240,10 +219,8 @@ impl LogState {
     ) -> Option<PreparedSegment> {
         let environment = &self.environment;
         let disk = &*environment.disk;
-        let bytes = self.share_of_space(bytes).ok()?.min(capacity);
-        if !environment.has_room(bytes as u64 + environment.reserve_bytes).ok()? {
-            return None;
-        }
+        let bytes = share_of(environment.available_bytes(Purpose::Records).ok()?, bytes);
+        let bytes = Some(bytes.min(capacity)).filter(|bytes| *bytes > 0)?;
         let file = disk.open(&path, OpenMode::Replace).ok()?;
         let map = || -> io::Result<MapWriter> {
             let mut writer = MapWriter::open(&file, capacity, 0)?;
@@ -298,6 +275,11 @@ impl LogState {
             NextSegment::Unprepared | NextSegment::Requested(_) => false,
         }
     }
+}
+
+/// Caps `bytes` at the share of the free space that one log may preallocate.
+fn share_of(free_bytes: u64, bytes: usize) -> usize {
+    bytes.min(usize::try_from(free_bytes / SHARE_OF_SPACE).unwrap_or(usize::MAX))
 }
 
 #[cfg(test)]

@@ -92,7 +92,7 @@ fn a_full_log_takes_the_space_of_its_next_segment() {
     let room = |position| {
         let tail = &mut *log.state.tail.lock();
         tail.writer = None;
-        log.state.make_room(tail, &log.state.active(), position, 4096, false)
+        log.state.make_room(tail, &log.state.active(), position, 4096, Purpose::Records)
     };
     disk.limit_space(Some(0));
     let position = log.state.active().size() as usize;
@@ -107,6 +107,6 @@ fn no_pages_are_populated_for_a_slow_log() {
     let root = tempfile::tempdir().unwrap();
     let (_directory, log) = open(root.path(), &FaultDisk::new());
     let state = &log.state;
-    state.make_room(&mut state.tail.lock(), &state.active(), 0, 1000, false).unwrap();
+    state.make_room(&mut state.tail.lock(), &state.active(), 0, 1000, Purpose::Records).unwrap();
     assert!(state.environment.maintenance.take_page_requests().is_empty());
 }

@@ -207,6 +207,11 @@ impl LogReader {
         self.place.load().has_failed()
     }
 
+    /// Returns whether its data directory is [full](crate::SpaceState::Full).
+    pub fn is_directory_full(&self) -> bool {
+        self.place.load().environment.space.is_full()
+    }
+
     /// Returns how long a producer should wait after appending `bytes`: zero, unless the disk has
     /// fallen behind. Waiting keeps the log from overflowing into the page cache. Call it once per
     /// append; `now` is only called if the disk is behind.

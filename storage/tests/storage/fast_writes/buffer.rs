@@ -10,15 +10,18 @@ use std::time::Duration;
 
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
-use milena_storage::disk::FaultDisk;
+use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
-    DirectoryOptions, FileView, Log, LogConfig, LogDirectory, ReadLimit, RealDisk,
+    DirectoryOptions, FileView, Log, LogConfig, LogDirectory, ReadLimit, RealDisk, StorageError,
 };
+use rustix::io::Errno;
 
 use super::fixture::{
     CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, new_fast_log, open, options,
 };
-use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log, values};
+use crate::support::{
+    NOW, TOPIC, TOPIC_ID, append, open_directory, open_log, values, values_at_start,
+};
 
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
@@ -279,4 +282,47 @@ fn at_most_three_logs_for_every_eight_chunks_use_the_buffer() {
         !file.windows(value.len()).any(|it| it == value)
     });
     assert!((1..=6).contains(&logs.len()), "{} logs", logs.len());
+}
+
+/// Truncating the table makes the next store fault, as shared blocks do on a full disk.
+#[test]
+fn a_fault_of_the_buffer_ends_its_use_and_loses_nothing() {
+    let (root, _disk, directory, mut log) = new_fast_log(LogConfig::default());
+    let mut expected = fill_buffer(&directory, &mut log);
+    let table = root.path().join("write-buffer-table");
+    OpenOptions::new().write(true).open(&table).unwrap().set_len(0).unwrap();
+    expected.push(append_numbered(&mut log, CHUNK_BYTES));
+    assert!(!table.exists(), "its entries cannot be cleared any more");
+    assert_eq!(values(&log), expected);
+    drop((log, directory));
+    assert_eq!(values_at_start(root.path(), RealDisk, LogConfig::default()), expected);
+}
+
+#[test]
+fn a_chunk_whose_segment_has_no_space_is_written_later() {
+    let (root, disk, directory, mut log) = new_fast_log(LogConfig::default());
+    let expected = fill_buffer(&directory, &mut log);
+    disk.fail_in(1, InjectedFault::Error(Errno::NOSPC));
+    assert_eq!(log.flush(), Err(StorageError::Full));
+    assert!(directory.is_full());
+    assert_eq!(values(&log), expected);
+    log.flush().unwrap();
+    drop((log, directory));
+    disk.cut_power(root.path()).unwrap();
+    assert_eq!(values_at_start(root.path(), disk, LogConfig::default()), expected);
+}
+
+/// The batch begins in a chunk, and its end goes to the file because no slot is free.
+#[test]
+fn a_batch_that_is_partly_buffered_when_the_disk_is_full_leaves_nothing_behind() {
+    let (root, disk, directory, mut log) = new_fast_log(LogConfig::default());
+    let mut expected = fill_buffer(&directory, &mut log);
+    directory.set_fast_writes(false);
+    // The first step is the copy into the chunk.
+    disk.fail_in(2, InjectedFault::Error(Errno::NOSPC));
+    assert_eq!(append(&mut log, &[vec![9; CHUNK_BYTES]]).err(), Some(StorageError::Full.into()));
+    expected.push(append_numbered(&mut log, 100));
+    assert_eq!(values(&log), expected);
+    drop((log, directory));
+    assert_eq!(values_at_start(root.path(), RealDisk, LogConfig::default()), expected);
 }

@@ -1,0 +1,4 @@
+//! Tests of disks that fill up.
+
+mod failed_writes;
+mod space;
