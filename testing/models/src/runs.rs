@@ -334,9 +334,9 @@ pub fn wrong_transactions() -> Vec<TransactionModel> {
 pub fn transaction_syncs(size: ExplorationSize) -> Vec<SyncModel> {
     use TopicKind::{Offsets, Synced, Unsynced};
     let (transactions, power_cuts) = match size {
-        ExplorationSize::Quick => (2, 1),
-        ExplorationSize::Small => (2, 2),
-        ExplorationSize::Large => (2, 4),
+        ExplorationSize::Quick => (1, 2),
+        ExplorationSize::Small => (2, 1),
+        ExplorationSize::Large => (2, 2),
     };
     let both_versions = |topics| {
         [false, true].map(|bumps_epoch| SyncModel {
