@@ -175,8 +175,8 @@ impl GroupOffsets {
         }
     }
 
-    /// Returns a group's offsets whose retention has expired. Retention is measured from `since`
-    /// or, if that is `None`, from each commit.
+    /// Returns a group's offsets whose retention has expired. Retention is measured from each
+    /// commit, or from `since` if that is later.
     pub fn expired(
         &self,
         group: &Text,
@@ -190,7 +190,7 @@ impl GroupOffsets {
             if value.expire_timestamp != Timestamp::NONE {
                 return now >= value.expire_timestamp;
             }
-            let from = since.unwrap_or(value.commit_timestamp);
+            let from = value.commit_timestamp.max(since.unwrap_or(Timestamp::NONE));
             now.0.saturating_sub(from.0) >= retention_ms
         };
         self.of_group(group)

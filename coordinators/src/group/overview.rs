@@ -166,6 +166,8 @@ impl GroupCoordinator {
             let undecided = self.offsets.undecided_places(&id);
             if left == 0 && is_deserted && undecided.is_empty() {
                 records.extend(self.without_group(&id));
+            } else if is_deserted {
+                records.extend(self.start_retention(&id, now));
             }
         }
         forget(records, outputs);
@@ -177,25 +179,39 @@ impl GroupCoordinator {
         let retention_ms =
             i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let by_commit = || self.offsets.expired(id, None, retention_ms, now.wall);
-        let group = match self.groups.get(id) {
-            Some(HostedGroup::Classic(group)) => group,
-            Some(group) => {
-                let is_left =
-                    |place: &TopicPartition| group.subscribes(&place.topic) == Some(false);
-                return by_commit().into_iter().filter(is_left).collect();
-            }
-            None => return by_commit(),
+        let Some(group) = self.groups.get(id) else { return by_commit() };
+        let from = |since| self.offsets.expired(id, Some(since), retention_ms, now.wall);
+        let of_other_topics = || {
+            let is_left = |place: &TopicPartition| group.subscribes(&place.topic) == Some(false);
+            by_commit().into_iter().filter(is_left).collect()
         };
-        match (group.protocol_type(), group.state()) {
-            (None, _) => by_commit(),
-            (Some(_), ClassicGroupState::Empty) => {
-                let since = Some(group.since()).filter(|since| since.0 >= 0);
-                self.offsets.expired(id, since, retention_ms, now.wall)
+        match group {
+            HostedGroup::Classic(group) => match (group.protocol_type(), group.state()) {
+                (None, _) => by_commit(),
+                (Some(_), ClassicGroupState::Empty) => from(group.since()),
+                (Some(_), ClassicGroupState::Stable) if group.is_of_consumers() => {
+                    of_other_topics()
+                }
+                _ => Vec::new(),
+            },
+            HostedGroup::Consumer(group) if group.is_deserted() => {
+                from(group.empty_since().unwrap_or(now.wall))
             }
-            (Some(_), ClassicGroupState::Stable) if group.is_of_consumers() => {
-                let is_left =
-                    |place: &TopicPartition| group.subscribes(&place.topic) == Some(false);
-                by_commit().into_iter().filter(is_left).collect()
+            HostedGroup::Streams(group) if group.is_deserted() => {
+                from(group.empty_since().unwrap_or(now.wall))
+            }
+            _ => of_other_topics(),
+        }
+    }
+
+    /// The records that start the retention of an empty group now, if its start is not recorded.
+    fn start_retention(&self, id: &Text, now: ClockReading) -> Vec<CoordinatorRecord> {
+        match self.groups.get(id) {
+            Some(HostedGroup::Consumer(group)) if group.empty_since().is_none() => {
+                group.empty_from(now.wall)
+            }
+            Some(HostedGroup::Streams(group)) if group.empty_since().is_none() => {
+                group.empty_from(now.wall)
             }
             _ => Vec::new(),
         }
@@ -216,7 +232,7 @@ impl GroupCoordinator {
     }
 }
 
-/// Appends tombstones in batches of limited size.
+/// Appends records in batches of limited size.
 fn forget(mut records: Vec<CoordinatorRecord>, outputs: &mut GroupOutputs) {
     while !records.is_empty() {
         let rest = records.split_off(records.len().min(MAX_EXPIRED));

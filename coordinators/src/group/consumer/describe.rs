@@ -6,7 +6,7 @@ use milena_protocol::api::consumer_group_describe::{
     ConsumerGroupDescribeAssignment, ConsumerGroupDescribeGroup, ConsumerGroupDescribeMember,
     ConsumerGroupDescribeTopicPartitions,
 };
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 
 use super::group::ConsumerGroup;
 use super::member::ConsumerGroupMember;
@@ -77,6 +77,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             records.delete(TOPICS, None);
         }
         records.delete(GROUP, None);
+        records.list
+    }
+
+    /// The records that make `now` the time at which the group [became empty](Self::empty_since).
+    pub fn empty_from(&self, now: Timestamp) -> Vec<CoordinatorRecord> {
+        let mut records = record_builder(&self.id);
+        records.assignment(self.epoch, now);
         records.list
     }
 }

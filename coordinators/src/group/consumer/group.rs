@@ -71,6 +71,8 @@ pub struct ConsumerGroup<R: ConsumerGroupRules = Kip848Rules> {
     pub(super) metadata_hash: i64,
     /// The group epoch for which the target assignment was computed.
     pub(super) assignment_epoch: i32,
+    /// When it was computed. The last member's departure counts as an assignment.
+    pub(super) assigned_at: Timestamp,
     pub(super) members: BTreeMap<Text, ConsumerGroupMember>,
     pub(super) static_members: StaticMembers,
     pub(super) subscription_counts: SubscriptionCounts,
@@ -91,6 +93,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             epoch: 0,
             metadata_hash: 0,
             assignment_epoch: 0,
+            assigned_at: Timestamp::NONE,
             members: BTreeMap::new(),
             static_members: StaticMembers::default(),
             subscription_counts: SubscriptionCounts::default(),
@@ -129,6 +132,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 
     pub fn is_deserted(&self) -> bool {
         self.members.is_empty()
+    }
+
+    /// When the group became empty. `None` if it has members, or if Apache Kafka or an earlier
+    /// release did not record the time.
+    pub fn empty_since(&self) -> Option<Timestamp> {
+        let is_recorded = self.assignment_epoch == self.epoch && self.assigned_at.0 > 0;
+        (self.is_deserted() && is_recorded).then_some(self.assigned_at)
     }
 
     pub fn member_count(&self) -> usize {

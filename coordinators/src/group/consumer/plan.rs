@@ -133,9 +133,12 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             member_count,
         };
         let is_due = self.volatile_state.pace.next_at(self.assignment_epoch) <= context.now.instant;
-        if epoch > assignment_epoch && member_count > 0 && is_due {
+        if epoch > assignment_epoch && member_count == 0 {
+            // Nothing is left to assign. The record also stores when the group became empty.
+            records.assignment(epoch, context.now.wall);
+            plan.assignment_epoch = epoch;
+        } else if epoch > assignment_epoch && is_due {
             let members = self.members_after(change);
-
             self.assign(context, change, &members, &mut plan, records);
         }
         plan

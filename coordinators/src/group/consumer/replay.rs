@@ -3,6 +3,7 @@
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::codec::Text;
 use milena_protocol::collect::CollectBTree;
+use milena_protocol::ids::Timestamp;
 
 use super::group::{ConsumerGroup, ResolvedExpression};
 use super::member::ConsumerGroupMember;
@@ -32,6 +33,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             ConsumerGroupRecord::Member(key, None) => self.remove(&key.member_id),
             ConsumerGroupRecord::Assignment(_, value) => {
                 self.assignment_epoch = value.as_ref().map_or(0, |value| value.assignment_epoch);
+                self.assigned_at =
+                    value.as_ref().map_or(Timestamp::NONE, |value| value.assignment_timestamp);
             }
             ConsumerGroupRecord::Target(key, Some(value)) => {
                 let each = value.topic_partitions.iter();

@@ -11,7 +11,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupTopologySubtopology, StreamsGroupTopologyTopicInfo,
 };
-use milena_protocol::ids::PartitionIndex;
+use milena_protocol::ids::{PartitionIndex, Timestamp};
 
 use super::group::StreamsGroup;
 use super::member::StreamsGroupMember;
@@ -80,6 +80,13 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         let mut records = record_builder(&self.id);
         self.members.keys().for_each(|id| records.delete_member(id));
         [ASSIGNMENT, GROUP, TOPOLOGY].into_iter().for_each(|kind| records.delete(kind, None));
+        records.list
+    }
+
+    /// The records that make `now` the time at which the group [became empty](Self::empty_since).
+    pub fn empty_from(&self, now: Timestamp) -> Vec<CoordinatorRecord> {
+        let mut records = record_builder(&self.id);
+        records.assignment(self.epoch, now);
         records.list
     }
 }

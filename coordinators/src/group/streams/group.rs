@@ -8,7 +8,7 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeTopologyDescription;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::streams_group::StreamsGroupTopologyValue;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Timestamp};
 
 use super::member::StreamsGroupMember;
 use super::partition_counts::ResolvedTopology;
@@ -84,6 +84,8 @@ pub struct StreamsGroup<R: StreamsGroupRules = Kip1071Rules> {
     pub(super) assigned_standbys: Option<usize>,
     /// The group epoch for which the target assignment was computed.
     pub(super) assignment_epoch: i32,
+    /// When it was computed. The last member's departure counts as an assignment.
+    pub(super) assigned_at: Timestamp,
     pub(super) topology: Option<StreamsGroupTopologyValue>,
     pub(super) members: BTreeMap<Text, StreamsGroupMember>,
     pub(super) static_members: StaticMembers,
@@ -101,6 +103,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             validated_topology_epoch: -1,
             assigned_standbys: None,
             assignment_epoch: 0,
+            assigned_at: Timestamp::NONE,
             topology: None,
             members: BTreeMap::new(),
             static_members: StaticMembers::default(),
@@ -131,6 +134,13 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
 
     pub fn is_deserted(&self) -> bool {
         self.members.is_empty()
+    }
+
+    /// When the group became empty. `None` if it has members, or if Apache Kafka or an earlier
+    /// release did not record the time.
+    pub fn empty_since(&self) -> Option<Timestamp> {
+        let is_recorded = self.assignment_epoch == self.epoch && self.assigned_at.0 > 0;
+        (self.is_deserted() && is_recorded).then_some(self.assigned_at)
     }
 
     pub fn member_count(&self) -> usize {

@@ -2,6 +2,7 @@
 
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::codec::Text;
+use milena_protocol::ids::Timestamp;
 
 use super::group::{DescribedTopology, StreamsGroup};
 use super::member::StreamsGroupMember;
@@ -52,6 +53,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             }
             StreamsGroupRecord::Assignment(_, value) => {
                 self.assignment_epoch = value.as_ref().map_or(0, |value| value.assignment_epoch);
+                self.assigned_at =
+                    value.as_ref().map_or(Timestamp::NONE, |value| value.assignment_timestamp);
             }
             StreamsGroupRecord::Target(key, Some(value)) => {
                 self.targets.insert(key.member_id.detach(), read_target(value));

@@ -4,6 +4,7 @@
 mod bugs;
 mod classic;
 mod compacted;
+mod expiry;
 mod migration;
 mod migration_sim;
 mod offsets;

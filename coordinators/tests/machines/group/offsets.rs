@@ -22,11 +22,11 @@ use super::world::{CoordinatorFixture, GROUP};
 use crate::consumer_topics::{Topics, incarnation};
 
 const NONE: ErrorCode = ErrorCode::NONE;
-const TOPIC: &str = "topic";
+pub(super) const TOPIC: &str = "topic";
 const PARTITION: PartitionIndex = PartitionIndex(0);
 const PRODUCER: ProducerIdentity = ProducerIdentity { id: ProducerId(7), epoch: ProducerEpoch(0) };
 
-fn commit_of(offset: i64, member: &str, generation: i32) -> OffsetCommitRequest {
+pub(super) fn commit_of(offset: i64, member: &str, generation: i32) -> OffsetCommitRequest {
     OffsetCommitRequest {
         group_id: GROUP.into(),
         generation_id_or_member_epoch: generation,
@@ -45,7 +45,11 @@ fn commit_of(offset: i64, member: &str, generation: i32) -> OffsetCommitRequest 
     }
 }
 
-fn commit(world: &mut CoordinatorFixture, request: OffsetCommitRequest, version: i16) -> ErrorCode {
+pub(super) fn commit(
+    world: &mut CoordinatorFixture,
+    request: OffsetCommitRequest,
+    version: i16,
+) -> ErrorCode {
     let caller = GroupRequestContext { version, ..Default::default() };
     match world.ask(GroupRequest::Commit(caller, request)) {
         Reply::Commit(topics) => topics[0].1[0].1,
@@ -107,7 +111,7 @@ fn fetch(world: &mut CoordinatorFixture, waits: bool, topic_id: u128) -> (i64, E
     }
 }
 
-fn committed(world: &mut CoordinatorFixture) -> i64 {
+pub(super) fn committed(world: &mut CoordinatorFixture) -> i64 {
     fetch(world, false, 1).0
 }
 

@@ -205,6 +205,10 @@ impl CoordinatorFixture {
         self.log.reverse();
     }
 
+    pub fn forget_last_record(&mut self) {
+        self.log.pop();
+    }
+
     /// Replaces the coordinator by a new one that loads the log.
     pub fn crash(&mut self) {
         if self.bug == CoordinatorBug::UnwrittenCounts {
