@@ -45,7 +45,7 @@ pub(super) struct ProvenEnd<'r> {
     /// The content of `leader-epoch-checkpoint`, which is complete below `synced_end`.
     pub(super) stored_epochs: Option<&'r LeaderEpochHistory>,
     pub(super) synced_end: Option<Offset>,
-    /// Whether the machine has restarted, so that nothing above the durable mark was promised.
+    /// Whether the page cache is lost, so that nothing above the durable mark was promised.
     pub(super) is_rest_unsynced: bool,
     /// Whether the page cache may have been lost since the log was last written.
     pub(super) may_lack_writes: bool,
@@ -245,12 +245,12 @@ impl ProvenEnd<'_> {
     }
 
     /// Returns the damage that begins at a point, or `None` if the segment's batches end there.
-    /// `ranges` caches the damage of the whole segment.
+    /// `scanned` caches the size up to which the segment was scanned, and its damage.
     pub(super) fn find_damage(
         &self,
         environment: &DirectoryEnvironment,
         point: ScanPoint<'_>,
-        ranges: &mut Option<Vec<DamagedRange>>,
+        scanned: &mut Option<(usize, Vec<DamagedRange>)>,
     ) -> Result<Option<KeptDamage>, StorageError> {
         let ScanPoint { segment, file, position, offset, next_segment, .. } = point;
         let rest = file.get(position..).unwrap_or_default();
@@ -270,13 +270,14 @@ impl ProvenEnd<'_> {
             let is_here = mark.segment == segment.base_offset;
             if is_here { size.max(file.len().min(mark.position as usize)) } else { size }
         });
-        let ranges = match ranges {
-            Some(ranges) => ranges,
+        // Only the size of the scan shows whether its last range has intact batches after it.
+        let &mut (size, ref ranges) = match scanned {
+            Some(scanned) => scanned,
             None => {
                 let bounds = (size as u64, next_segment.unwrap_or(Offset(i64::MAX)));
                 let scan = intact_batches::begin_scan(environment, segment, bounds)?;
-                let scanned = scan.with_boundaries(self.boundaries(point)).run(&mut |_, _| ());
-                ranges.insert(environment.check_io("scan a segment", scanned)?.damage)
+                let result = scan.with_boundaries(self.boundaries(point)).run(&mut |_, _| ());
+                scanned.insert((size, environment.check_io("scan a segment", result)?.damage))
             }
         };
         let range = ranges.iter().find(|range| range.bytes.end > position as u64);

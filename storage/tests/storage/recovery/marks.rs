@@ -81,6 +81,20 @@ fn zeros_are_no_torn_tail_while_the_page_cache_is_intact() {
 }
 
 #[test]
+fn a_damaged_last_batch_after_other_damage_ends_at_the_mark() {
+    let (root, directory, mut log) = new_log(LogConfig::default());
+    (0..4).for_each(|_| _ = append(&mut log, &[vec![1; 100]]).unwrap());
+    log.update_high_watermark(Offset(4));
+    let segment = log.path().join("00000000000000000000.log");
+    drop((log, directory));
+    let batch_bytes = batch(&[vec![1; 100]]).len();
+    [1, 3].into_iter().for_each(|index| flip(&segment, index * batch_bytes + 100, 0));
+
+    let (_directory, log) = start_log(root.path(), RealDisk, LogConfig::default());
+    assert_eq!(log.log_end_offset(), Offset(4));
+}
+
+#[test]
 fn idempotent_producers_wait_for_a_repair_until_no_replica_has_a_copy() {
     let mut stopped = StoppedLog::new(Stop::Kill, false, false);
     let (active, damaged) = (stopped.active(), flipped(&stopped, 1));
