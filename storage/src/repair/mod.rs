@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `error` | why a repair does not go on |
 //! | `fill` | batches that are made here: restored headers, and placeholders for lost records |
+//! | `flipped_bit` | correcting one bit by its checksum |
 //! | `gaps` | whether a log was compacted before this replica copied it |
 //! | `indexed_offsets` | finding a moved batch in a segment without gap witnesses |
 //! | `lost_markers` | the transaction markers among records that are given up |
@@ -18,6 +19,7 @@
 
 mod error;
 pub(crate) mod fill;
+pub(crate) mod flipped_bit;
 mod gaps;
 mod indexed_offsets;
 mod lost_markers;

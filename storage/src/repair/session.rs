@@ -24,6 +24,7 @@ use milena_protocol::sort::StableSort;
 
 use super::error::RepairError;
 use super::fill::{self, HeaderEvidence};
+use super::flipped_bit;
 use super::gaps;
 use super::lost_markers::{MARKER_BYTES, SkipPlan, plan_skip};
 use super::outcomes;
@@ -179,13 +180,8 @@ impl<R: RepairRules> LogRepair<R> {
     /// Tries to complete the repair from the damaged bytes themselves, which works if only one
     /// batch's fields outside the checksum have changed. Returns whether it did.
     pub fn restore_headers(&mut self) -> Result<bool, RepairError> {
-        let RepairScope::Range { damage, remains, .. } = &mut self.scope else { return Ok(false) };
-        let len = damage.bytes.end - damage.bytes.start;
-        if len > MAX_RESTORED_BYTES || self.next != damage.offsets.start {
-            return Ok(false);
-        }
-        let bytes = remains.bytes(damage.bytes.start, len as usize);
-        let bytes = self.state.environment.check_io("read a segment", bytes)?.to_vec();
+        let Some(bytes) = self.damaged_bytes()? else { return Ok(false) };
+        let RepairScope::Range { damage, .. } = &self.scope else { return Ok(false) };
         let Some(source) = self.segments.first().map(|it| &it.source) else { return Ok(false) };
         let evidence = HeaderEvidence {
             damage,
@@ -200,6 +196,33 @@ impl<R: RepairRules> LogRepair<R> {
         Batches::new(&batches).try_for_each(|it| self.push(&it))?;
         self.complete();
         Ok(true)
+    }
+
+    /// Adds the damaged batches that match their checksums once one bit of each is flipped. Other
+    /// damage can do that by chance, so prefer a copy from another replica.
+    ///
+    /// # Errors
+    /// When a disk operation fails.
+    pub fn correct_flipped_bits(&mut self) -> Result<(), RepairError> {
+        let damaged = self.damaged_bytes()?.unwrap_or_default();
+        match self.accept(&flipped_bit::correct_batches(&damaged)) {
+            Err(RepairError::Rejected(_)) => Ok(()),
+            accepted => accepted,
+        }
+    }
+
+    /// Returns the bytes of the range, unless it is very large or the repair has batches already.
+    ///
+    /// # Errors
+    /// When a disk operation fails.
+    pub fn damaged_bytes(&mut self) -> Result<Option<Vec<u8>>, RepairError> {
+        let RepairScope::Range { damage, remains, .. } = &mut self.scope else { return Ok(None) };
+        let len = damage.bytes.end - damage.bytes.start;
+        if len > MAX_RESTORED_BYTES || self.next != damage.offsets.start {
+            return Ok(None);
+        }
+        let bytes = remains.bytes(damage.bytes.start, len as usize);
+        Ok(Some(self.state.environment.check_io("read a segment", bytes)?.to_vec()))
     }
 
     /// Whether the range had a batch from `offset` on, although the damaged bytes end before it.

@@ -1,8 +1,8 @@
 //! Corrects chunks of the write buffer with one flipped bit, when no written mark holds.
 //!
-//! After a reboot, a chunk that fails its checksum may be torn, and have pages of another log. So
-//! it counts only if it matches the checksum again. One of the bits of a large torn chunk can do
-//! that by chance, so the batches have to confirm the correction.
+//! Once the page cache is lost, a chunk that fails its checksum may be torn, and have pages of
+//! another log. So it counts only if it matches the checksum again. One of the bits of a large torn
+//! chunk can do that by chance, so the batches have to confirm the correction.
 
 use std::io;
 use std::ops::Range;
@@ -16,10 +16,8 @@ use crate::directory::topic_id::id_of;
 use crate::disk::Disk;
 use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::environment::write_buffer::files::DamagedChunk;
+use crate::repair::flipped_bit::{CRC_32, flip_back};
 use crate::segment::SegmentFileKind;
-
-/// The polynomial of CRC-32, reflected.
-const POLYNOMIAL: u32 = 0xedb8_8320;
 
 /// Adjacent chunks after their correction. They are joined because a batch may span them.
 struct CorrectedChunks<'a> {
@@ -57,21 +55,9 @@ pub(super) fn deliver_corrected(disk: &dyn Disk, root: &Path, chunks: &[DamagedC
 
 /// Returns the bytes that match the checksum, and the index of the one that was changed.
 fn correct(chunk: &DamagedChunk) -> Option<(Vec<u8>, usize)> {
-    // Running the checksum backwards turns the difference into the flipped bit, at its byte.
-    let undo_bit =
-        |crc: u32, _| if crc >> 31 == 1 { ((crc ^ POLYNOMIAL) << 1) | 1 } else { crc << 1 };
-    let undo_byte: [u32; 256] =
-        std::array::from_fn(|top| (0..8).fold((top as u32) << 24, undo_bit));
     let mut bytes = chunk.slot.get(..chunk.claimed_bytes)?.to_vec();
-    let mut difference = chunk.checksum_difference;
-    for index in (0..bytes.len()).rev() {
-        difference = (difference << 8) ^ undo_byte.get((difference >> 24) as usize)?;
-        if let Some(bit) = u8::try_from(difference).ok().filter(|it| it.is_power_of_two()) {
-            *bytes.get_mut(index)? ^= bit;
-            return Some((bytes, index));
-        }
-    }
-    None
+    let index = flip_back(&mut bytes, CRC_32, chunk.checksum_difference)?;
+    Some((bytes, index))
 }
 
 fn deliver_if_confirmed(disk: &dyn Disk, root: &Path, run: CorrectedChunks<'_>) -> io::Result<()> {
