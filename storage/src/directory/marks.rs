@@ -10,7 +10,7 @@ use super::previous_process::LossWitness;
 use crate::disk::Disk;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
-use crate::environment::marks::{LogMark, MarkStore, PageCache};
+use crate::environment::marks::{LogMark, MarkStore};
 
 /// Whether Apache Kafka or an earlier release was the last to use the directory.
 pub(super) fn follows_other_program(
@@ -20,7 +20,7 @@ pub(super) fn follows_other_program(
     checkpoints.outdates_marks || previous.is_some_and(LossWitness::is_of_earlier_release)
 }
 
-/// Reads the written marks of the previous process. If the machine has restarted since, they are as
+/// Reads the written marks of the previous process. If its page cache is lost, they are as
 /// old as the kernel's last write-back.
 pub(super) fn previous_written_marks(
     root: &Path,
@@ -54,10 +54,6 @@ pub(super) fn open_marks(
             written => written?,
         }
     }
-    let page_cache = match previous {
-        Some(previous) if previous.is_of(&own.kernel()) => PageCache::Intact,
-        Some(previous) if previous.is_of_other_boot(own) => PageCache::Lost,
-        _ => PageCache::Unknown,
-    };
+    let page_cache = own.page_cache_since(previous);
     MarkStore::open(disk, root, (own.directory_id, &own.mount.boot_id), page_cache)
 }

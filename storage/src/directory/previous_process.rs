@@ -11,6 +11,7 @@ use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::{DamagedFile, Frame};
 use crate::disk::{Disk, MountIdentity};
 use crate::environment::checkpoint_store::KernelIdentity;
+use crate::environment::marks::PageCache;
 
 /// A record left by the previous process, from which this one determines whether pages were lost.
 ///
@@ -94,11 +95,29 @@ impl LossWitness {
         self.mount.boot_id == kernel.boot && self.cache_id == kernel.mount
     }
 
-    /// Returns whether the machine is known to have restarted between the two processes.
-    pub(crate) fn is_of_other_boot(&self, other: &Self) -> bool {
+    /// Returns whether the page cache of its process is known to be gone for that of `next`: the
+    /// machine has restarted, or the file system was unmounted.
+    pub(crate) fn has_lost_page_cache(&self, next: &Self) -> bool {
+        let (old, new) = (&self.mount, &next.mount);
         let is_known = |id: &String| !id.starts_with("unknown-") && id != "lost-write-buffer";
-        let (own, other) = (&self.mount.boot_id, &other.mount.boot_id);
-        own != other && is_known(own) && is_known(other)
+        let is_other_boot =
+            old.boot_id != new.boot_id && is_known(&old.boot_id) && is_known(&new.boot_id);
+        let is_same_mount = old.mount_id.is_some() && old.mount_id == new.mount_id;
+        let superblocks = old.file_system_id.as_ref().zip(new.file_system_id.as_ref());
+        is_other_boot || !is_same_mount && superblocks.is_some_and(|(old, new)| old != new)
+    }
+
+    pub(crate) fn is_of_other_boot(&self, next: &Self) -> bool {
+        self.has_lost_page_cache(next)
+    }
+
+    /// Returns what has happened to the page cache between `previous` and its own process.
+    pub(super) fn page_cache_since(&self, previous: Option<&Self>) -> PageCache {
+        match previous {
+            Some(previous) if previous.is_of(&self.kernel()) => PageCache::Intact,
+            Some(previous) if previous.has_lost_page_cache(self) => PageCache::Lost,
+            _ => PageCache::Unknown,
+        }
     }
 
     /// Returns whether an earlier release has opened the directory since this one did. Files that

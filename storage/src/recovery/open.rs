@@ -108,7 +108,7 @@ pub(crate) fn recover<R: RecoveryRules>(
             && page_cache == PageCache::Lost
             && marks.written.is_none()
             && marks.durable.is_some(),
-        // Written marks count only in the boot that stored them.
+        // Written marks do not outlive a page cache that is known to be lost.
         may_lack_writes: page_cache != PageCache::Intact
             || marks.written.is_none() && marks.durable.is_some(),
         keeps_damage: R::KEEPS_DAMAGE && !target.is_copy,

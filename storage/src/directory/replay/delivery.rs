@@ -46,8 +46,8 @@ pub(crate) enum Trust {
     MayBeStale = 0,
     /// The segment has had these bytes and all before them, so rejecting them is a loss.
     Current = 1,
-    /// It is current, but a power loss may have taken unsynced bytes before it.
-    CurrentAfterReboot = 2,
+    /// It is current, but the loss of the page cache may have taken unsynced bytes before it.
+    CurrentAfterCacheLoss = 2,
 }
 
 impl Entry {

@@ -27,7 +27,7 @@ use super::topic_id::{id_of, read_topic_id};
 use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::environment::file_witness::has_fast_writes_guard;
-use crate::environment::marks::MarkStore;
+use crate::environment::marks::{MarkStore, PageCache};
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::sync_journal::file::{self as journal, JournalContent};
 use crate::environment::sync_journal::progress::JournalProgress;
@@ -71,10 +71,11 @@ pub(super) fn replay(
 ) -> io::Result<Replayed> {
     let (mut replayed, mut logs) = (Replayed::default(), EntriesByLog::new());
     let (has_journal, has_buffer) = (journal::exists(root), buffer::exists(root));
-    let kernel = &own.kernel();
+    let page_cache = own.page_cache_since(previous);
+    let is_cache_intact = page_cache == PageCache::Intact;
     replayed.had_fast_writes = has_journal || has_buffer;
     let is_background = has_journal && journal::is_background(root);
-    replayed.has_kept_journal = is_background && previous.is_some_and(|it| it.is_of(kernel));
+    replayed.has_kept_journal = is_background && is_cache_intact;
     let has_journal = has_journal && !replayed.has_kept_journal;
     if has_journal {
         let content = journal::read(root, JournalProgress::read(root, own.directory_id))?;
@@ -83,14 +84,16 @@ pub(super) fn replay(
         let _ = content.quarantine(disk, root);
         replayed.has_damaged_journal = content.is_damaged;
     }
-    let mut damaged_chunks = Vec::new();
+    let (mut damaged_chunks, mut may_be_torn) = (Vec::new(), false);
     if has_buffer {
-        let was_rebooted = previous.is_some_and(|it| it.mount.boot_id != kernel.boot);
-        let damage = collect_buffer(root, chunk_bytes, was_rebooted, &mut logs)?;
-        // A power loss explains a damaged chunk.
+        let is_cache_lost = is_cache_lost(root, own, page_cache);
+        let damage = collect_buffer(root, chunk_bytes, is_cache_lost, &mut logs)?;
+        // The loss of the page cache explains a damaged chunk.
         replayed.has_lost_buffer =
-            damage.is_some_and(|it| it == BufferDamage::File || !was_rebooted);
+            damage.is_some_and(|it| it == BufferDamage::File || !is_cache_lost);
         if damage == Some(BufferDamage::Chunk) {
+            // If the page cache has survived after all, the written marks show what is missing.
+            may_be_torn = !is_cache_intact;
             damaged_chunks = buffer::read_damaged(root, chunk_bytes)?;
         }
     }
@@ -100,10 +103,9 @@ pub(super) fn replay(
         && has_fast_writes_guard(root)
         && MarkStore::read_durable(root, own.directory_id).is_empty();
     // Otherwise the page cache still has the records, although the journal no longer says where.
-    let has_lost_journal =
-        replayed.has_damaged_journal && !previous.is_some_and(|it| it.is_of(kernel));
+    let has_lost_journal = replayed.has_damaged_journal && !is_cache_intact;
     let may_have_lost = has_lost_journal || replayed.has_lost_buffer;
-    let with_marks = previous.filter(|it| may_have_lost && it.is_of(kernel));
+    let with_marks = previous.filter(|_| may_have_lost && is_cache_intact);
     let marks = previous_written_marks(root, with_marks, checkpoints);
     if may_have_lost {
         // Nothing relies on an entry of a background journal beyond its log's durable mark.
@@ -119,7 +121,7 @@ pub(super) fn replay(
             let is_in = |marks: &HashMap<_, _>| id.is_some_and(|id| marks.contains_key(&id));
             let is_affected = !is_in(&marks)
                 && (has_lost_journal && !is_in(&durable_marks)
-                    || replayed.has_lost_buffer && was_active(disk, &log));
+                    || replayed.has_lost_buffer && !may_be_torn && was_active(disk, &log));
             if is_affected && IncompleteLog::mark_lost_tail(disk, &log).is_err() {
                 let mark = LogEntries { entries: Vec::new(), is_tail_lost: true };
                 mark.keep(disk, root, (&name, Uuid::ZERO))?;
@@ -166,6 +168,18 @@ pub(super) fn replay(
     Ok(replayed)
 }
 
+/// Whether the page cache counts as lost. Without other evidence, it does if no written mark is of
+/// this boot.
+fn is_cache_lost(root: &Path, own: &LossWitness, page_cache: PageCache) -> bool {
+    match page_cache {
+        PageCache::Intact => false,
+        PageCache::Lost => true,
+        PageCache::Unknown => {
+            MarkStore::read_written(root, (own.directory_id, &own.mount.boot_id)).is_empty()
+        }
+    }
+}
+
 fn entries_of<'a>(logs: &'a mut EntriesByLog, address: &SegmentAddress<'_>) -> &'a mut Vec<Entry> {
     &mut logs.entry((address.directory.to_owned(), address.topic_id)).or_default().entries
 }
@@ -191,7 +205,7 @@ fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
 fn collect_buffer(
     root: &Path,
     chunk_bytes: usize,
-    was_rebooted: bool,
+    is_cache_lost: bool,
     logs: &mut EntriesByLog,
 ) -> io::Result<Option<BufferDamage>> {
     let mut chunks = EntriesByLog::new();
@@ -202,7 +216,7 @@ fn collect_buffer(
     })?;
     let trust = match damage {
         Some(BufferDamage::File) => Trust::MayBeStale,
-        _ if was_rebooted => Trust::CurrentAfterReboot,
+        _ if is_cache_lost => Trust::CurrentAfterCacheLoss,
         _ => Trust::Current,
     };
     for (log, of_log) in chunks {

@@ -84,7 +84,7 @@ impl LogEntries {
                 bytes: bytes.to_vec(),
                 trust: match trust {
                     1 => Trust::Current,
-                    2 => Trust::CurrentAfterReboot,
+                    2 => Trust::CurrentAfterCacheLoss,
                     _ => Trust::MayBeStale,
                 },
             });

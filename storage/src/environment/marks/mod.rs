@@ -2,7 +2,7 @@
 //!
 //! | file | a log's mark is stored | it holds |
 //! |---|---|---|
-//! | `milena-written-marks` | after every append and change of the high watermark | until the machine restarts |
+//! | `milena-written-marks` | after every append and change of the high watermark | until the page cache is lost |
 //! | `milena-durable-marks` | after every sync | always |
 //!
 //! A mark is stored after the bytes that it covers, and lowered before they are removed. So it may

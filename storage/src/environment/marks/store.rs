@@ -40,8 +40,9 @@ pub(crate) struct MarkStore {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PageCache {
     Intact,
+    /// The previous process has left no witness, or the system does not identify the file system.
     Unknown,
-    /// The machine has restarted.
+    /// The machine has restarted, or the file system was unmounted.
     Lost,
 }
 
@@ -93,7 +94,8 @@ impl MarkStore {
         disk.sync_directory(root)
     }
 
-    /// Opens or creates the tables. Written marks count only under the boot id that stored them.
+    /// Opens or creates the tables. Written marks count only under the boot id that stored them,
+    /// and not once their page cache is lost: the disk may have them without their records.
     pub(crate) fn open(
         disk: &dyn Disk,
         root: &Path,
@@ -108,6 +110,11 @@ impl MarkStore {
             free: Mutex::default(),
             seal: Mutex::default(),
         });
+        if page_cache == PageCache::Lost {
+            let written = &tables.written;
+            let used = (0..written.slot_count()?).filter(|index| written.load(*index).is_some());
+            used.for_each(|index| written.clear(index));
+        }
         let slots = Slots::load(disk, &tables)?;
         let was_sealed = slots.by_log.get(&SEAL).is_some_and(|slot| {
             let (StoredMarks { written, durable }, mut seal) = (slot.load(), tables.seal.lock());

@@ -197,6 +197,58 @@ fn chunks_that_a_power_loss_has_torn_are_not_reported() {
     assert!(!open_directory(root.path(), Arc::new(RealDisk)).has_lost_buffer());
 }
 
+/// Kills a process with a synced log that has allocated space, and a busy one, whose chunks are torn.
+/// Returns the values of the synced log.
+fn tear_buffer_beside_synced_log(root: &Path, disk: &FaultDisk) -> Vec<Vec<u8>> {
+    let directory = open(root, Arc::new(disk.clone()));
+    let mut idle = open_idle_log(&directory);
+    let synced = vec![append_numbered(&mut idle, 100)];
+    idle.flush().unwrap();
+    fill_buffer(&directory, &mut open_log(&directory, LogConfig::default()));
+    drop((idle, directory));
+    garble_chunks(root);
+    synced
+}
+
+#[test]
+fn torn_chunks_cost_a_synced_log_nothing_unless_the_page_cache_is_intact() {
+    type Event = fn(&Path, &FaultDisk);
+    let events: [(&str, Event); 3] = [
+        ("a remount", |root, disk| disk.remount(root).unwrap()),
+        ("a failed write and a remount", |root, disk| {
+            disk.remount(root).unwrap();
+            delete(root, &["loss-witness"]);
+        }),
+        ("a failed write and a reboot", |root, disk| {
+            disk.reboot(root).unwrap();
+            delete(root, &["loss-witness"]);
+        }),
+    ];
+    for (name, event) in events {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let synced = tear_buffer_beside_synced_log(root.path(), &disk);
+        event(root.path(), &disk);
+
+        let directory = open_directory(root.path(), Arc::new(disk));
+        let idle = open_idle_log(&directory);
+        assert_eq!((values(&idle), idle.incomplete()), (synced, None), "{name}");
+    }
+}
+
+/// The kernel may have written the marks, but not the records below them.
+#[test]
+fn written_marks_do_not_outlive_a_remount() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    tear_buffer_beside_synced_log(root.path(), &disk);
+    disk.remount(root.path()).unwrap();
+    // The first start ends before it opens the log.
+    drop(open_directory(root.path(), Arc::new(disk.clone())));
+
+    let (_directory, log) = start_log(root.path(), disk, LogConfig::default());
+    assert!(log.incomplete().is_none_or(|it| it.expected_end < Some(Offset(40))));
+    assert!(!is_tail_lost(&log));
+}
+
 #[test]
 fn records_that_are_lost_with_the_journal_are_reported() {
     let damages: [(&str, Damage); 7] = [
@@ -337,18 +389,20 @@ fn the_offsets_of_a_tail_of_unknown_length_are_not_used_again() {
 }
 
 #[test]
-fn committed_records_that_are_missing_after_a_reboot_are_known() {
-    let (root, disk, directory, mut log) = new_fast_log(LogConfig::default());
-    let end = Offset(fill_buffer(&directory, &mut log).len() as i64);
-    log.update_high_watermark(end);
-    drop((log, directory));
-    disk.reboot(root.path()).unwrap();
-    garble_chunks(root.path());
+fn committed_records_that_are_missing_with_the_page_cache_are_known() {
+    for lose_page_cache in [FaultDisk::reboot, FaultDisk::remount] {
+        let (root, disk, directory, mut log) = new_fast_log(LogConfig::default());
+        let end = Offset(fill_buffer(&directory, &mut log).len() as i64);
+        log.update_high_watermark(end);
+        drop((log, directory));
+        lose_page_cache(&disk, root.path()).unwrap();
+        garble_chunks(root.path());
 
-    let (_directory, mut log) = start_log(root.path(), disk, LogConfig::default());
-    assert_eq!(log.incomplete(), None, "other replicas would have them");
-    log.expect_end_before_reboot().unwrap();
-    assert_eq!(log.incomplete().unwrap().expected_end, Some(end));
+        let (_directory, mut log) = start_log(root.path(), disk, LogConfig::default());
+        assert_eq!(log.incomplete(), None, "other replicas would have them");
+        log.expect_end_before_reboot().unwrap();
+        assert_eq!(log.incomplete().unwrap().expected_end, Some(end));
+    }
 }
 
 /// A journal without the header's copy is that of an earlier release, which has each group once.
