@@ -8,8 +8,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use milena_client::admin::QuorumStatus;
+use milena_cluster::metadata::batch;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
+use milena_protocol::metadata_record::MetadataRecord;
+use milena_replication::replicas::replay::each_batch;
+use milena_replication::system::erased;
+use milena_storage::LogReader;
 
 use crate::controller::QuorumView;
 use crate::controller::active_controller::ActiveController;
@@ -58,7 +63,8 @@ impl fmt::Display for RemovalNotice {
 pub enum NodeMembership {
     /// It votes in the metadata quorum.
     Voter,
-    /// It is a broker without a vote, with this broker epoch.
+    /// It is a broker without a vote, with this broker epoch. That is −1 if a recovery of the
+    /// quorum has given up its registration.
     Broker(BrokerEpoch),
     /// It is neither.
     Nothing,
@@ -88,8 +94,29 @@ impl NodeMembership {
         let read = local.watch().wait_for(has_read).await.map(drop);
         read.map_err(|_| ErrorCode::NOT_CONTROLLER)?;
         let image = local.committed().await?;
-        Ok(image.broker(id).map_or(Self::Nothing, |broker| Self::Broker(broker.epoch)))
+        if let Some(broker) = image.broker(id) {
+            return Ok(Self::Broker(broker.epoch));
+        }
+        let local = local.clone();
+        let search = move || local.metadata_log().is_some_and(|log| was_never_removed(log, id));
+        Ok(match erased::spawn_blocking(search).await {
+            Ok(true) => Self::Broker(BrokerEpoch(-1)),
+            _ => Self::Nothing,
+        })
     }
+}
+
+/// Whether the log has the whole history of the cluster, and no removal of the broker. Blocks.
+fn was_never_removed(log: &LogReader, id: NodeId) -> bool {
+    let removes = |record: &MetadataRecord| matches!(record, MetadataRecord::UnregisterBroker(it) if it.broker_id == id);
+    let mut may_be_removed = log.offsets().log_start_offset > Offset::ZERO;
+    let read = each_batch(log, Offset::ZERO, |found| {
+        let records = batch::decode_records(found).map_err(|error| error.to_string())?;
+        // An empty batch stands for damaged records.
+        may_be_removed |= found.record_count() == 0 || records.iter().any(removes);
+        Ok(())
+    });
+    read.is_ok() && !may_be_removed
 }
 
 /// Returns the offset up to which a node must read the metadata to know everything committed before
