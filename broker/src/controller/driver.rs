@@ -141,7 +141,7 @@ impl ControllerDriver {
 
     /// Steps the quorum if one of its timeouts has expired.
     pub fn tick(&mut self) -> Result<(), FatalError> {
-        if self.time_until(self.quorum.member.deadline()).is_zero() {
+        if self.time_until(self.quorum.deadline()).is_zero() {
             self.step(QuorumInput::Tick)?;
         }
         Ok(())
@@ -233,7 +233,7 @@ impl ControllerDriver {
     /// Returns how long the driver can sleep if no event arrives.
     pub(super) fn idle_time(&self) -> Duration {
         let duties = self.duties.as_ref().map(LeaderDuties::deadline);
-        let deadlines = [self.quorum.member.deadline(), duties, self.linger.deadline()];
+        let deadlines = [self.quorum.deadline(), duties, self.linger.deadline()];
         let idle_time = self.time_until(deadlines.into_iter().flatten().min());
         match self.quorum.member.role() {
             QuorumRole::Follower(_) => idle_time.min(FOLLOWER_WAKE_INTERVAL),

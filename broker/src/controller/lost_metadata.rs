@@ -1,5 +1,7 @@
 //! Handles a metadata log that has lost records.
 
+use std::path::Path;
+
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_storage::{
     DamagedRange, IncompleteLog, Log, LogDirectory, LogRepair, RepairError, StorageError,
@@ -9,6 +11,13 @@ use milena_storage::{
 use super::error::FatalError;
 use super::known_voters::KnownVoters;
 use super::metadata_log;
+
+/// Whether other voters may have the records that are damaged here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OtherCopies {
+    Possible,
+    None,
+}
 
 /// Whether a node has kept metadata in this directory before.
 pub(super) fn has_had_metadata(directory: &LogDirectory, voters: &KnownVoters) -> bool {
@@ -35,17 +44,23 @@ pub(super) fn truncate_at_gap(
         log.quarantine_from(snapshot_end, now)?;
         log.truncate_fully_and_start_at(snapshot_end, now)?;
     } else if let Some(gap) = gap.filter(|gap| *gap >= snapshot_end) {
+        // The intact batches after damage may be the only ones left.
+        if inspect_damage(&log.reader(), now)?.iter().any(|it| it.offsets.contains(&gap)) {
+            return Ok(());
+        }
         log.quarantine_from(gap, now)?;
         log.truncate_to(gap, now)?;
     }
     Ok(())
 }
 
-/// Repairs the known damage that needs no other voter: wrong headers, and records that the snapshot
-/// ending at `snapshot_end` has. Returns the first damage that remains.
+/// Repairs the known damage that needs no other voter: wrong headers, records that the snapshot
+/// ending at `snapshot_end` has and, without other copies, flipped bits. Returns the first damage
+/// that remains.
 pub(super) fn repair_locally(
     log: &Log,
     snapshot_end: Offset,
+    copies: OtherCopies,
     now: Timestamp,
 ) -> Result<Option<DamagedRange>, RepairError> {
     let reader = log.reader();
@@ -61,12 +76,28 @@ pub(super) fn repair_locally(
             repair.skip(&damage.offsets)?;
         }
         if !repair.can_commit() {
+            drop(repair);
+            if copies == OtherCopies::None && correct_flipped_bits(log, &damage)? {
+                continue;
+            }
             return Ok(Some(damage));
         }
         repair.commit()?;
         let (path, cause) = (damage.path.display(), damage.kind);
         warn!(%path, %cause, "repaired the metadata log");
     }
+}
+
+/// Returns whether that has repaired any of the damage.
+pub(super) fn correct_flipped_bits(log: &Log, damage: &DamagedRange) -> Result<bool, RepairError> {
+    let mut repair = LogRepair::begin(&log.reader(), damage)?;
+    repair.correct_flipped_bits()?;
+    if !repair.can_commit() {
+        return Ok(false);
+    }
+    let (path, start_offset) = (damage.path.display(), repair.commit()?.start.0);
+    warn!(%path, start_offset, "corrected a flipped bit in the metadata log");
+    Ok(true)
 }
 
 /// Truncates the log at damage that ends after the snapshot, as [`truncate_at_gap`] does.
@@ -88,16 +119,27 @@ pub(super) fn truncate_at_damage(
     }
 }
 
-/// The error of the only voter, whose log has intact records after the damage.
-pub(super) fn explain_damage(directory: &LogDirectory, damage: &DamagedRange) -> FatalError {
+/// The error of a voter whose log has intact records after damage of which there is no copy.
+pub(super) fn explain_damage(
+    data_directory: &Path,
+    damage: &DamagedRange,
+    has_other_voters: bool,
+) -> FatalError {
     let (start, last) = (damage.offsets.start, damage.offsets.end.plus(-1));
+    let which_node = match has_other_voters {
+        true => {
+            ". Stop all nodes first, and run it on only one: that for which `--dry-run` shows the \
+             highest epoch and offset"
+        }
+        false => "",
+    };
     FatalError(format!(
         "{}: metadata offsets {start} to {last} are damaged ({}), and no other voter has them. \
          Restore the file from a backup, or give up all metadata from offset {start} on with \
-         `milena quorum recover --log-dir {}`",
+         `milena quorum recover --log-dir {}`{which_node}",
         damage.path.display(),
         damage.kind,
-        directory.path().display(),
+        data_directory.display(),
     ))
 }
 

@@ -64,6 +64,11 @@ impl MetadataStore {
         }
     }
 
+    /// Replaces the metadata in memory after a repair of the log, before anything is committed.
+    pub fn reload(&mut self, metadata: ledger::MetadataLedger) {
+        self.metadata = metadata;
+    }
+
     pub fn image(&self) -> &Arc<MetadataImage> {
         self.metadata.image()
     }

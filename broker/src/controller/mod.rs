@@ -11,6 +11,7 @@
 
 pub mod active_controller;
 pub mod broker_liveness;
+mod copy_repair;
 mod decisions;
 pub mod decoy_secret;
 pub mod directory_assignments;
@@ -23,10 +24,12 @@ pub mod known_voters;
 mod leader_duties;
 mod lost_metadata;
 mod lost_partitions;
+mod member_start;
 pub mod metadata_log;
 pub mod metadata_publisher;
 pub mod metadata_scrubber;
 mod metadata_store;
+mod metadata_tail;
 mod pending_calls;
 mod pending_decisions;
 mod publish_queue;

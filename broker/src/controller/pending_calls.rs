@@ -26,6 +26,11 @@ impl PendingCalls {
         correlation
     }
 
+    /// Ends a call as if this node were down.
+    pub(super) fn reject(&mut self, correlation: CorrelationId) {
+        self.waiting.remove(&correlation);
+    }
+
     pub(super) fn respond(&mut self, correlation: CorrelationId, response: QuorumResponse) {
         if let Some(reply) = self.waiting.remove(&correlation) {
             // The caller may have stopped waiting.

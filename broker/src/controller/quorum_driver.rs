@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::quorum::{
-    CorrelationId, KraftMember, QuorumEndpoint, QuorumEnvelope, QuorumFetchResult, QuorumInput,
-    QuorumMessage, QuorumOutput, QuorumRequest, QuorumResponse, QuorumRole, ResponseBody,
-    SnapshotId,
+    CopySearch, CorrelationId, FetchRequest, KraftMember, QuorumEndpoint, QuorumEnvelope,
+    QuorumFetchResult, QuorumInput, QuorumMessage, QuorumOutput, QuorumRequest, QuorumResponse,
+    QuorumRole, ResponseBody, SnapshotId,
 };
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
@@ -14,6 +14,7 @@ use milena_protocol::ids::{NodeId, Offset, Timestamp};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
+use super::copy_repair::{CopyRepair, read_copies};
 use super::error::FatalError;
 use super::handle::QuorumView;
 use super::lost_metadata;
@@ -40,6 +41,9 @@ pub struct OutgoingRequest {
 /// This node's quorum member with its log.
 pub(super) struct QuorumDriver {
     pub(super) member: KraftMember,
+    /// While the log is damaged, this gets the inputs. The member then has only the records before
+    /// the damage, and is replaced afterwards.
+    pub(super) repair: Option<Box<CopyRepair>>,
     pub(super) store: MetadataStore,
     pub(super) decisions: PendingDecisions,
     /// Whether it runs on a thread of its own, which may wait for a full disk.
@@ -66,6 +70,7 @@ impl QuorumDriver {
         Self {
             view: watch::Sender::new(QuorumView::of(&member, MonotonicTime::default())),
             member,
+            repair: None,
             may_block: false,
             store,
             decisions: PendingDecisions::default(),
@@ -86,6 +91,11 @@ impl QuorumDriver {
     pub(super) fn now(&self) -> ClockReading {
         let instant = MonotonicTime::default().plus(self.started_at.elapsed());
         ClockReading { instant, wall: (self.clock)() }
+    }
+
+    /// When the next tick is due.
+    pub(super) fn deadline(&self) -> Option<MonotonicTime> {
+        self.repair.as_ref().map(|repair| repair.deadline()).or_else(|| self.member.deadline())
     }
 
     pub(super) fn is_leading(&self) -> bool {
@@ -138,7 +148,7 @@ impl QuorumDriver {
         let is_committed =
             end_offset > Offset::ZERO && self.member.high_watermark() >= Some(end_offset);
         let is_due = self.snapshots.is_due(self.store.bytes_since_snapshot);
-        if !is_committed || !is_due && !self.store.is_damaged.get() {
+        if self.repair.is_some() || !is_committed || !is_due && !self.store.is_damaged.get() {
             return None;
         }
         let membership = self.member.membership_at(end_offset);
@@ -167,6 +177,21 @@ impl QuorumDriver {
 
     /// Steps the member and executes its outputs. Returns whether the member accepted the input.
     pub(super) fn step(&mut self, input: QuorumInput) -> Result<bool, FatalError> {
+        if let QuorumInput::Receive(QuorumEnvelope { correlation, message, .. }) = &input
+            && let QuorumMessage::Request(request) = message
+        {
+            match request {
+                QuorumRequest::Fetch(fetch) if CopySearch::is_request(fetch) => {
+                    self.calls.respond(*correlation, self.copies_for(fetch));
+                    return Ok(true);
+                }
+                _ if self.repair.is_some() => self.calls.reject(*correlation),
+                _ => {}
+            }
+        }
+        if let Some(repair) = self.repair.take() {
+            return self.step_repair(repair, input).map(|()| false);
+        }
         let mut is_taken = true;
         let mut next = Some(input);
         while let Some(input) = next.take() {
@@ -183,6 +208,41 @@ impl QuorumDriver {
         }
         self.publish_view();
         Ok(is_taken)
+    }
+
+    /// The response to a voter that repairs its log.
+    fn copies_for(&self, fetch: &FetchRequest) -> QuorumResponse {
+        let batches = read_copies(&self.store.log, fetch.fetch_offset, fetch.max_bytes);
+        let leader = self.member.leader().unwrap_or(NodeId::NONE);
+        QuorumResponse {
+            error: ErrorCode::NONE,
+            epoch: self.member.epoch(),
+            leader,
+            leader_endpoints: self.member.endpoints(leader).to_vec(),
+            body: ResponseBody::Fetch(QuorumFetchResult::Batches { high_watermark: None, batches }),
+        }
+    }
+
+    /// Continues the repair, or starts the member once that is done.
+    fn step_repair(
+        &mut self,
+        mut repair: Box<CopyRepair>,
+        input: QuorumInput,
+    ) -> Result<(), FatalError> {
+        let now = self.now();
+        let Some(tail) = repair.step(&mut self.store.log, input, now)? else {
+            for (envelope, endpoints) in repair.take_requests(now.instant) {
+                self.send_to(envelope, endpoints)?;
+            }
+            self.repair = Some(repair);
+            return Ok(());
+        };
+        let store = &mut self.store;
+        store.log.flush().map_err(FatalError::context("cannot sync the metadata log"))?;
+        let (member, metadata) = repair.start.replay(&store.log, tail, &store.known_voters, now)?;
+        store.reload(metadata);
+        self.member = member;
+        self.step(QuorumInput::Tick).map(drop)
     }
 
     /// Once the member's log is complete, clears its incomplete mark and persists the voters.
@@ -280,6 +340,15 @@ impl QuorumDriver {
     }
 
     fn send(&mut self, envelope: QuorumEnvelope) -> Result<(), FatalError> {
+        let endpoints = self.member.endpoints(envelope.peer).to_vec();
+        self.send_to(envelope, endpoints)
+    }
+
+    fn send_to(
+        &mut self,
+        envelope: QuorumEnvelope,
+        endpoints: Vec<QuorumEndpoint>,
+    ) -> Result<(), FatalError> {
         let QuorumEnvelope { peer: to, correlation, message } = envelope;
         match message {
             QuorumMessage::Response(response) => self.calls.respond(correlation, response),
@@ -290,7 +359,6 @@ impl QuorumDriver {
                             .into(),
                     )
                 })?;
-                let endpoints = self.member.endpoints(to).to_vec();
                 outbox(OutgoingRequest { to, endpoints, correlation, request });
             }
         }

@@ -20,9 +20,10 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_storage::{AppendContext, AppendOrigin, DamagedRange, Log, LogDirectory};
 
 use super::error::FatalError;
-use super::lost_metadata;
+use super::lost_metadata::{self, OtherCopies};
 use super::metadata_log::QuorumFiles;
-use super::restore::{MetadataTail, open_log, read_until_damage, reconcile};
+use super::metadata_tail::{MetadataTail, read_until_damage};
+use super::restore::{open_log, reconcile};
 
 /// The metadata of a node that is not running.
 pub struct OfflineMetadata {
@@ -52,8 +53,8 @@ impl OfflineMetadata {
         let snapshot = files.read_snapshot().map_err(|error| fatal(&error))?;
         reconcile(&mut log, &snapshot, now)?;
         let MetadataSnapshot { mut image, membership } = snapshot;
-        let (MetadataTail { batches, epochs, control }, damage) =
-            read_until_damage(&log, &image, now)?;
+        let (MetadataTail { batches, epochs, control, .. }, damage) =
+            read_until_damage(&log, &image, OtherCopies::None, now)?;
         let damage = damage.map(|damage| (damage, image.offset().plus(1)));
         let mut voters = membership.unwrap_or_default().voters;
         for (_, control) in control {

@@ -5,29 +5,26 @@ use std::io;
 use std::time::Duration;
 
 use milena_cluster::configs::StaticValues;
-use milena_cluster::controller::ledger::{self, AppendedBatch};
-use milena_cluster::metadata::batch;
-use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::snapshot::MetadataSnapshot;
 use milena_cluster::quorum::{
-    EpochStart, KraftMember, MembershipRecord, QuorumMembership, QuorumState, QuorumTimeouts,
-    RestoredLog, RestoredMember, SnapshotId, Voter, VoterSet,
+    QuorumMembership, QuorumState, QuorumTimeouts, RestoredLog, RestoredMember, SnapshotId, Voter,
+    VoterSet,
 };
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::run::Batches;
-use milena_replication::replicas::replay::each_batch_below;
 use milena_replication::system::environment::NodeEnvironment;
-use milena_storage::{
-    DamagedRange, IncompleteLog, Log, LogConfig, LogDirectory, LogReader, ReadError, ReadLimit,
-};
+use milena_storage::{IncompleteLog, Log, LogConfig, LogDirectory, ReadError, ReadLimit};
 
+use super::copy_repair::CopyRepair;
 use super::driver::{AppendTiming, ControllerDriver};
 use super::error::FatalError;
 use super::known_voters::KnownVoters;
-use super::lost_metadata;
+use super::lost_metadata::{self, OtherCopies};
+use super::member_start::MemberStart;
 use super::metadata_log::{self, QuorumFiles};
 use super::metadata_store::MetadataStore;
+use super::metadata_tail::read_until_damage;
 use super::snapshot_schedule::SnapshotRules;
 
 /// The inputs that a driver needs besides its state on disk.
@@ -99,47 +96,49 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
         Some(_) => Vec::new(),
     };
     let MetadataSnapshot { image, membership } = snapshot;
-    let (tail, damage) = read_until_damage(&log, &image, (options.clock)())?;
-    if let Some(damage) = damage {
+    let copies = if known_voters.has_others() { OtherCopies::Possible } else { OtherCopies::None };
+    let (tail, mut damage) = read_until_damage(&log, &image, copies, (options.clock)())?;
+    let is_voter_among_others =
+        known_voters.has_others() && known_voters.ids().contains(&options.node);
+    if let Some(damage) = damage.take_if(|_| !is_voter_among_others) {
         if !known_voters.has_others() && damage.offsets.end < log.log_end_offset() {
-            return Err(lost_metadata::explain_damage(directory, &damage));
+            return Err(lost_metadata::explain_damage(directory.path(), &damage, false));
         }
         let snapshot_end = image.offset().plus(1);
         lost_metadata::truncate_at_damage(&mut log, (&damage, snapshot_end), (options.clock)())
             .map_err(|error| damaged(&error))?;
     }
-    let MetadataTail { batches, epochs, control } = tail;
     // Records that a crash left in the page cache must be durable before the quorum counts them.
     log.flush().map_err(|error| damaged(&error))?;
     // An incomplete log has a stricter rule, which also knows the voters.
     let is_catching_up = log.log_end_offset() == Offset::ZERO && log.incomplete().is_none();
     let state = state.unwrap_or(QuorumState { is_catching_up, ..QuorumState::default() });
     let configured = QuorumMembership { kraft_version: 0, voters: options.voters };
-    let restored = RestoredMember {
+    let member = RestoredMember {
         base: membership.unwrap_or(configured),
         me: options.me,
         cluster_id: options.cluster_id.to_owned(),
         seed: options.seed,
         timing: options.timing,
         state,
-        log: RestoredLog { snapshot: snapshot_id, epochs, end_offset: log.log_end_offset() },
-        control,
+        log: RestoredLog { snapshot: snapshot_id, epochs: Vec::new(), end_offset: Offset::ZERO },
+        control: Vec::new(),
         bootstrap_count: options.bootstrap_count,
     };
+    let start = MemberStart { member, image, static_values: options.static_values.clone() };
     let clock = options.clock;
     let now = ClockReading { wall: clock(), ..ClockReading::default() };
-    let mut quorum = KraftMember::restore(restored, now);
-    if let Some(cause) = log.incomplete() {
-        lost_metadata::log_incomplete(&log, cause);
+    let repair = damage.map(|damage| {
+        CopyRepair::begin(&log, (start.clone(), directory.path()), &known_voters, damage, now)
+    });
+    if log.incomplete().is_some() {
         directory.write_outdated_checkpoints();
-        quorum.mark_incomplete(known_voters.before_loss(quorum.voters()), now);
     }
-    let static_values = options.static_values.clone();
-    let metadata = ledger::MetadataLedger::new(options.node, static_values, image, batches)
-        .map_err(FatalError::context("cannot replay a metadata record"))?;
+    let (quorum, metadata) = start.replay(&log, tail, &known_voters, now)?;
     let ledger = MetadataStore::new(log, files, known_voters, metadata);
     let RestoreOptions { rules, append_timing, machine, .. } = options;
     let mut driver = ControllerDriver::new(quorum, ledger, rules, append_timing, clock, machine);
+    driver.quorum.repair = repair.transpose()?.map(Box::new);
     driver.first_records = first_records;
     Ok(driver)
 }
@@ -203,70 +202,4 @@ fn continues(log: &Log, snapshot: SnapshotId) -> Result<bool, ReadError> {
         read => read?,
     };
     Ok(Batches::new(&read.records).last().is_none_or(|batch| batch.leader_epoch() == epoch))
-}
-
-/// The part of the log after a snapshot.
-pub(super) struct MetadataTail {
-    pub batches: Vec<AppendedBatch>,
-    /// Its epochs and their start offsets.
-    pub epochs: Vec<EpochStart>,
-    /// Its control records about the voters.
-    pub control: Vec<(Offset, MembershipRecord)>,
-}
-
-/// Reads the log after a snapshot, up to the first damage that this node cannot repair by itself.
-pub(super) fn read_until_damage(
-    log: &Log,
-    image: &MetadataImage,
-    now: Timestamp,
-) -> Result<(MetadataTail, Option<DamagedRange>), FatalError> {
-    let (reader, snapshot_end) = (log.reader(), image.offset().plus(1));
-    let mut failure = None;
-    loop {
-        let damage = lost_metadata::repair_locally(log, snapshot_end, now)
-            .map_err(FatalError::context("cannot repair the metadata log"))?;
-        let end = damage.as_ref().map_or(log.log_end_offset(), |it| it.offsets.start);
-        match read_tail(&reader, image, end) {
-            Ok(tail) => return Ok((tail, damage)),
-            Err(error) if failure.as_ref() == Some(&error) => return Err(FatalError(error)),
-            // The read may have found damage that was not known.
-            Err(error) => failure = Some(error),
-        }
-    }
-}
-
-fn read_tail(
-    reader: &LogReader,
-    image: &MetadataImage,
-    end: Offset,
-) -> Result<MetadataTail, String> {
-    let offsets = reader.offsets();
-    let (mut batches, mut epochs, mut control) = (Vec::new(), Vec::<EpochStart>::new(), Vec::new());
-    let next = image.offset().plus(1);
-    if offsets.log_start_offset > next {
-        return Err(format!(
-            "the log starts at {}, but no complete snapshot reaches that offset: the newest ends \
-             at {}; restore a snapshot (a .checkpoint file) from a backup",
-            offsets.log_start_offset, next
-        ));
-    }
-    let reached = each_batch_below(reader, next, end, |found| {
-        let (base, epoch) = (found.base_offset(), found.leader_epoch());
-        let records = batch::decode_records(found).map_err(|error| error.to_string())?;
-        // Snapshots end at batch boundaries, so a batch that starts before the end is already
-        // included.
-        if base >= next {
-            let end_offset = found.next_offset();
-            batches.push(AppendedBatch { base_offset: base, end_offset, epoch, records });
-        }
-        if epochs.last().is_none_or(|last| last.epoch < epoch) {
-            epochs.push(EpochStart { epoch, start_offset: base });
-        }
-        control.extend(batch::decode_control_records(found).map_err(|error| error.to_string())?);
-        Ok(())
-    })?;
-    if reached < end {
-        return Err(format!("the log cannot be read at offset {reached}"));
-    }
-    Ok(MetadataTail { batches, epochs, control })
 }

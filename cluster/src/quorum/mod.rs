@@ -7,6 +7,7 @@
 mod addresses;
 mod batch;
 mod catch_up;
+mod copy_search;
 mod election;
 mod fetch;
 mod follower;
@@ -32,6 +33,7 @@ mod voter_search;
 mod voters;
 
 pub use batch::{BatchContent, LeaderBatch, MembershipRecord, ReplicatedBatch};
+pub use copy_search::{CopySearch, SearchFailure};
 pub use input::{QuorumEnvelope, QuorumInput, QuorumOutput};
 pub use log::{EpochStart, LogGeneration, LogOutline, RestoredLog};
 pub use machine::{KraftMember, QuorumParticipant, RestoredMember};

@@ -138,7 +138,10 @@ fn the_only_voter_gives_up_intact_metadata_only_on_command() {
     let bytes = fs::read(first_segment(&directory.join(METADATA_LOG))).unwrap();
     let creates_later = |bytes: &[u8]| bytes.windows(5).any(|it| it == b"later");
     let index = Batches::new(&bytes).map(|it| it.bytes()).position(creates_later).unwrap();
-    damage(&directory.join(METADATA_LOG), index, RECORD);
+    // One flipped bit would be corrected.
+    for byte in [RECORD, RECORD + 1] {
+        damage(&directory.join(METADATA_LOG), index, byte);
+    }
 
     assert_contains(&cluster.node(1).spawn().error(), &["are damaged", "milena quorum recover"]);
 

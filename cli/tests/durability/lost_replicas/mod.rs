@@ -1,6 +1,7 @@
 //! Replicas and voters that are missing data on startup, and logs behind symbolic links.
 
 mod damaged_starts;
+mod damaged_voters;
 mod links;
 mod new_mounts;
 mod partitions;
