@@ -6,12 +6,13 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 
-use crate::metadata::image::PartitionImage;
+use crate::configs::{ConfigResolver, topic_keys};
+use crate::metadata::image::{ConfigResource, INTERNAL_TOPICS, PartitionImage};
 
 /// Why a batch of a transaction is synced on all in-sync replicas before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncReason {
-    /// Offsets or their marker, which must survive with the records of synced topics.
+    /// Offsets or their marker, which must survive with the records of a synced topic.
     Offsets,
     /// A marker that could not be restored. Only a commit that bumps the producer's epoch can be,
     /// because the epoch then identifies the transaction to its coordinator.
@@ -20,13 +21,19 @@ pub enum SyncReason {
 
 impl SyncReason {
     /// Returns why a batch must be synced, if it must. `keeps_epoch` says whether a marker has the
-    /// epoch of the transaction that it ends.
-    pub fn of(topic: &str, batch: &Batch<'_>, keeps_epoch: impl FnOnce() -> bool) -> Option<Self> {
+    /// epoch of the transaction that it ends. The group coordinator does not know the topics of a
+    /// transaction, so `has_synced_topic` is about the whole cluster.
+    pub fn of(
+        topic: &str,
+        batch: &Batch<'_>,
+        keeps_epoch: impl FnOnce() -> bool,
+        has_synced_topic: impl FnOnce() -> bool,
+    ) -> Option<Self> {
         let attributes = batch.attributes();
         if !attributes.is_transactional() {
             return None;
         }
-        if topic == "__consumer_offsets" {
+        if topic == "__consumer_offsets" && has_synced_topic() {
             return Some(Self::Offsets);
         }
         (attributes.is_control() && (!is_commit(batch) || keeps_epoch())).then_some(Self::Marker)
@@ -37,6 +44,15 @@ fn is_commit(marker: &Batch<'_>) -> bool {
     let record = Records::new(marker.records_bytes(), marker.record_count()).next();
     let key = record.and_then(|record| record.ok()?.key);
     key.and_then(ControlType::from_key) == Some(ControlType::Commit)
+}
+
+/// Whether a resource is a topic to which transactions may write, with `flush.messages=1`.
+pub fn is_synced_topic(resolver: &ConfigResolver<'_>, resource: &ConfigResource) -> bool {
+    let name = resource.name.as_str();
+    resource.kind == ConfigResource::TOPIC
+        && !INTERNAL_TOPICS.contains(&name)
+        && name != "_schemas"
+        && resolver.topic(name, topic_keys::FLUSH_MESSAGES) == 1
 }
 
 /// Whether a node's replica replaces one that a reassignment will delete, and therefore syncs every

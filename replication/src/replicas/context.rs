@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::replica::IsrProposal;
@@ -51,6 +51,8 @@ pub struct ReplicaContext {
     digest: PartitionEventDigest,
     tier_changes: TierChanges,
     pub(super) group_commit: Arc<GroupCommit>,
+    /// Whether a transaction may write to a topic with `flush.messages=1`.
+    pub(super) has_synced_topic: AtomicBool,
 }
 
 /// How often the ISRs of this broker's partitions have changed.
@@ -85,6 +87,7 @@ impl ReplicaContext {
             digest: PartitionEventDigest::default(),
             tier_changes: TierChanges::default(),
             group_commit: GroupCommit::new(|job| drop(blocking::spawn_boxed(job))),
+            has_synced_topic: AtomicBool::new(false),
         }
     }
 

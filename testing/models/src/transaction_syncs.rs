@@ -40,7 +40,7 @@ pub enum TopicKind {
     /// It has `flush.messages=1`.
     Synced,
     Unsynced,
-    /// `__consumer_offsets`, without any setting.
+    /// `__consumer_offsets` in a cluster with a synced topic. In others, it is unsynced.
     Offsets,
 }
 

@@ -1,6 +1,7 @@
 //! Decides when an append can be acknowledged with acks=all.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use milena_cluster::replica::LeaderInput;
 use milena_cluster::replica::sync_duty::SyncReason;
@@ -23,7 +24,8 @@ impl Partition {
 
     /// Whether a batch must be synced even if the topic is not durable. See [`SyncReason::of`].
     pub(super) fn must_sync(&self, batch: &Batch<'_>, keeps_epoch: impl FnOnce() -> bool) -> bool {
-        match SyncReason::of(self.topic(), batch, keeps_epoch) {
+        let has_synced_topic = || self.context.has_synced_topic.load(Ordering::Acquire);
+        match SyncReason::of(self.topic(), batch, keeps_epoch, has_synced_topic) {
             None => false,
             Some(SyncReason::Offsets) => !DurabilityBug::OffsetsNotSynced.is_planted(),
             Some(SyncReason::Marker) => !DurabilityBug::MarkerNotSynced.is_planted(),

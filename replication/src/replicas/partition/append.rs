@@ -49,19 +49,6 @@ impl Appender {
             Self::Coordinator(..) | Self::TransactionEnd { .. } => AppendOrigin::Coordinator,
         }
     }
-
-    /// The producer of the batch's transaction, if the batch proves that all transactions of
-    /// earlier epochs have ended.
-    fn transaction(&self) -> Option<ProducerIdentity> {
-        match *self {
-            Self::TransactionalProducer(write) => Some(write.producer),
-            Self::TransactionEnd { producer, is_epoch_raised: true, .. } => {
-                let epoch = ProducerEpoch(producer.epoch.0.saturating_sub(1));
-                Some(ProducerIdentity { epoch, ..producer })
-            }
-            Self::Producer | Self::Coordinator(..) | Self::TransactionEnd { .. } => None,
-        }
-    }
 }
 
 impl Partition {
@@ -196,6 +183,7 @@ impl Partition {
     ) -> Result<AppendReceipt, ProduceError> {
         let (origin, bytes) = (appender.origin(), batch.total_bytes());
         let must_sync = self.must_sync(&batch, || origin != AppendOrigin::BumpedEpochMarker);
+        let transaction = transaction_of(&batch, origin);
         // Without the lock: checking a batch takes longer than copying it.
         let admitted = self.reader.admit(batch, origin, now, check);
         let mut state = self.state.lock(Work::Append);
@@ -224,7 +212,7 @@ impl Partition {
             Appender::Coordinator(_, Some(offset)) => admitted?.only_at(*offset),
             _ => admitted?,
         };
-        if let Some(producer) = appender.transaction() {
+        if let Some(producer) = transaction {
             self.check_no_lost_marker(&state.log, producer)?;
         }
         match appender {
@@ -277,6 +265,16 @@ impl Partition {
         let records = (appended.last_offset.0 - appended.base_offset.0 + 1).unsigned_abs();
         Ok(AppendReceipt { appended, records, acknowledgement })
     }
+}
+
+/// The producer of a batch's transaction, if the batch proves that all transactions of earlier
+/// epochs have ended.
+fn transaction_of(batch: &Batch<'_>, origin: AppendOrigin) -> Option<ProducerIdentity> {
+    let attributes = batch.attributes();
+    let is_bumped = origin == AppendOrigin::BumpedEpochMarker;
+    let epoch = ProducerEpoch(batch.producer_epoch().0.saturating_sub(is_bumped.into()));
+    (attributes.is_transactional() && (is_bumped || !attributes.is_control()))
+        .then(|| ProducerIdentity { id: batch.producer_id(), epoch })
 }
 
 /// Rejects a marker that ends nothing in a read-only log. Otherwise a producer that keeps trying

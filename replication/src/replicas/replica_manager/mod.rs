@@ -296,6 +296,7 @@ impl ReplicaManager {
             // Before the client gets its response.
             self.removed.write_file(&self.directories);
         }
+        self.note_synced_topics(image, changes, is_first);
         self.apply_roles(&mut unopened, image, &changes.partitions, logs, is_first);
         self.discard_undelivered_records(image, changes);
         drop(unopened);

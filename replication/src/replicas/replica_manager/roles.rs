@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use milena_cluster::balance::ledger;
 use milena_cluster::controller::directories::DirectoryAssignment;
+use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use milena_cluster::mirror::role::{MirrorRole, MirrorRoles};
 use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_cluster::replica::incomplete::IncompleteAction;
-use milena_cluster::replica::sync_duty::replaces_replica;
+use milena_cluster::replica::sync_duty::{is_synced_topic, replaces_replica};
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::sort::StableSort;
@@ -232,6 +234,24 @@ impl ReplicaManager {
             }
             Some(standing) => hosted.lead(standing, config.leader),
             None => Ok(()),
+        }
+    }
+
+    /// Notes whether the cluster has a synced topic. Only a change can create the first one.
+    pub(super) fn note_synced_topics(
+        &self,
+        image: &MetadataImage,
+        changes: &MetadataChanges,
+        is_first: bool,
+    ) {
+        let (known, resolver) = (&self.shared.has_synced_topic, self.configs.resolver(image));
+        let is_synced = |resource| is_synced_topic(&resolver, resource);
+        let may_have_ended = known.load(Ordering::Acquire)
+            && !(changes.configs.is_empty() && changes.removed_topics.is_empty());
+        if is_first || may_have_ended {
+            known.store(image.config_resources().any(is_synced), Ordering::Release);
+        } else if changes.configs.iter().any(is_synced) {
+            known.store(true, Ordering::Release);
         }
     }
 
