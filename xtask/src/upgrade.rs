@@ -11,7 +11,7 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 
 /// The commits that were released, oldest first.
-const RELEASES: [&str; 3] = ["132bc03", "48073fed", "9afe7236"];
+const RELEASES: [&str; 4] = ["132bc03", "48073fed", "9afe7236", "e879711d"];
 /// The releases without fast writes and tiered storage.
 const EARLY_RELEASES: [&str; 2] = ["132bc03", "48073fed"];
 
