@@ -10,7 +10,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{ActiveProducer, Log};
 
-use super::super::planted::DurabilityBug;
+use super::super::planted::{DurabilityBug, MirrorBug};
 use super::{AppendReceipt, Partition, ProduceError, TxnMarker};
 use crate::system::thread_work::Work;
 
@@ -47,6 +47,7 @@ impl Partition {
         if log.first_open_transaction_offset().is_none_or(|first| first >= epoch_start)
             || log.are_producers_in_doubt()
             || DurabilityBug::OrphanNotEnded.is_planted()
+            || MirrorBug::NoAbort.is_planted()
         {
             return Vec::new();
         }
