@@ -9,6 +9,7 @@ use milena_protocol::partition::TopicIdPartition;
 use super::previous_process::LossWitness;
 use crate::disk::Disk;
 use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::verified_writes::is_full;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::environment::marks::{LogMark, MarkStore};
 
@@ -50,7 +51,7 @@ pub(super) fn open_marks(
         let file = CheckpointFile::RecoveryPoint;
         match checkpoints.write_file(disk, file, DurabilityLevel::PowerLoss) {
             // The next start discards the marks again.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+            Err(error) if is_full(&error) => {}
             written => written?,
         }
     }

@@ -14,6 +14,7 @@ use super::mark::{LogMark, StoredMarks};
 use super::table::{MAX_SLOTS, MarkTable, PAGE_SLOTS, read_table};
 use crate::disk::Disk;
 use crate::disk::map::footprint::{Access, FootprintRecorder};
+use crate::disk::verified_writes::is_full;
 
 const WRITTEN: &str = "milena-written-marks";
 const DURABLE: &str = "milena-durable-marks";
@@ -256,7 +257,7 @@ impl Slots {
         let counts = [tables.written.slot_count()?, tables.durable.slot_count()?];
         let mut count = counts[0].max(counts[1]);
         if let Err(error) = tables.grow_to(disk, count) {
-            if error.kind() != io::ErrorKind::StorageFull {
+            if !is_full(&error) {
                 return Err(error);
             }
             // The marks that only one table has room for could not be lowered any more.
