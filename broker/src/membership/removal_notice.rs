@@ -108,7 +108,10 @@ impl NodeMembership {
 
 /// Whether the log has the whole history of the cluster, and no removal of the broker. Blocks.
 fn was_never_removed(log: &LogReader, id: NodeId) -> bool {
-    let removes = |record: &MetadataRecord| matches!(record, MetadataRecord::UnregisterBroker(it) if it.broker_id == id);
+    let removes = |record: &MetadataRecord| match record {
+        MetadataRecord::UnregisterBroker(removal) => removal.broker_id == id,
+        _ => false,
+    };
     let mut may_be_removed = log.offsets().log_start_offset > Offset::ZERO;
     let read = each_batch(log, Offset::ZERO, |found| {
         let records = batch::decode_records(found).map_err(|error| error.to_string())?;

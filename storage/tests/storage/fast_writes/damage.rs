@@ -197,8 +197,8 @@ fn chunks_that_a_power_loss_has_torn_are_not_reported() {
     assert!(!open_directory(root.path(), Arc::new(RealDisk)).has_lost_buffer());
 }
 
-/// Kills a process with a synced log that has allocated space, and a busy one, whose chunks are torn.
-/// Returns the values of the synced log.
+/// Kills a process with a synced log that has allocated space, and a busy one, whose chunks are
+/// torn. Returns the values of the synced log.
 fn tear_buffer_beside_synced_log(root: &Path, disk: &FaultDisk) -> Vec<Vec<u8>> {
     let directory = open(root, Arc::new(disk.clone()));
     let mut idle = open_idle_log(&directory);
