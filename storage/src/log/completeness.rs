@@ -159,15 +159,17 @@ impl Log {
         environment.with_reserve(|| environment.check_io("mark a log as incomplete", write()))
     }
 
-    /// Clears the mark: the log has caught up, or no replica has more.
+    /// Syncs the log and clears the mark: it has caught up, or no replica has more. Blocks.
     ///
     /// # Errors
-    /// Fails if the mark's file cannot be removed. The next process then finds it again.
+    /// Fails if the sync fails or the mark cannot be removed. The next process then finds it again.
     pub fn mark_complete(&mut self) -> Result<(), StorageError> {
         self.accept_start();
         if self.incomplete.take().is_none() {
             return Ok(());
         }
+        // Only the mark shows that offsets are missing until what fills them is on the disk.
+        self.flush()?;
         let environment = &self.state.environment;
         let removed = IncompleteLog::remove(&*environment.disk, &self.state.directory);
         environment.check_io("mark a log as complete", removed)

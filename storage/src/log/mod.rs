@@ -11,6 +11,7 @@
 //! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
 //! | `idle` | parking it without appends, and releasing its resources |
 //! | `marks` | recording how far it is written and durable |
+//! | `synced_mark` | recording that it syncs every record before it is acknowledged |
 //! | `inherited` | writing again what the previous process left unsynced |
 //! | `start_offset`, `retention`, `truncate` | removing its start and its end |
 //! | `remote_prefix`, `remote_bounds`, `remote_batches`, `cut` | its part in the remote tier |
@@ -56,6 +57,7 @@ pub(crate) mod retention;
 pub(crate) mod start_offset;
 pub(crate) mod state;
 pub(crate) mod suspicion;
+pub(crate) mod synced_mark;
 pub(crate) mod tail_checkpoint;
 pub(crate) mod truncate;
 pub(crate) mod writer;

@@ -3,6 +3,9 @@
 //! The offset is persisted before it is published, so that deleted records never reappear after a
 //! restart. Neither that write nor the renaming of removed files happens under a lock that appends
 //! wait for.
+//!
+//! The records on which a deletion relies are synced first: those below the new start, so that the
+//! log never ends before it, and the newer ones that are the reason for the deletion.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -71,7 +74,8 @@ impl StartHandle {
     /// Fails on a disk error. The call can be retried.
     pub fn apply_retention(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
         self.place.with(|state| {
-            let removed = state.remove_segments(now, |_| true)?;
+            let last = state.sync_for_retention(now)?;
+            let removed = state.remove_segments(now, |it| Some(it.base_offset) <= last)?;
             if removed.iter().any(|segment| segment.reason.deletes_records()) {
                 state.note_deleted_records()?;
             }
@@ -99,6 +103,13 @@ enum StartScope {
 
 impl LogState {
     fn advance_log_start(&self, offset: Offset, scope: StartScope) -> Result<(), StorageError> {
+        if offset > self.earliest_offset() {
+            // Without retention, the application deletes what its newer records have replaced, as
+            // the share coordinator does after a snapshot.
+            let config = self.config.load_full();
+            let has_retention = config.retention_ms >= 0 || config.retention_bytes >= 0;
+            self.sync_for_deletion(if has_retention { offset } else { self.log_end() })?;
+        }
         let _alone = self.log_start_lock.lock();
         // Check only now, because the log may have moved to another directory during the wait.
         self.ensure_available()?;
@@ -123,6 +134,32 @@ impl LogState {
             tail.epochs_changed = true;
         }
         Ok(())
+    }
+
+    fn sync_for_deletion(&self, end: Offset) -> Result<(), StorageError> {
+        if self.durable_end() >= end {
+            return Ok(());
+        }
+        self.environment.with_reserve(|| self.flush(end))
+    }
+
+    /// Returns the base offset of the last expired segment, once the records that count towards
+    /// the log's size are synced.
+    fn sync_for_retention(&self, now: Timestamp) -> Result<Option<Offset>, StorageError> {
+        retention::load_timestamps(self, now);
+        let plan = {
+            let (_alone, tail) = (self.replacing.lock(), self.tail.lock());
+            self.ensure_available()?;
+            retention::plan(self, &tail, &self.config.load(), now)?
+        };
+        if plan.iter().any(|segment| segment.reason != RetentionReason::LogStart) {
+            match self.sync_for_deletion(self.log_end()) {
+                // Only the removal can make space for that.
+                Err(StorageError::Full) => {}
+                synced => synced?,
+            }
+        }
+        Ok(plan.last().map(|segment| segment.base_offset))
     }
 
     /// Removes the segments that retention has expired, up to the first that is not `wanted`.

@@ -47,6 +47,8 @@ pub fn locate_log(
         }
     }
     if let Some((directory, old)) = successor {
+        // A kill may have left the mark unsynced.
+        directory.environment().sync_directory(&directory.log_path(topic, partition))?;
         for outdated in directories.iter().filter(has_log).filter(|it| it.id() != directory.id()) {
             // A damaged mark does not say which log it has replaced.
             if outdated.id() == old {

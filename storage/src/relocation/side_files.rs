@@ -11,6 +11,7 @@ use crate::log::copy_source;
 use crate::log::evidence::{LOST_RECORDS, RESERVED_OFFSETS};
 use crate::log::quarantine;
 use crate::log::state::LogState;
+use crate::log::synced_mark;
 use crate::repair::offset_comparison::UNCONFIRMED_OFFSETS;
 
 /// Copies the quarantined records that only an operator may delete. They may be large.
@@ -37,7 +38,8 @@ pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(),
 /// Copies the loss report, the reserved offsets and the marks of unfinished work.
 pub(super) fn copy_markers(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
     let environment = &copy.environment;
-    for name in [LOST_RECORDS, RESERVED_OFFSETS, UNCONFIRMED_OFFSETS, copy_source::FILE_NAME] {
+    let (copied_from, synced) = (copy_source::FILE_NAME, synced_mark::FILE_NAME);
+    for name in [LOST_RECORDS, RESERVED_OFFSETS, UNCONFIRMED_OFFSETS, copied_from, synced] {
         let (from, to) = (source.directory.join(name), copy.directory.join(name));
         let content = match std::fs::read(&from) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,

@@ -67,12 +67,12 @@ impl LogRelocation {
         // Prevents the old log's start from advancing from here on: see `advance_log_start`.
         let _start = source.log_start_lock.lock();
         source.ensure_available().map_err(log_error)?;
-        let is_durable = log.config().flush_messages == 1;
         inherit(&source, copy).map_err(MoveError::Target)?;
         side_files::copy_markers(&source, &copy.state)?;
-        if is_durable {
-            copy.flush().map_err(MoveError::Target)?;
-        }
+        copy.incomplete = log.incomplete;
+        copy.persist_incomplete_mark().map_err(MoveError::Target)?;
+        // With any settings, the old log may have synced these records and its followed epoch.
+        copy.flush().and_then(|()| copy.flush_handle().flush_marks()).map_err(MoveError::Target)?;
         let new = Arc::clone(&copy.state);
         let environment = &new.environment;
         let disk = &*environment.disk;
@@ -84,13 +84,11 @@ impl LogRelocation {
         log.place.move_to(Arc::clone(&new));
         log.state = Arc::clone(&new);
         source.set_deleted();
-        // The mark applies in memory even if it cannot be written to the new directory.
-        let _ = log.persist_incomplete_mark();
         if log.loss_report_path().exists() {
             log.register_loss_report();
         }
-        if is_durable && let Err(error) = disk.sync_directory(&new.directory) {
-            // Records acknowledged from here on must not be lost because the rename is not durable.
+        if let Err(error) = disk.sync_directory(&new.directory) {
+            // Records synced from here on must not be lost because the rename is not durable.
             environment.health.take_offline("take over a log", &error);
         }
         environment.maintenance.mark_active(new.number);

@@ -489,6 +489,10 @@ impl<R: RepairRules> LogRepair<R> {
     fn swap_in(&mut self, offsets: &Range<Offset>) -> Result<(), RepairError> {
         let state = Arc::clone(&self.state);
         let _no_compaction = state.compacting.try_lock().ok_or(RepairError::Disturbed)?;
+        if state.may_be_compacted() {
+            // The other replica may have removed records for newer ones that are unsynced here.
+            state.flush(state.log_end())?;
+        }
         state.move_tail_mark()?;
         let is_rebuild = matches!(self.scope, RepairScope::Log { .. });
         if is_rebuild {

@@ -32,6 +32,7 @@ mod repair_sim;
 mod segment_repair;
 mod start;
 mod stop;
+mod sync_order;
 mod tiered;
 mod tombstones;
 mod witness;

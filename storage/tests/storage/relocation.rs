@@ -141,6 +141,23 @@ fn a_log_does_not_move_back_before_its_former_files_are_deleted() {
     assert!(back().is_ok());
 }
 
+#[test]
+fn a_move_keeps_the_synced_records_of_any_topic_in_a_power_cut() {
+    let root = tempfile::tempdir().unwrap();
+    let (disk, mut node, mut sent) = begin(root.path());
+    node.log.set_config(LogConfig { segment_bytes: 1 << 20, ..LogConfig::default() });
+    let [from, to] = [0, 1].map(|index| Arc::clone(&node.directories[index]));
+    let mut moving = LogRelocation::begin(&node.log.reader(), from, to).unwrap();
+    while moving.copy(4096, NOW).unwrap() > 0 {}
+    moving.settle().unwrap();
+    assert!(node.write(&mut sent));
+    assert!(moving.take_over(&mut node.log, NOW).unwrap());
+    moving.finish().unwrap();
+    drop(node);
+    disk.cut_power(root.path()).unwrap();
+    assert_eq!(values(&Node::start(root.path(), Arc::new(FaultDisk::new())).log), sent.values);
+}
+
 /// A log of a few segments on a disk, and what it has.
 fn begin(root: &Path) -> (Arc<FaultDisk>, Node, Sent) {
     let disk = Arc::new(FaultDisk::new());
