@@ -105,6 +105,7 @@ impl Store for DirectoryStore {
         parts: Vec<Bytes>,
         condition: Condition,
     ) -> StoreFuture<'a, Version> {
+        let depth = key.matches('/').count();
         self.run(key, move |path| {
             let folder = folder_of(path);
             let temporary = folder.join(format!(".{:016x}.tmp", RandomState::new().hash_one(path)));
@@ -117,7 +118,8 @@ impl Store for DirectoryStore {
                 let is_race = error.kind() == ErrorKind::NotFound;
                 return Err(if is_race { io::Error::other(error) } else { error });
             }
-            sync_folder(folder)?;
+            // Another writer may have created a folder, and not have synced its name yet.
+            folder.ancestors().take(depth + 1).try_for_each(sync_folder)?;
             Ok(match condition {
                 Condition::Always => Version::default(),
                 _ => Version { tag: parts.concat().into(), generation: None },
@@ -163,7 +165,7 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     create_folder(folder_of(folder))?;
     match fs::DirBuilder::new().mode(0o770).create(folder) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => sync_folder(folder_of(folder)),
+        _ => Ok(()),
     }
 }
 
