@@ -19,7 +19,7 @@ use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 
 use super::features::ELIGIBLE_LEADERS;
 use super::machine::{Controller, ControllerDecision, ControllerError};
-use crate::configs::{self, topic_keys};
+use crate::configs::{self, ConfigResolver, StaticValues, topic_keys};
 use crate::metadata::image::{PartitionImage, TopicImage};
 
 /// In a partition change, keeps the leader and the leader epoch.
@@ -225,9 +225,10 @@ impl Controller {
     /// records, according to the loss witness or, for Apache Kafka brokers, an unclean shutdown
     /// (KIP-966). It leaves each ISR and is not eligible until it has caught up. There are two
     /// exceptions. Topics that sync every record (`flush.messages` is 1) have lost nothing;
-    /// otherwise a power failure on all brokers would leave no eligible leader. Partitions with a
-    /// single replica continue in a new leader epoch. With `is_outdated`, its directories are an
-    /// older copy, which may lack synced records too.
+    /// otherwise a power failure on all brokers would leave no eligible leader. If that setting came
+    /// too late for a log, the broker withdraws it. Partitions with a single replica continue in a
+    /// new leader epoch. With `is_outdated`, its directories are an older copy, which may lack
+    /// synced records too.
     pub(super) fn after_lossy_restart(
         &self,
         broker: NodeId,
@@ -244,7 +245,7 @@ impl Controller {
             if partition.replicas.len() == 1 {
                 return (partition.leader == broker).then(|| PartitionTarget::renewed(partition));
             }
-            Some(election.without(is_outdated || !self.is_durable(topic)))
+            Some(election.without(is_outdated || !self.is_durable_on(broker, topic)))
         })
     }
 
@@ -323,9 +324,12 @@ impl Controller {
         self.resolver().topic(topic.name(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE)
     }
 
-    /// Whether the topic syncs every record before it is acknowledged.
-    fn is_durable(&self, topic: &TopicImage) -> bool {
-        self.resolver().topic(topic.name(), topic_keys::FLUSH_MESSAGES) == 1
+    /// Whether the metadata makes a broker sync every record of the topic before it acknowledges
+    /// it. The broker's static configuration is unknown here, and may have changed since its start.
+    fn is_durable_on(&self, node: NodeId, topic: &TopicImage) -> bool {
+        let static_values = &StaticValues::default();
+        let resolver = ConfigResolver { node, static_values, image: &self.image };
+        resolver.topic(topic.name(), topic_keys::FLUSH_MESSAGES) == 1
     }
 }
 

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset, Uuid};
 use milena_protocol::metadata_record::{
-    FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    ConfigRecord, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 use milena_seeds::quick_or_long;
 
 use super::*;
 use crate::controller::isr::IsrChange;
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{ConfigResource, MetadataImage};
 
 const TOPIC: Uuid = Uuid::from_u128(4711);
 const ONLY: PartitionIndex = PartitionIndex(0);
@@ -271,4 +271,33 @@ fn the_first_complete_replica_leads_in_every_order_of_failures() {
     }
     println!("{states} states, {steps} steps, {ways} orders of failures and returns");
     assert_eq!(ways, 2 * (2 + 2 * 7 + 3 * 52 + 4 * 749 + of_five));
+}
+
+/// Whether broker 2 stays eligible after a power cut, given `log.flush.interval.messages=1` in the
+/// controller's own file or as the dynamic setting of a broker.
+fn stays_eligible(is_static: bool, dynamic: Option<&str>) -> bool {
+    const NAME: &str = "log.flush.interval.messages";
+    let mut model = ElectionModel::new(2, 2, true);
+    let record = |broker: &str| ConfigRecord {
+        resource_type: ConfigResource::BROKER,
+        resource_name: broker.into(),
+        name: NAME.into(),
+        value: Some("1".into()),
+    };
+    dynamic.into_iter().for_each(|broker| model.replay(&[record(broker).into()]));
+    let flush = if is_static { "1" } else { "1000" };
+    let values = [("min.insync.replicas", "2"), (NAME, flush)];
+    let values = values.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    model.controller = Controller::new(NodeId(1), values.into(), model.controller.image().clone());
+    let records = model.controller.after_lossy_restart(NodeId(2), false);
+    model.replay(&records);
+    model.partition().elr.contains(&NodeId(2))
+}
+
+#[test]
+fn only_a_brokers_own_flush_setting_keeps_it_eligible_after_a_power_cut() {
+    assert!(!stays_eligible(true, None));
+    assert!(!stays_eligible(false, Some("1")));
+    assert!(stays_eligible(false, Some("2")));
+    assert!(stays_eligible(false, Some("")));
 }
