@@ -78,6 +78,11 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
             }
         }
     }
+    // Without the plan, offsets that a power cut takes would be removed from the bucket too.
+    for partition in broker.replicas.all() {
+        let synced = partition.sync_below(partition.reader().offsets().log_end_offset).await;
+        synced.map_err(|code| format!("cannot sync {partition}: {code}"))?;
+    }
     let deadline = Instant::now() + COORDINATOR_TIMEOUT;
     while !save_changed(broker).await.map_err(describe)? {
         if Instant::now() > deadline {

@@ -9,7 +9,9 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use milena_replication::config::Config;
 use milena_replication::metadata::MetadataCache;
-use milena_replication::peers::{BrokerConnector, PeerPurpose, SourceConnector};
+use milena_replication::peers::{
+    BrokerConnectionPool, BrokerConnector, PeerPurpose, SourceConnector,
+};
 use milena_replication::replicas::ReplicaManager;
 use parking_lot::Mutex;
 
@@ -24,6 +26,8 @@ pub struct Mirrors {
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) sources: SourceConnector,
     pub(super) brokers: BrokerConnector,
+    /// For requests to sync logs, which may take long.
+    pub(super) syncs: BrokerConnectionPool,
     pub(super) links: Mutex<BTreeMap<String, Arc<LinkState>>>,
 }
 
@@ -42,6 +46,7 @@ impl Mirrors {
         metadata: &Arc<MetadataCache>,
         replicas: &Arc<ReplicaManager>,
     ) -> Arc<Self> {
+        let brokers = BrokerConnector::new(PeerPurpose::Mirror, config, metadata.clone());
         Arc::new(Self {
             node_id,
             cluster_id: cluster_id.to_owned(),
@@ -49,7 +54,8 @@ impl Mirrors {
             metadata: metadata.clone(),
             replicas: replicas.clone(),
             sources: SourceConnector::new(config),
-            brokers: BrokerConnector::new(PeerPurpose::Mirror, config, metadata.clone()),
+            syncs: BrokerConnectionPool::new(brokers.clone()),
+            brokers,
             links: Mutex::default(),
         })
     }

@@ -191,12 +191,7 @@ fn append(
     }
     let batch = batch.build().map_err(|error| failed(&error))?;
     match partition.append_at(&batch, (placement.epoch, offset), now) {
-        Ok(receipt) => {
-            let mut requirement = receipt.acknowledgement;
-            // Also in a topic that another registry has created without flush.messages=1.
-            requirement.must_flush = true;
-            Ok(requirement)
-        }
+        Ok(receipt) => Ok(receipt.acknowledgement),
         Err(ProduceError::Rejected(ErrorCode::POLICY_VIOLATION)) => {
             let message = format!(
                 "{TOPIC} is read-only here, because a link mirrors it or takes it over. Use the \

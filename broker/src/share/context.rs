@@ -6,8 +6,11 @@ use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
 use milena_coordinators::share::partition::ShareSettings;
+use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_replication::metadata::MetadataCache;
+use milena_replication::replicas::partition::Partition;
 use milena_replication::system::clock::{SteadyClock, WallClock};
 
 use super::dead_letter_writer::DeadLetterWriter;
@@ -32,6 +35,20 @@ pub struct ShareContext {
 }
 
 impl ShareContext {
+    /// Stores a change once the records that it describes are on this broker's disk. After a power
+    /// cut, the group would otherwise skip the records that get their offsets.
+    pub(super) async fn store(
+        &self,
+        key: &SharePartitionKey,
+        partition: &Partition,
+        change: ShareStateChange,
+    ) -> Result<(), ErrorCode> {
+        if let Some(end) = change.batches.last().map(|batch| batch.span().end).max(change.start) {
+            partition.sync_below(end.min(partition.reader().offsets().log_end_offset)).await?;
+        }
+        self.states.write(key, change).await
+    }
+
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node, static_values: &self.static_values, image }
     }

@@ -69,7 +69,7 @@ async fn begin_group(
         delivery_complete_count: Some(0),
         batches: Vec::new(),
     };
-    context.states.write(key, change).await?;
+    context.store(key, partition, change).await?;
     Ok(start)
 }
 

@@ -434,7 +434,7 @@ impl LiveSharePartition {
     }
 
     async fn write(self: Arc<Self>, change: ShareStateChange) {
-        let result = self.context.states.write(&self.key, change).await;
+        let result = self.context.store(&self.key, &self.partition, change).await;
         self.step(ShareInput::Written(result));
     }
 

@@ -15,6 +15,7 @@ use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use milena_protocol::ids::{NodeId, Offset, Timestamp};
+use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
 use milena_replication::system::clock::WallClock;
 use milena_tier::TierWriter;
 use milena_tier::backup::check_owner;
@@ -139,11 +140,25 @@ pub(super) async fn release_objects(
         return Ok(false);
     }
     let short = starts.into_iter().filter(|(_, start)| *start > log_start);
-    let Some((node, local_start)) = short.max_by_key(|(_, start)| *start) else { return Ok(true) };
+    let Some((node, local_start)) = short.max_by_key(|(_, start)| *start) else {
+        return Ok(sync_disks(tiering, log).await);
+    };
     let _turn = tiering.admit(0).await;
     writer.commit(&Change::Expire { log_start }).await?;
     log.delete_removed(writer).await?;
     Err(TieringError::ShortReplica { node, offsets: log_start..local_start })
+}
+
+/// Returns whether the replicas have synced the records that replace the objects.
+async fn sync_disks(tiering: &Tiering, log: &RemoteLog) -> bool {
+    let (Some(peers), image) = (tiering.peers.get(), tiering.replicas.image()) else {
+        return false;
+    };
+    let synced = sync_in_sync_replicas(peers, &image, &[log.partition.key()], Duration::ZERO).await;
+    if let Err(error) = &synced {
+        debug!(partition = %log.partition, error, "the objects are deleted later");
+    }
+    synced.is_ok()
 }
 
 /// The log start that the followers have confirmed; `None` if this broker does not lead.

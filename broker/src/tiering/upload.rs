@@ -106,6 +106,9 @@ impl Uploader {
         plan: UploadPlan,
     ) -> Result<u64, TieringError> {
         let (from, reader) = (writer.manifest().end_offset, Arc::clone(log.partition.reader()));
+        // The object records the outcome of transactions whose markers may come after it.
+        let synced = log.partition.sync_below(reader.offsets().high_watermark).await;
+        synced.map_err(|code| TieringError::Log(format!("it cannot be synced: {code}")))?;
         let known = self.producers.take().filter(|(offset, _)| *offset == from);
         let expiration_ms = tiering.setting(broker_keys::PRODUCER_ID_EXPIRATION_MS);
         let (content, producers) = on_disk(move || {

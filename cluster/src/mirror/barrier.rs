@@ -78,10 +78,12 @@ impl<T> OffsetBarrier<T> {
 /// Whether a partition lets offsets pass. A stopped one is left out, so that the others go on; its
 /// own offsets are not copied.
 pub fn passes(progress: Option<&PartitionProgress>, end: SourceEnd) -> bool {
-    progress.is_some_and(|it| match it.stop {
-        None | Some(StopReason::Damaged) => it.has_copied(end.offset, end.leader_epoch),
-        Some(_) => true,
-    })
+    progress.is_some_and(|it| !holds_offsets(it) || it.has_copied(end.offset, end.leader_epoch))
+}
+
+/// Whether group offsets wait for the records of a partition.
+pub fn holds_offsets(progress: &PartitionProgress) -> bool {
+    matches!(progress.stop, None | Some(StopReason::Damaged))
 }
 
 /// One offset of a group in both clusters.

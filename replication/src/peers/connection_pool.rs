@@ -62,6 +62,11 @@ impl BrokerConnectionPool {
         }
     }
 
+    /// Makes the next request to a broker use a new connection.
+    pub fn forget(&self, broker: NodeId) {
+        self.by_broker.lock().remove(&broker);
+    }
+
     async fn connect(&self, broker: NodeId) -> Option<Arc<Connection>> {
         let connection = self.network.dial(broker).await;
         let connection = connection

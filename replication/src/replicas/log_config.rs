@@ -25,6 +25,8 @@ use super::replication_quotas::ThrottledReplicaCache;
 /// The local retention of a log whose tiering is being switched off.
 pub(super) const KEEP_ON_DISK: LocalRetention = LocalRetention { bytes: -1, ms: -1 };
 
+const SCHEMAS_TOPIC: &str = "_schemas";
+
 /// A topic's effective configuration.
 #[derive(Clone, Debug)]
 pub struct TopicConfig {
@@ -141,6 +143,10 @@ fn resolve(
     }
     if topic == TRANSACTIONS_TOPIC && !DurabilityBug::TransactionLogNotSynced.is_planted() {
         // Records and markers in other logs outlive a power cut, so what they rest on must too.
+        log.flush_messages = 1;
+    }
+    if topic == SCHEMAS_TOPIC || resolver.topic(topic, keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) {
+        // Records in other topics rely on their schema, and archived ones on their dead letter.
         log.flush_messages = 1;
     }
     if topic == ZOOKEEPER_TOPIC {

@@ -31,6 +31,7 @@ pub mod replay;
 mod replica_manager;
 pub mod replica_positions;
 mod replica_state;
+pub mod replica_syncs;
 pub mod replication_quotas;
 pub mod role;
 mod stable_offset;

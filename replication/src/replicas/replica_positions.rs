@@ -13,7 +13,7 @@ use crate::replicas::partition::Partition;
 
 const DEBUGGING_REPLICA: NodeId = NodeId(-2);
 /// This version names topics by id, and still has the replica id in its original field.
-const FETCH_VERSION: i16 = 13;
+pub(super) const FETCH_VERSION: i16 = 13;
 
 /// One report for each replica other than `node`. Replicas outside the ISR are not queried.
 pub async fn query_replica_positions(
@@ -34,14 +34,7 @@ pub async fn query_replica_positions(
         topic_id: partition.topic_id(),
         partitions: vec![wanted],
     };
-    let request = FetchRequest {
-        replica_id: DEBUGGING_REPLICA,
-        max_wait_ms: 0,
-        min_bytes: 0,
-        max_bytes: 0,
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let request = position_query(vec![topic]);
     let mut reports = Vec::new();
     for other in assignment.replicas.iter().copied().filter(|other| *other != node) {
         let is_in_sync = assignment.isr.contains(&other);
@@ -49,6 +42,17 @@ pub async fn query_replica_positions(
         reports.push(ReplicaReport { node: other, is_in_sync, end_offset });
     }
     reports
+}
+
+pub(super) fn position_query(topics: Vec<FetchTopic>) -> FetchRequest {
+    FetchRequest {
+        replica_id: DEBUGGING_REPLICA,
+        max_wait_ms: 0,
+        min_bytes: 0,
+        max_bytes: 0,
+        topics,
+        ..Default::default()
+    }
 }
 
 async fn query(

@@ -6,16 +6,19 @@ use std::time::Duration;
 use milena_cluster::coordinator::placement::{
     is_legacy_release, may_have_legacy_keys, paired_partition,
 };
+use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::key_migration::{
     CopyProgress, LogEntry, MigrationRecord, MovedKeys, StateKind, completion_record, plan_copy,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Sequence};
+use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_replication::config::Config;
-use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::error_codes::produce_code;
 use milena_replication::replicas::partition::Partition;
+use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
 use milena_replication::system::clock::WallClock;
 use milena_replication::system::erased;
 use tokio::time::timeout;
@@ -139,6 +142,18 @@ impl PartitionMigration {
             Ok(result) => result.map_err(|error| format!("the copies are not committed: {error}")),
             Err(_) => Err("the copies were not committed in time".to_owned()),
         }
+    }
+
+    pub(super) fn image(&self) -> Arc<MetadataImage> {
+        self.topic.replicas.image()
+    }
+
+    /// Has the in-sync replicas of the paired partition sync its log. Without its completion
+    /// record, it would copy the deletion of the keys that it has taken over.
+    pub(super) async fn sync_paired(&self, image: &MetadataImage) -> Result<(), String> {
+        let brokers = BrokerConnectionPool::new(self.topic.connector.clone());
+        let paired = [TopicIdPartition::new(self.partition.topic_id(), self.paired)];
+        sync_in_sync_replicas(&brokers, image, &paired, Duration::ZERO).await
     }
 
     /// Creates a reader for a partition of the same topic.

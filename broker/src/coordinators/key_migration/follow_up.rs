@@ -86,11 +86,22 @@ async fn clean_up(migration: &PartitionMigration) {
     let mut progress = CopyProgress::default();
     let mut outgoing = MovedKeys::new(migration.paired, migration.count);
     let mut backoff = Backoff::new(FIRST_PAUSE, MAX_CLEANUP_PAUSE);
+    let mut is_target_synced = false;
     loop {
         let attempt = async {
-            target.read_to_end(&mut |entry| progress.apply(entry)).await?;
-            if !progress.is_complete() {
-                return Err("the target partition has not finished its copy".to_owned());
+            if !is_target_synced {
+                let image = migration.image();
+                target.read_to_end(&mut |entry| progress.apply(entry)).await?;
+                if !progress.is_complete() {
+                    return Err("the target partition has not finished its copy".to_owned());
+                }
+                if let Err(reason) = migration.sync_paired(&image).await {
+                    // A power cut may have taken what was read.
+                    target = migration.reader(migration.paired, Offset::ZERO);
+                    progress = CopyProgress::default();
+                    return Err(reason);
+                }
+                is_target_synced = true;
             }
             own.read_to_end(&mut |entry| outgoing.apply(entry)).await?;
             if outgoing.has_open_transactions() {

@@ -42,6 +42,7 @@ mod follower_logs;
 mod read;
 mod remote;
 mod response;
+mod sync;
 mod throttled;
 mod wait;
 
@@ -154,6 +155,9 @@ pub async fn handle(
     let access = if is_follower { Access::COMMIT } else { Access::READ };
     let mut targets = Vec::new();
     operation.add_targets(&mut targets, wanted, access);
+    if operation.is_position_query() {
+        Box::pin(operation.sync_targets(&mut targets, deadline)).await;
+    }
     let mut times = operation.broker.tracer.as_ref().map(|_| FetchTimes::resolved());
     let mut results = operation.read_or_wait(&mut targets, idle, deadline, &mut times).await;
     unanswered.complete();

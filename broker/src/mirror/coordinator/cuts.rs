@@ -78,6 +78,8 @@ impl CutKeeper {
         }
         if !applied.is_empty() {
             rewind_groups(round, &rewound).await?;
+            // Nothing would set them back again after a power cut.
+            round.sync_groups().await?;
             round.submit(LinkChange::FinishCuts(applied)).await.map_err(sentence)?;
         }
         if !reversed.is_empty() {
@@ -85,6 +87,7 @@ impl CutKeeper {
             if topics.any(|topic| !topic.entry.cuts.is_empty()) {
                 discard_local_progress(round, offsets).await?;
             }
+            round.sync_groups().await?;
             let topic_ids = reversed.iter().map(Uuid::to_string).collect();
             round.submit(LinkChange::FinishReversals(topic_ids)).await.map_err(sentence)?;
         }

@@ -17,12 +17,11 @@ use tokio::time::Instant;
 use super::super::source::{self, EndReading};
 use super::super::view::{LinkView, LinkedTopic};
 use super::groups::{self, CommitOutcome, CommittedOffset, GroupListing, ListedGroup, Offsets};
-use super::round::{LinkProgress, Round};
+use super::round::{LinkProgress, OFFSETS_TOPIC, Round};
 
 /// An unchanged offset is committed again after this time, so that it does not expire here.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 const COMMITTED_TOGETHER: usize = 64;
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 #[derive(Debug, Default)]
 struct DueGroup {
@@ -292,6 +291,11 @@ impl OffsetCopier {
         reading: &OffsetReading,
         progress: &LinkProgress,
     ) -> Result<(), String> {
+        // After a power cut and a failover, a group must not be ahead of its input or output.
+        let copying = round.view.copying().flat_map(LinkedTopic::keys);
+        let mut copying: Vec<TopicIdPartition> = copying.collect();
+        copying.retain(|key| progress.get(key).is_some_and(barrier::holds_offsets));
+        round.sync_records(&copying).await?;
         let mut local = read_local_groups(round, &|id| reading.groups.contains_key(id)).await?;
         // A failover may have come since the round began.
         let current = LinkView::of(&round.mirrors.metadata.image_owned(), &round.view.name);

@@ -138,14 +138,24 @@ impl Promoter {
         for (attempt, (_, topics)) in group_by_attempt(round.view, LinkedTopic::attempt) {
             let Some(promotion) = self.fenced.get_mut(&attempt) else { continue };
             match promotion.judge(round, attempt, &topics, &evidence) {
-                Ok(ends) => {
-                    round.submit(LinkChange::Open { attempt, ends }).await.map_err(sentence)?
-                }
+                Ok(ends) => match sync_copies(round, &topics).await {
+                    Ok(()) => {
+                        round.submit(LinkChange::Open { attempt, ends }).await.map_err(sentence)?
+                    }
+                    Err(why) => wait = Some(format!("the copies to reach the disks: {why}")),
+                },
                 Err(why) => wait = Some(why),
             }
         }
         Ok(wait)
     }
+}
+
+/// Once the topics are open, their records and group offsets replace those of the source.
+async fn sync_copies(round: Round<'_>, topics: &[&LinkedTopic]) -> Result<(), String> {
+    let partitions: Vec<_> = topics.iter().flat_map(|topic| topic.keys()).collect();
+    round.sync_records(&partitions).await?;
+    round.sync_groups().await
 }
 
 impl FencedPromotion {

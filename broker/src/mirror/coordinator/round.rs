@@ -11,9 +11,11 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_cluster::mirror::commands::{LinkChange, LinkStep};
 use milena_cluster::mirror::progress::PartitionProgress;
+use milena_coordinators::share::coordinator::TOPIC as SHARE_STATE_TOPIC;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
 use tokio::time::{Instant, timeout};
 
 use super::super::state::Mirrors;
@@ -21,6 +23,9 @@ use super::super::view::LinkView;
 
 /// A broker that takes longer counts as having reported nothing.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Outside of a switch, a link waits this long for the periodic syncs before it causes more.
+const PERIODIC_SYNC_WAIT: Duration = Duration::from_millis(1_200);
+pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// What the leaders of a link's partitions report.
 pub(super) type LinkProgress = BTreeMap<TopicIdPartition, PartitionProgress>;
@@ -41,6 +46,25 @@ impl Round<'_> {
             (self.view.name.clone(), self.view.link.source_cluster_id.clone());
         let step = Command::LinkStep(LinkStep { link, source_cluster_id, change });
         command::execute(self.local, &step).await.map(drop)
+    }
+
+    /// Waits until what these partitions have committed is on the disks of their in-sync replicas.
+    pub(super) async fn sync_records(&self, partitions: &[TopicIdPartition]) -> Result<(), String> {
+        let is_urgent = self.view.topics.values().any(|topic| topic.is_switching());
+        let delay = if is_urgent { Duration::ZERO } else { PERIODIC_SYNC_WAIT };
+        sync_in_sync_replicas(&self.mirrors.syncs, &self.view.image, partitions, delay).await
+    }
+
+    /// As [`Self::sync_records`], for the offsets of all groups that have a coordinator.
+    pub(super) async fn sync_groups(&self) -> Result<(), String> {
+        // A commit of this round may have created the topics.
+        let (image, mut partitions) = (self.mirrors.metadata.image_owned(), Vec::new());
+        for topic in [OFFSETS_TOPIC, SHARE_STATE_TOPIC].into_iter().filter_map(|it| image.topic(it))
+        {
+            let led = topic.partitions().filter(|(_, it)| it.leader != NodeId::NONE);
+            partitions.extend(led.map(|(index, _)| TopicIdPartition::new(topic.id(), index)));
+        }
+        sync_in_sync_replicas(&self.mirrors.syncs, &image, &partitions, Duration::ZERO).await
     }
 
     /// Requests the progress of all partitions. Those of an outdated leader are left out.

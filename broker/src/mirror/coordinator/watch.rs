@@ -89,12 +89,16 @@ pub(super) async fn note_current(round: Round<'_>, now_ms: i64) -> Result<(), St
         return Ok(());
     }
     let (progress, mut times) = (round.progress().await, BTreeMap::new());
+    let mut partitions = Vec::new();
     for (topic, due_at) in topics {
         let oldest = topic.keys().map(|key| progress.get(&key)?.current_at).min().flatten();
-        times
-            .extend(oldest.filter(|at| *at >= due_at).map(|at| (topic.image.id().to_string(), at)));
+        if let Some(at) = oldest.filter(|at| *at >= due_at) {
+            times.insert(topic.image.id().to_string(), at);
+            partitions.extend(topic.keys());
+        }
     }
-    if times.is_empty() {
+    // After a failed sync the topics stay due.
+    if times.is_empty() || round.sync_records(&partitions).await.is_err() {
         return Ok(());
     }
     round.submit(LinkChange::NoteCurrent(times)).await.map_err(sentence)

@@ -28,6 +28,7 @@ use super::context::MaintenanceContext;
 use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use crate::replicas::partition::Partition;
 use crate::replicas::replica_positions::query_replica_positions;
+use crate::replicas::replica_syncs::sync_replica;
 use crate::system::blocking;
 use crate::telemetry::names::PartitionName;
 
@@ -149,12 +150,26 @@ async fn compact_dirtiest(
     let shared = (context.clone(), cleaner.clone());
     let taken = blocking::spawn(move || shared.1.take(&shared.0)).await?;
     let Some((partition, compaction)) = taken else { return Ok(false) };
+    cleaner.sync_other_replicas(context, &partition).await;
     let replicated = cleaner.query_replicated_end(context, &partition).await;
     let (context, cleaner) = (context.clone(), cleaner.clone());
     blocking::spawn(move || cleaner.run_pass(&context, &settings, compaction, &replicated)).await
 }
 
 impl LogCleaner {
+    /// A replica that leads after a power cut must have the records that supersede those which the
+    /// pass removes. One that does not respond must not let the disk fill up.
+    async fn sync_other_replicas(&self, context: &MaintenanceContext, partition: &Partition) {
+        let (image, key) = (context.replicas.image(), partition.key());
+        let Some(placed) = image.partition(key.topic_id, key.partition) else { return };
+        for node in placed.isr.iter().copied().filter(|node| *node != context.node_id) {
+            let replica = (node, placed.leader_epoch);
+            if let Err(error) = sync_replica(&self.brokers, &image, key, replica).await {
+                debug!(%partition, error, "compacting records that a replica may not have synced");
+            }
+        }
+    }
+
     async fn query_replicated_end(
         &self,
         context: &MaintenanceContext,

@@ -4,10 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_storage::LogDirectory;
 use tokio::time::{Instant, timeout};
 
 use super::context::MaintenanceContext;
+use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
+use crate::replicas::partition::Partition;
+use crate::replicas::replica_syncs::sync_replica;
 use crate::system::blocking;
 
 /// How often directories without threads of their own are synced, as those threads would.
@@ -77,8 +82,15 @@ pub async fn report_offline_logs(context: Arc<MaintenanceContext>) {
 
 /// Periodically re-evaluates replicas that may be missing records, until the runtime shuts down.
 pub async fn review_incomplete_replicas(context: Arc<MaintenanceContext>) {
+    let metadata = Arc::clone(&context.metadata);
+    let connector = BrokerConnector::new(PeerPurpose::Repair, &context.config, metadata);
+    let brokers = BrokerConnectionPool::new(connector);
     loop {
         context.replicas.has_incomplete().await;
+        let incomplete = context.replicas.all().into_iter().filter(|it| it.may_lack_records());
+        let due: Vec<_> =
+            incomplete.filter_map(|it| Some((it.source_of_missing_start()?, it))).collect();
+        join_all(due.into_iter().map(|due| refetch_missing_start(&context, &brokers, due))).await;
         let (began, reviewer) = (Instant::now(), context.clone());
         if blocking::spawn(move || reviewer.replicas.review_incomplete()).await.is_err() {
             return;
@@ -86,5 +98,18 @@ pub async fn review_incomplete_replicas(context: Arc<MaintenanceContext>) {
         // After a disk is lost, every replica on the broker may be incomplete.
         let pause = (began.elapsed() * 10).clamp(MIN_REVIEW_INTERVAL, MAX_REVIEW_INTERVAL);
         tokio::time::sleep(pause).await;
+    }
+}
+
+/// Empties a log to fetch it again, once the leader has the records on its disk.
+async fn refetch_missing_start(
+    context: &MaintenanceContext,
+    brokers: &BrokerConnectionPool,
+    (source, partition): (LeaderAndEpoch, Arc<Partition>),
+) {
+    let (image, now) = (context.replicas.image(), context.clock.now());
+    match sync_replica(brokers, &image, partition.key(), (source.leader, source.epoch)).await {
+        Ok(()) => _ = blocking::spawn(move || partition.refetch_missing_start(source, now)).await,
+        Err(error) => debug!(%partition, error, "the log is fetched again later"),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX_REPORTED_EPOCHS};
-use milena_cluster::replica::follower::LogPosition;
+use milena_cluster::replica::follower::{LeaderAndEpoch, LogPosition};
 use milena_cluster::replica::incomplete::{FormerEnd, OwnLog};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{IncompleteLog, Log, StorageError};
@@ -172,26 +172,30 @@ impl Partition {
         last.map(|it| EpochStart { epoch: it.epoch, start_offset: it.start_offset }).collect()
     }
 
-    /// Fetches the whole log again if its first segments are missing and the leader has them: a
-    /// follower can only append.
-    pub(crate) fn refetch_missing_start(&self, now: Timestamp) {
+    /// Accepts the start of a log whose first segments are missing, if the leader lacks them too.
+    pub(crate) fn accept_leaders_start(&self) {
+        let mut state = self.state.lock(Work::Follow);
+        let leader_start = state.following().and_then(|following| following.leader_log_start);
+        if leader_start >= Some(state.log.log_start_offset()) {
+            state.log.accept_start();
+        }
+    }
+
+    /// The leader from which the whole log is due to be fetched again, because its first segments
+    /// are missing and a follower can only append.
+    pub(crate) fn source_of_missing_start(&self) -> Option<LeaderAndEpoch> {
+        let state = self.state.lock_unless_stuck(Work::Follow)?;
+        refetch_source(&state.log, state.following()?).map(|(leadership, _)| leadership)
+    }
+
+    /// Empties the log to fetch it again, if its source is the leader that has just synced its own.
+    pub(crate) fn refetch_missing_start(&self, leadership: LeaderAndEpoch, now: Timestamp) {
         let mut state = self.state.lock(Work::Follow);
         let ReplicaState { log, role: ReplicaRole::Following(following), .. } = &mut *state else {
             return;
         };
-        let (Some(_), Some(leader_start), Some(machine)) =
-            (log.missing_start(), following.leader_log_start, &following.machine)
-        else {
-            return;
-        };
-        if leader_start >= log.log_start_offset() {
-            return log.accept_start();
-        }
-        // Its records may be dropped only once the leader is known to have them.
-        if following.leader_high_watermark < Some(log.high_watermark()) {
-            return;
-        }
-        let leadership = machine.leadership();
+        let source = refetch_source(log, following).filter(|(source, _)| *source == leadership);
+        let Some((_, leader_start)) = source else { return };
         match log.truncate_fully_and_start_at(leader_start, now) {
             Ok(()) => log.accept_start(),
             Err(error) => error!(partition = %self, %error, "cannot empty the log"),
@@ -256,6 +260,14 @@ impl Partition {
             error!(partition, %error, "cannot write the report of lost records");
         }
     }
+}
+
+/// The leader and its log start offset, if it has the missing start of a log and all the rest.
+fn refetch_source(log: &Log, following: &FollowerState) -> Option<(LeaderAndEpoch, Offset)> {
+    log.missing_start()?;
+    let leader_start = following.leader_log_start.filter(|it| *it < log.log_start_offset())?;
+    let has_records = following.leader_high_watermark >= Some(log.high_watermark());
+    has_records.then_some((following.machine.as_ref()?.leadership(), leader_start))
 }
 
 /// Names the open transactions of a log, which are aborted because their markers may be lost.

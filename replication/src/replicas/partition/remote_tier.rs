@@ -115,6 +115,9 @@ impl Partition {
         let offsets = self.reader.offsets();
         let offset = offset.min(offsets.high_watermark);
         if offset > offsets.log_start_offset {
+            // Retention by size counts the newest records.
+            let flush = self.state.lock(Work::Delete).log.flush_handle();
+            flush.flush(offsets.log_end_offset)?;
             let start = self.start_handle();
             start.advance(offset)?;
             self.free_space(&start);

@@ -12,6 +12,7 @@ use milena_cluster::replica::incomplete::{
 };
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_storage::{Log, StorageError};
 
 use super::super::context::PartitionProposal;
 use super::super::incomplete_replicas::TrackedReplica;
@@ -38,7 +39,7 @@ impl ReplicaManager {
         if !hosted.may_lack_records() {
             return None;
         }
-        hosted.refetch_missing_start(WallClock.now());
+        hosted.accept_leaders_start();
         let resolver = self.configs.resolver(image);
         let min_isr = resolver.topic(hosted.topic(), topic_keys::MIN_INSYNC_REPLICAS);
         let (key, own) = (hosted.key(), hosted.own_log(min_isr));
@@ -112,6 +113,28 @@ impl ReplicaManager {
             _ => {}
         }
         Some(action)
+    }
+
+    /// Marks a log of an earlier process as incomplete if the controller has kept it eligible
+    /// because of `flush.messages=1`, but the machine went down before that setting took effect.
+    pub(super) fn doubt_unsynced_log(
+        &self,
+        log: &mut Log,
+        directory_id: Uuid,
+        partition: &PartitionImage,
+    ) -> Result<(), StorageError> {
+        let is_trusted = log.config().flush_messages == 1
+            && partition.replicas.len() > 1
+            && partition.leader_recovery_state == 0
+            && (partition.isr.contains(&self.node) || partition.elr.contains(&self.node));
+        let is_lossy = || {
+            let directory = self.directories.find(directory_id);
+            directory.is_some_and(|it| it.previous_witness().is_some() && !it.has_kept_records())
+        };
+        if is_trusted && is_lossy() && !log.has_synced_mark() {
+            log.mark_incomplete()?;
+        }
+        Ok(())
     }
 
     /// Has the first leader after a restart compare the logs, if its election was unclean.

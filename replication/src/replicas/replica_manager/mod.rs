@@ -396,6 +396,8 @@ impl ReplicaManager {
             for partition in self.registry.of_topic(topic.id()) {
                 partition.tier().set_switched_off(config.is_switched_off);
                 partition.configure(config.log.clone(), config.leader);
+                let placed = topic.partition(partition.index());
+                partition.update_synced_mark(placed.map_or(0, |it| it.replicas.len()));
                 // Partitions whose records are all synced have lanes of their own.
                 self.lanes.reassign_lane(&partition);
                 self.throttle(&partition, &config);

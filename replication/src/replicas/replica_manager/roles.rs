@@ -183,6 +183,7 @@ impl ReplicaManager {
         if let Err(error) = synced {
             warn!(partition = %hosted, %error, "cannot sync a replica that replaces another");
         }
+        hosted.update_synced_mark(partition.replicas.len());
         self.throttle(hosted, config);
         let is_paced = partition.adding_replicas.contains(&self.node)
             && ledger::is_own_move(image, topic.id(), *index);
@@ -389,6 +390,9 @@ impl ReplicaManager {
         )?;
         if partition.replicas.len() == 1 {
             log.expect_end_before_reboot()?;
+        }
+        if assignment.is_expected {
+            self.doubt_unsynced_log(&mut log, directory_id, partition)?;
         }
         let is_added =
             partition.adding_replicas.contains(&self.node) && !partition.isr.contains(&self.node);

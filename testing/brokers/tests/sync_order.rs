@@ -1,0 +1,389 @@
+//! Cuts the power right after a durable step, and checks that what the step relied on is there.
+//!
+//! Each scenario begins just after the periodic sync, and ends in virtual time before the next one.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use milena_admin::command::{Command, execute};
+use milena_brokers::history::RunHistory;
+use milena_brokers::host::{ClusterSetup, PORT, SimulatedHost, name};
+use milena_brokers::plan::{Mount, PowerCut};
+use milena_client::admin::{
+    Admin, ConfigChange, ConfigResource, LevelChange, NewTopic, OffsetSpec, Resource,
+    TopicPartition,
+};
+use milena_client::client::{Client, ClientOptions};
+use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
+use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
+use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
+use milena_cluster::mirror::commands::MirrorCommand;
+use milena_cluster::mirror::ledger::{FenceMethod, LINKAGE_SETTING};
+use milena_cluster::mirror::settings::LinkSettings;
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_storage::WriteOptions;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+use turmoil::{Builder, Sim};
+
+const TOPIC: &str = "orders";
+const GROUP: &str = "workers";
+const VALUE: &str = "record";
+const LINK: &str = "link";
+const POLL_PAUSE: Duration = Duration::from_millis(10);
+/// In virtual time.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const STACK_BYTES: usize = 16 << 20;
+
+type HostAction = Box<dyn FnOnce(&mut Sim<'static>, &mut [SimulatedHost])>;
+
+/// The machines of a simulation, as its client controls them.
+#[derive(Clone, Default)]
+struct Machines(Rc<RefCell<Vec<HostAction>>>);
+
+impl Machines {
+    /// Runs a scenario against clusters with these hosts.
+    fn simulate(clusters: &[Range<usize>], scenario: impl AsyncFnOnce(Self) + Send + 'static) {
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+            thread.spawn_scoped(scope, || Self::default().run(clusters, scenario)).unwrap();
+        });
+    }
+
+    fn run(self, clusters: &[Range<usize>], scenario: impl AsyncFnOnce(Self) + 'static) {
+        let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let mut sim = Builder::new()
+            .tick_duration(Duration::from_millis(2))
+            .simulation_duration(TIMEOUT * 5)
+            .min_message_latency(Duration::ZERO)
+            .max_message_latency(Duration::ZERO)
+            .tcp_capacity(1 << 14)
+            .build();
+        let (mut hosts, history) = (Vec::new(), RunHistory::default());
+        for cluster in clusters {
+            let setup = ClusterSetup {
+                first_host: cluster.start,
+                nodes: cluster.len(),
+                seed: cluster.start as u64,
+                bug: None,
+                writes: WriteOptions { buffer_bytes: 0, ..WriteOptions::default() },
+                settings: vec!["share.coordinator.state.topic.num.partitions=1".to_owned()],
+                registry_progress: None,
+            };
+            let host = |node| SimulatedHost::new(&mut sim, root.path(), node, &setup, &history);
+            hosts.extend((0..cluster.len()).map(host).map(Result::unwrap));
+        }
+        let machines = self.clone();
+        sim.client("client", async move {
+            scenario(machines).await;
+            Ok(())
+        });
+        while !sim.step().unwrap() {
+            self.0.take().into_iter().for_each(|action| action(&mut sim, &mut hosts));
+        }
+    }
+
+    async fn with_each<T: 'static>(
+        &self,
+        hosts: Range<usize>,
+        action: fn(&mut SimulatedHost, &mut Sim<'static>) -> T,
+    ) -> Vec<T> {
+        let (done, results) = oneshot::channel();
+        self.0.borrow_mut().push(Box::new(move |sim, all| {
+            let _ = done.send(all[hosts].iter_mut().map(|host| action(host, sim)).collect());
+        }));
+        results.await.unwrap()
+    }
+
+    async fn cut_power(&self, hosts: Range<usize>) {
+        self.with_each(hosts, |host, sim| host.cut_power(sim, PowerCut::LosesUnsynced).unwrap())
+            .await;
+    }
+
+    async fn start(&self, hosts: Range<usize>) {
+        self.with_each(hosts, |host, sim| host.start(sim, Mount::Same).unwrap()).await;
+    }
+
+    /// Waits until a host has just synced its directories.
+    async fn await_periodic_sync(&self, host: usize) {
+        let started_at = self.with_each(host..host + 1, |host, _| host.status().started_at).await;
+        let phase = (turmoil::sim_elapsed().unwrap() - started_at[0]).subsec_millis();
+        sleep(Duration::from_millis(u64::from(1_050 - phase))).await;
+    }
+
+    /// Cuts the power of a whole cluster, starts it, and returns a new client.
+    async fn power_cycle(&self, hosts: Range<usize>) -> Admin {
+        self.cut_power(hosts.clone()).await;
+        self.start(hosts.clone()).await;
+        connect(hosts).await
+    }
+}
+
+async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        if let Some(found) = probe().await {
+            return found;
+        }
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        sleep(POLL_PAUSE).await;
+    }
+}
+
+/// Connects once all brokers are unfenced.
+async fn connect(hosts: Range<usize>) -> Admin {
+    until("the cluster serves", async || {
+        let mut options = ClientOptions::new(&servers(hosts.clone()));
+        options.connection.connect_timeout = Duration::from_secs(1);
+        options.connection.request_timeout = Duration::from_secs(4);
+        let client = Client::connect(options).await.ok()?;
+        (client.metadata().brokers.len() == hosts.len()).then(|| Admin::new(client))
+    })
+    .await
+}
+
+fn servers(hosts: Range<usize>) -> String {
+    hosts.map(|host| format!("{}:{PORT}", name(host))).collect::<Vec<_>>().join(",")
+}
+
+async fn create(admin: &Admin, topic: NewTopic) {
+    let name = topic.name.clone();
+    admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
+    end_of(admin, &name).await;
+}
+
+async fn upgrade(admin: &Admin, feature: &str, level: i16) {
+    let level = [(feature.to_owned(), level)];
+    let update = async || admin.update_features(&level, LevelChange::Upgrade, false).await.ok();
+    until(feature, update).await;
+}
+
+async fn sync_every_record(admin: &Admin, topic: &str) {
+    let change = [ConfigChange::Set("flush.messages".to_owned(), "1".to_owned())];
+    admin.alter_configs(&Resource::Topic(topic.to_owned()), &change, false).await.unwrap();
+}
+
+async fn produce(admin: &Admin, topic: &str) {
+    let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
+    let producer = Producer::new(admin.client().clone(), options);
+    let record = NewRecord::new(topic).partition(PartitionIndex(0)).value(VALUE);
+    producer.send(record).await.unwrap().wait().await.unwrap();
+}
+
+async fn end_of(admin: &Admin, topic: &str) -> i64 {
+    until("the topic has a leader", async || {
+        let found = admin.list_offsets(topic, OffsetSpec::Latest, Isolation::ReadUncommitted).await;
+        Some(found.ok()?.first()?.offset.0)
+    })
+    .await
+}
+
+/// The number of records, which the end offset exceeds after lost offsets were skipped.
+async fn record_count(admin: &Admin, topic: &str) -> usize {
+    end_of(admin, topic).await;
+    let mut consumer = Consumer::new(admin.client(), ConsumerOptions::default());
+    consumer.assign(topic, PartitionIndex(0), Start::Beginning);
+    consumer.poll(Duration::from_secs(5)).await.unwrap().len()
+}
+
+/// The number of records in a replica's first segment.
+fn records_on_disk(host: &mut SimulatedHost, _: &mut Sim<'static>) -> usize {
+    let segment = std::fs::read(host.root().join(format!("{TOPIC}-0/{:020}.log", 0))).unwrap();
+    segment.windows(VALUE.len()).filter(|bytes| *bytes == VALUE.as_bytes()).count()
+}
+
+fn partition() -> TopicPartition {
+    (TOPIC.to_owned(), PartitionIndex(0))
+}
+
+async fn commit(admin: &Admin, offset: i64) {
+    let offsets = BTreeMap::from([(partition(), Offset(offset))]);
+    admin.set_group_offsets(GROUP, &offsets).await.unwrap().remove(0).1.unwrap();
+}
+
+async fn committed(admin: &Admin) -> Option<i64> {
+    let offsets = until("a coordinator", async || admin.group_offsets(GROUP).await.ok()).await;
+    offsets.get(&partition()).map(|offset| offset.0)
+}
+
+const SOURCE: Range<usize> = 0..1;
+const DESTINATION: Range<usize> = 1..4;
+
+/// Returns clients of the source and of a destination that mirrors one record and a group.
+async fn link() -> (Admin, Admin) {
+    let (source, destination) = (connect(SOURCE).await, connect(DESTINATION).await);
+    upgrade(&source, MILENA_VERSION, MIRROR_LEVEL).await;
+    upgrade(&destination, MILENA_VERSION, MIRROR_LEVEL).await;
+    create(&source, NewTopic::new(TOPIC)).await;
+    produce(&source, TOPIC).await;
+    commit(&source, 1).await;
+    let settings = LinkSettings { bootstrap: servers(SOURCE), ..LinkSettings::default() };
+    let source_cluster_id = source.client().metadata().cluster_id.clone().unwrap();
+    let creation = MirrorCommand::Create { link: LINK.to_owned(), settings, source_cluster_id };
+    execute(&destination, &Command::Mirror(creation)).await.unwrap();
+    until("the group is copied", async || committed(&destination).await).await;
+    (source, destination)
+}
+
+#[test]
+fn a_promotion_survives_a_power_cut_with_its_records_and_offsets() {
+    Machines::simulate(&[SOURCE, DESTINATION], async |machines| {
+        let (source, destination) = link().await;
+        machines.await_periodic_sync(DESTINATION.start).await;
+        produce(&source, TOPIC).await;
+        commit(&source, 2).await;
+        let (link, fence) = (LINK.to_owned(), FenceMethod::ReadOnly);
+        let promotion = MirrorCommand::Promote { link, topics: Vec::new(), fence };
+        execute(&destination, &Command::Mirror(promotion)).await.unwrap();
+        until("the promotion", async || {
+            let topic = ConfigResource::from(&Resource::Topic(TOPIC.to_owned()));
+            let found = destination.config_details(&topic, Some(LINKAGE_SETTING)).await.ok()?;
+            format!("{found:?}").contains("promoted").then_some(())
+        })
+        .await;
+        machines.cut_power(SOURCE.start..DESTINATION.end).await;
+        assert_eq!(machines.with_each(DESTINATION, records_on_disk).await, [2, 2, 2]);
+        machines.start(DESTINATION).await;
+        let destination = connect(DESTINATION).await;
+        assert_eq!(record_count(&destination, TOPIC).await, 2);
+        assert_eq!(committed(&destination).await, Some(2));
+    });
+}
+
+#[test]
+fn a_power_cut_leaves_no_mirrored_group_ahead_of_its_records() {
+    Machines::simulate(&[SOURCE, DESTINATION], async |machines| {
+        let (source, destination) = link().await;
+        sync_every_record(&destination, "__consumer_offsets").await;
+        machines.await_periodic_sync(DESTINATION.start).await;
+        produce(&source, TOPIC).await;
+        commit(&source, 2).await;
+        until("the copy", async || committed(&destination).await.filter(|it| *it == 2)).await;
+        machines.cut_power(SOURCE).await;
+        let destination = machines.power_cycle(DESTINATION).await;
+        assert_eq!(committed(&destination).await, Some(2));
+        assert_eq!(record_count(&destination, TOPIC).await, 2);
+    });
+}
+
+/// Has a share group whose state is synced finish a second record, and cuts the power.
+async fn cut_power_after_delivery(
+    machines: &Machines,
+    admin: &Admin,
+    fate: Acknowledgement,
+) -> Admin {
+    let start = async || {
+        let positions = admin.share_group_offsets(GROUP).await.ok()?;
+        positions.get(&partition()).map(|position| position.start.0)
+    };
+    let mut consumer = ShareConsumer::join(admin.client(), [TOPIC], ShareOptions::new(GROUP));
+    until("the group starts", async || {
+        consumer.poll(POLL_PAUSE).await.unwrap();
+        start().await
+    })
+    .await;
+    sync_every_record(admin, "__share_group_state").await;
+    // The first delivery makes all connections.
+    for end in 1..=2 {
+        machines.await_periodic_sync(0).await;
+        produce(admin, TOPIC).await;
+        let record =
+            until("a record", async || consumer.poll(POLL_PAUSE).await.unwrap().pop()).await;
+        consumer.acknowledge(&record, fate);
+        consumer.flush().await.unwrap();
+        until("the group passes it", async || start().await.filter(|it| *it == end)).await;
+    }
+    drop(consumer);
+    machines.power_cycle(0..1).await
+}
+
+#[test]
+fn a_power_cut_leaves_no_share_group_ahead_of_its_records() {
+    Machines::simulate(&[SOURCE], async |machines| {
+        let admin = connect(0..1).await;
+        create(&admin, NewTopic::new(TOPIC)).await;
+        let admin = cut_power_after_delivery(&machines, &admin, Acknowledgement::Accept).await;
+        assert_eq!(record_count(&admin, TOPIC).await, 2);
+    });
+}
+
+#[test]
+fn an_archived_record_keeps_its_dead_letter_in_a_power_cut() {
+    const LETTERS: &str = "dlq.orders";
+    Machines::simulate(&[SOURCE], async |machines| {
+        let admin = connect(0..1).await;
+        upgrade(&admin, "share.version", 2).await;
+        create(&admin, NewTopic::new(TOPIC)).await;
+        let enable = "errors.deadletterqueue.group.enable";
+        create(&admin, NewTopic::new(LETTERS).config(enable, "true")).await;
+        let route = ConfigChange::Set("errors.deadletterqueue.topic.name".into(), LETTERS.into());
+        admin.alter_group_configs(GROUP, &[route]).await.unwrap();
+        let admin = cut_power_after_delivery(&machines, &admin, Acknowledgement::Reject).await;
+        assert_eq!(record_count(&admin, LETTERS).await, 2);
+    });
+}
+
+#[test]
+fn a_schema_topic_that_another_registry_has_created_is_synced() {
+    Machines::simulate(&[SOURCE], async |machines| {
+        let admin = connect(0..1).await;
+        create(&admin, NewTopic::new("_schemas")).await;
+        machines.await_periodic_sync(0).await;
+        produce(&admin, "_schemas").await;
+        assert_eq!(record_count(&machines.power_cycle(0..1).await, "_schemas").await, 1);
+    });
+}
+
+/// Cuts the power of the second of two replicas, after both have acknowledged two records.
+/// Then the topic gets `flush.messages=1`, the first replica is killed, and the second returns.
+async fn fail_both_replicas(machines: &Machines, topic: NewTopic) -> Admin {
+    let admin = connect(0..3).await;
+    upgrade(&admin, "eligible.leader.replicas.version", 1).await;
+    create(&admin, NewTopic { assignment: vec![vec![NodeId(1), NodeId(2)]], ..topic }).await;
+    // A log whose directory is lost would be noticed anyway.
+    produce(&admin, TOPIC).await;
+    machines.await_periodic_sync(1).await;
+    produce(&admin, TOPIC).await;
+    machines.cut_power(1..2).await;
+    let admin = until("the second is fenced", async || {
+        let client = Client::connect(ClientOptions::new(&servers(2..3))).await.ok()?;
+        (client.metadata().brokers.len() == 2).then(|| Admin::new(client))
+    })
+    .await;
+    sync_every_record(&admin, TOPIC).await;
+    machines.with_each(0..1, SimulatedHost::kill).await;
+    machines.start(1..2).await;
+    until("only the first is fenced", async || {
+        let client = Client::connect(ClientOptions::new(&servers(2..3))).await.ok()?;
+        client.metadata().brokers.keys().eq(&[NodeId(2), NodeId(3)]).then(|| Admin::new(client))
+    })
+    .await
+}
+
+#[test]
+fn a_replica_that_lost_power_before_its_topic_was_synced_does_not_lead() {
+    Machines::simulate(&[Range { start: 0, end: 3 }], async |machines| {
+        fail_both_replicas(&machines, NewTopic::new(TOPIC)).await;
+        machines.start(0..1).await;
+        assert_eq!(record_count(&connect(0..3).await, TOPIC).await, 2);
+    });
+}
+
+#[test]
+fn a_replica_of_a_synced_topic_leads_after_a_power_cut() {
+    Machines::simulate(&[Range { start: 0, end: 3 }], async |machines| {
+        let topic = NewTopic::new(TOPIC).config("flush.messages", "1");
+        let admin = fail_both_replicas(&machines, topic).await;
+        // Without a second replica in sync, its high watermark may not move.
+        until("the second leads", async || {
+            let topic = admin.describe_topic(TOPIC).await.ok()?;
+            let start = admin.list_offsets(TOPIC, OffsetSpec::Earliest, Isolation::ReadUncommitted);
+            start.await.ok().filter(|_| topic.partitions[0].leader == Some(NodeId(2)))
+        })
+        .await;
+    });
+}
