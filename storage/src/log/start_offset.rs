@@ -137,10 +137,7 @@ impl LogState {
     }
 
     fn sync_for_deletion(&self, end: Offset) -> Result<(), StorageError> {
-        if self.durable_end() >= end {
-            return Ok(());
-        }
-        self.environment.with_reserve(|| self.flush(end))
+        if self.durable_end() < end { self.flush(end) } else { Ok(()) }
     }
 
     /// Returns the base offset of the last expired segment, once the records that count towards

@@ -60,6 +60,8 @@ fn records_are_deleted_with_the_space_that_is_kept_for_it() {
         let disk = FaultDisk::new();
         let (directory, mut log) = start_log(root.path(), disk.clone(), LogConfig::default());
         append(&mut log, &[vec![1], vec![2]]).unwrap();
+        // The fault is meant for the new start offset: a sync that fails is final.
+        log.flush().unwrap();
         disk.fail_in(step, FULL);
         log.advance_log_start_offset(Offset(1)).unwrap();
         assert_eq!(log.log_start_offset(), Offset(1));
