@@ -22,6 +22,7 @@ use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::map::{self, SegmentMap};
 use crate::environment::marks::LogMark;
 use crate::environment::segment_address::SegmentAddress;
+use crate::environment::space::Purpose;
 use crate::environment::sync_journal::{JournalGroup, JournalUse, JournaledSegment, SyncJournal};
 use crate::error::StorageError;
 use crate::log::current_location::LogPlace;
@@ -318,7 +319,9 @@ impl LogState {
             return Ok(());
         }
         let environment = &self.environment;
-        let written = environment.with_reserve(|| {
+        let purpose =
+            if self.topic_id.is_reserved() { Purpose::Metadata } else { Purpose::Deletion };
+        let written = environment.space.write_for(purpose, 0, || {
             environment.check_io("write leader epochs", self.write_epochs(survives))
         });
         if written.is_err() {
