@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import struct
 import subprocess
 import sys
@@ -45,8 +46,8 @@ def check(holds: bool, what: str) -> None:
         raise ScenarioError(what)
 
 
-def until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
+def until(what: str, holds: Callable[[], bool], timeout_seconds: int = TIMEOUT_SECONDS) -> None:
+    deadline = time.monotonic() + timeout_seconds
     while not holds():
         check(time.monotonic() < deadline, f"timed out waiting until {what}")
         time.sleep(0.3)
@@ -65,7 +66,8 @@ def fill(directory: Path) -> None:
     with (directory / "filler").open("ab", buffering=0) as filler:
         # Allocating is faster than writing, and leaves the image sparse.
         with contextlib.suppress(OSError):
-            os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(directory).free - (8 << 20))
+            free_bytes = shutil.disk_usage(directory).free
+            os.posix_fallocate(filler.fileno(), filler.tell(), free_bytes - (8 << 20))
         # Delayed allocation gives some space back at each sync.
         for chunk_bytes in (1 << 20, 4096, 4096):
             try:
@@ -112,6 +114,9 @@ class Disk:
             options = ["-b", f"size={sector_bytes}", "-s", f"size={sector_bytes}"]
         elif self.volume.is_thin:
             options = ["-J", "size=8", "-N", 2048, "-E", "lazy_itable_init=0"]
+        elif self.file_system == "ext4":
+            # No blocks are kept for root, which the nodes run as.
+            options = ["-m", 0]
         prepare(f"mkfs.{self.file_system}", "-q", *options, self.device)
         if self.volume.is_thin:
             # The metadata has its blocks, so that only writes of data fail.
@@ -156,6 +161,10 @@ class Disk:
     def shut_down(self) -> None:
         """Does what the file system does after an I/O error."""
         self.sync()
+        self.cut_off()
+
+    def cut_off(self) -> None:
+        """Stops all writes at once, as when the device is detached."""
         descriptor = os.open(self.path, os.O_RDONLY)
         try:
             fcntl.ioctl(descriptor, FS_IOC_SHUTDOWN, struct.pack("I", SHUTDOWN_WITHOUT_FLUSH))
@@ -195,15 +204,32 @@ class Node:
         if self.process:
             self.process.send_signal(number)
 
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        self.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.send_signal(signal.SIGCONT)
+
     def exit_status(self) -> int | None:
         return self.process.poll() if self.process else None
 
     def check_alive(self) -> None:
         check(self.exit_status() is None, f"the node ended with status {self.exit_status()}")
 
+    def reports(self, text: str) -> bool:
+        """Whether `milena cluster health` prints a text. Fails if the node has ended."""
+        self.check_alive()
+        return text in self.call("cluster health").stdout
+
     def call(self, line: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         command = [self.binary, *line.split(), "-b", self.address]
         return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+
+    def launch_client(self, line: str) -> subprocess.Popen[bytes]:
+        command = [self.binary, *line.split(), "-b", self.address]
+        return launch(command, self.log.with_suffix(".client.log"))
 
     def is_healthy(self, nodes: int) -> bool:
         return self.call(f"cluster health --brokers {nodes} --voters {nodes}").returncode == 0
@@ -240,6 +266,7 @@ class Run:
 
     def __init__(self, binary: str, first_port: int, root: Path, disk: Disk) -> None:
         self.binary, self.first_port, self.root, self.disk = binary, first_port, root, disk
+        self.earlier_binary: str | None = None
         self.nodes: list[Node] = []
 
     def add_node(self, directories: list[Path], *settings: str) -> Node:

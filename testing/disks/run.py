@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import full_disks
 from disk_rig import (
     IMAGE_BYTES,
     Disk,
@@ -189,6 +190,42 @@ def shared_blocks(run: Run) -> None:
     load.check_nothing_is_lost()
 
 
+def cut_off(run: Run) -> None:
+    """A volume is cut off during buffered writes, and mounted again without a reboot."""
+    data = run.disk.path / "data"
+    node = run.add_node([data])
+    load = Load(node, "--partitions 20 -c flush.messages=1")
+    check(load.produce(200), "a record was rejected")
+    producer = node.launch_client("bench produce --topic busy -s 60")
+    try:
+        until("the write buffer is in use", (data / "loss-witness-writes").exists)
+        # The kernel writes the buffer's table and its chunks at different times.
+        with (data / "write-buffer-table").open("rb") as table:
+
+            def has_synced_chunk() -> bool:
+                node.send_signal(signal.SIGSTOP)
+                os.fsync(table.fileno())
+                slots = os.pread(table.fileno(), 1 << 20, 0)
+                lengths = (slots[at + 4 : at + 8] for at in range(0, len(slots) - 512, 512))
+                if any(any(length) for length in lengths):
+                    return True
+                node.send_signal(signal.SIGCONT)
+                return False
+
+            until("the disk has a slot without its chunk", has_synced_chunk)
+        run.disk.cut_off()
+    finally:
+        producer.kill()
+        producer.wait()
+    node.stop()
+    run.disk.remount()
+    node.start()
+    until("the node serves again", lambda: load.produce(200))
+    reports = sorted(it.parent.name for it in data.glob("orders-*/lost-records"))
+    check(not reports, f"{len(reports)} synced partitions report a loss: {reports}")
+    load.check_nothing_is_lost()
+
+
 def large_sectors(run: Run) -> None:
     """The device rejects the direct writes of the write buffer and the sync journal."""
     node = run.add_node([run.disk.path / "data"])
@@ -242,18 +279,31 @@ def move_back(run: Run) -> None:
     check(node.consume() == ["kept"], "the records differ after the moves")
 
 
+SMALL = Volume()
+
+
 @dataclass(frozen=True)
 class Scenario:
     """What happens, and on which file systems and device."""
 
     play: Callable[[Run], None]
     file_systems: tuple[str, ...] = tuple(IMAGE_BYTES)
-    volume: Volume = Volume()
+    volume: Volume = SMALL
 
 
 THIN = Volume(is_large=True, is_thin=True)
 SCENARIOS = {
     "full": Scenario(full_disk),
+    "follower": Scenario(full_disks.full_follower),
+    "leader": Scenario(full_disks.full_leader),
+    "upgrade": Scenario(full_disks.filled_by_earlier_release),
+    "last-byte": Scenario(full_disks.last_byte),
+    "low": Scenario(full_disks.low_disk),
+    "trim": Scenario(full_disks.one_partition),
+    "offsets": Scenario(full_disks.committed_offsets),
+    # The other file systems create inodes from free space.
+    "inodes": Scenario(full_disks.no_inodes, ("ext4",)),
+    "copy": Scenario(full_disks.copied_while_busy, volume=Volume(is_large=True)),
     "shutdown": Scenario(lambda run: replace_disk(run, holds_metadata=False)),
     "metadata": Scenario(lambda run: replace_disk(run, holds_metadata=True)),
     "move-back": Scenario(move_back, ("ext4",)),
@@ -263,6 +313,7 @@ SCENARIOS = {
     ),
     "thin-shared": Scenario(error_seen_elsewhere, ("ext4",), THIN),
     "reflink": Scenario(shared_blocks, ("xfs",), Volume(is_large=True)),
+    "cut-off": Scenario(cut_off, ("ext4", "xfs"), Volume(is_large=True)),
     "sectors": Scenario(large_sectors, ("xfs",), Volume(is_large=True, sector_bytes=16 << 10)),
 }
 
@@ -289,6 +340,7 @@ def mounted(binary: str, first_port: int, file_system: str, volume: Volume) -> I
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", default=os.environ.get("MILENA_BIN", "target/release/milena"))
+    parser.add_argument("--earlier-binary", help="adds the scenario upgrade")
     parser.add_argument("--file-system", action="append", choices=list(IMAGE_BYTES))
     parser.add_argument("--scenario", action="append", choices=list(SCENARIOS))
     parser.add_argument("--first-port", type=int, default=24100, help="8 ports are used")
@@ -300,8 +352,9 @@ def main() -> int:
         print(f"NOT TESTED: there is no {arguments.binary}; build it, or name it with --binary")
         return 2
     statuses = set()
+    names = [name for name in SCENARIOS if name != "upgrade" or arguments.earlier_binary]
     for file_system in arguments.file_system or IMAGE_BYTES:
-        for name in arguments.scenario or SCENARIOS:
+        for name in arguments.scenario or names:
             scenario = SCENARIOS[name]
             if file_system not in scenario.file_systems:
                 continue
@@ -309,6 +362,7 @@ def main() -> int:
                 with mounted(
                     arguments.binary, arguments.first_port, file_system, scenario.volume
                 ) as run:
+                    run.earlier_binary = arguments.earlier_binary
                     scenario.play(run)
                 status, outcome = 0, "ok"
             except (ScenarioError, OSError) as error:
