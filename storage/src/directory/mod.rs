@@ -192,7 +192,7 @@ impl LogDirectory {
             adoption::adopt(&*disk, path, &ledger).map_err(at(path))?;
         }
         let last = previous.clone();
-        let before_reboot = last.as_ref().filter(|it| it.is_of_other_boot(&witness));
+        let before_reboot = last.as_ref().filter(|it| it.has_lost_page_cache(&witness));
         let marks_before_reboot = marks::previous_written_marks(path, before_reboot, &ledger);
         let (witnesses, chunk_bytes) = ((last.as_ref(), &witness), options.writes.chunk_bytes);
         let mut replayed = replay::replay(&*disk, path, witnesses, &ledger, chunk_bytes, || {

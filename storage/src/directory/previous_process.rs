@@ -107,10 +107,6 @@ impl LossWitness {
         is_other_boot || !is_same_mount && superblocks.is_some_and(|(old, new)| old != new)
     }
 
-    pub(crate) fn is_of_other_boot(&self, next: &Self) -> bool {
-        self.has_lost_page_cache(next)
-    }
-
     /// Returns what has happened to the page cache between `previous` and its own process.
     pub(super) fn page_cache_since(&self, previous: Option<&Self>) -> PageCache {
         match previous {

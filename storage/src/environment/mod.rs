@@ -61,7 +61,6 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) sync_journal: SyncJournal,
     pub(crate) maintenance: MaintenanceQueue,
     pub(crate) read_ahead: ReadAheadQueue<LogNumber>,
-    pub(crate) reserve_bytes: u64,
     pub(crate) space: Arc<SpaceMonitor>,
     pub(crate) checkpoints: CheckpointStore,
     pub(crate) marks: MarkStore,
@@ -98,7 +97,6 @@ impl DirectoryEnvironment {
             descriptors: DescriptorCache::new(descriptors),
             maintenance: MaintenanceQueue::default(),
             read_ahead: ReadAheadQueue::new(),
-            reserve_bytes: space.current().disk.map_or(0, |disk| disk.reserved_bytes()),
             space,
             checkpoints: ledger,
             marks,
@@ -160,13 +158,6 @@ impl DirectoryEnvironment {
     pub(crate) fn claim_space(&self, purpose: Purpose, bytes: u64) -> Result<(), StorageError> {
         let is_granted = self.check_io("query the free space", self.space.claim(purpose, bytes))?;
         if is_granted { Ok(()) } else { Err(StorageError::Full) }
-    }
-
-    /// Returns whether the disk has `bytes` free. True if the disk does not report its space, in
-    /// which case the write will detect a full disk.
-    pub(crate) fn has_room(&self, bytes: u64) -> Result<bool, StorageError> {
-        let space = self.check_io("query the free space", self.disk.space(&self.root))?;
-        Ok(space.is_none_or(|space| space.usable_bytes >= bytes))
     }
 
     /// Takes the directory offline if its disk has failed or was unmounted, which a directory

@@ -17,6 +17,7 @@ use crate::disk::{Disk, OpenMode};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::{LogCheckpoints, TailMark};
 use crate::environment::health;
+use crate::environment::space::Purpose;
 use crate::error::StorageError;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::log::reader::LogReader;
@@ -240,10 +241,7 @@ impl LogRelocation {
             source.check_sealed_end(segment).map_err(MoveError::Log)?;
         }
         let environment = self.target.environment();
-        let has_room = environment.has_room(environment.reserve_bytes + segment.size());
-        if !has_room.map_err(MoveError::Target)? {
-            return Err(MoveError::Target(StorageError::Full));
-        }
+        environment.claim_space(Purpose::Records, segment.size()).map_err(MoveError::Target)?;
         // It may have been sealed since the check above.
         source.environment.write_buffer.write_segment(segment.file_id).map_err(log_error)?;
         let opened = SegmentCopy::open(

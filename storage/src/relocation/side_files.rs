@@ -6,7 +6,7 @@ use std::path::Path;
 use super::error::{MoveError, log_error};
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::environment::health;
-use crate::error::StorageError;
+use crate::environment::space::Purpose;
 use crate::log::copy_source;
 use crate::log::evidence::{LOST_RECORDS, RESERVED_OFFSETS};
 use crate::log::quarantine;
@@ -26,9 +26,7 @@ pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(),
         if to.exists() {
             disk.remove_file(&to).map_err(failed)?;
         }
-        if !environment.has_room(environment.reserve_bytes + bytes).map_err(MoveError::Target)? {
-            return Err(MoveError::Target(StorageError::Full));
-        }
+        environment.claim_space(Purpose::Records, bytes).map_err(MoveError::Target)?;
         quarantine::copy(disk, &from, 0..bytes, &to).map_err(failed)?;
         disk.sync_directory(&copy.directory).map_err(failed)?;
     }
