@@ -9,9 +9,9 @@
 //! Each slot has an entry in a table file: an atomic word with the slot's length and checksum, or
 //! [`FREE_WORD`], and then a description. The word is stored after the bytes that it covers.
 //!
-//! A store faults if a copy shares the file's blocks and the disk is full. The buffer's file and the
-//! windows of the segments still have all appended bytes then, but the buffer's own mappings do not,
-//! and the table's file may keep entries that have been cleared.
+//! A store faults if a copy shares the file's blocks and the disk is full. The buffer's file and
+//! the windows of the segments still have all appended bytes then, but the buffer's own mappings do
+//! not, and the table's file may keep entries that have been cleared.
 
 use std::fs::File;
 use std::io;
