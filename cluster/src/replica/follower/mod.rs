@@ -290,11 +290,26 @@ impl PartitionFollower {
             outputs.push(FollowerOutput::RecordFollowedEpoch(self.leadership.epoch));
         }
         if has_records {
+            // On a full disk the append fails until the deleted records have freed their space.
+            if log_start_offset > start {
+                self.adopt_offsets(high_watermark, log_start_offset, outputs);
+            }
             outputs.push(FollowerOutput::Append);
-            self.position.start_offset = start.min(base_offset);
+            self.position.start_offset = self.position.start_offset.min(base_offset);
             self.position.end_offset = end_offset;
             self.position.last_epoch = last_epoch;
         }
+        self.adopt_offsets(high_watermark, log_start_offset, outputs);
+        self.fetch(outputs);
+    }
+
+    /// Adopts the leader's high watermark and log start offset, as far as this log reaches.
+    fn adopt_offsets(
+        &mut self,
+        high_watermark: Offset,
+        log_start_offset: Offset,
+        outputs: &mut Vec<FollowerOutput>,
+    ) {
         let reached = high_watermark.min(self.position.end_offset);
         if reached > self.position.high_watermark {
             self.position.high_watermark = reached;
@@ -305,7 +320,6 @@ impl PartitionFollower {
             self.position.start_offset = start;
             outputs.push(FollowerOutput::AdvanceLogStart(start));
         }
-        self.fetch(outputs);
     }
 
     /// Truncates to the offset where both logs agree, using epochs alone. If this log's epoch is

@@ -250,3 +250,22 @@ fn records_of_an_epoch_that_no_leader_had_are_fetched_again() {
     let found = FollowerInput::FoundEpoch { leader: end(5, 10), own: end(4, 9) };
     assert_eq!(step(&mut follower, found), [FollowerOutput::Truncate(Offset(9))]);
 }
+
+/// The outputs after a failed append are not executed.
+#[test]
+fn deleted_records_free_their_space_before_new_ones_are_appended() {
+    let response = ReplicaFetchResult::Records {
+        base_offset: Offset(10),
+        end_offset: Offset(12),
+        last_epoch: LEADER.epoch,
+        high_watermark: Offset(10),
+        log_start_offset: Offset(10),
+    };
+    let expected = [
+        FollowerOutput::AdvanceHighWatermark(Offset(10)),
+        FollowerOutput::AdvanceLogStart(Offset(10)),
+        FollowerOutput::Append,
+        fetch(12, 5),
+    ];
+    assert_eq!(fetched(&mut follower(), response), expected);
+}
