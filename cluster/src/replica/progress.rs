@@ -23,6 +23,9 @@ pub struct FollowerFetch {
     pub log_start_offset: Offset,
     /// The leader's log end offset when it responded.
     pub leader_end_offset: Offset,
+    /// Whether its disk is full, so that it could not store the last response. Earlier releases and
+    /// Apache Kafka do not report that.
+    pub is_full: bool,
 }
 
 /// The error that rejects a fetch, which is then not counted.
@@ -39,7 +42,7 @@ pub struct FollowerProgress {
     pub fetched_at: Option<MonotonicTime>,
     /// When it last had all records that its leader had at that time.
     pub caught_up_at: Option<MonotonicTime>,
-    /// Whether it has fetched since it last left the ISR.
+    /// Whether it has fetched since it last left the ISR, or ran out of space.
     pub has_fetched_since: bool,
     /// The leader's log end offset at its last fetch.
     leader_end_offset: Offset,
@@ -71,6 +74,10 @@ impl FollowerProgress {
         self.leader_end_offset = self.leader_end_offset.max(fetch.leader_end_offset);
         self.fetched_at = Some(now);
         self.has_fetched_since = true;
+        // Waiting for `replica.lag.time.max.ms` would only hold up writes.
+        if fetch.is_full && fetch.fetch_offset < fetch.leader_end_offset {
+            (self.caught_up_at, self.has_fetched_since) = (None, false);
+        }
     }
 
     /// Requires another fetch, as proof that it is still running, before it can rejoin the ISR.

@@ -14,7 +14,7 @@ fetch_request! {
 }
 
 message! {
-    /// What a leader that has lost records needs to know about a follower's log.
+    /// What a leader needs to know about a follower's log.
     pub struct FetchReplicaLog {
         /// The newest epoch whose leader's log the follower's was a prefix of; −1 if unknown, and
         /// the largest integer if the fetcher sends none.
@@ -23,6 +23,8 @@ message! {
         epochs: Vec<FetchEpochStart> [12..],
         /// The end of the lost offsets that it skips if it leads next, or −1.
         reserved_end: Offset [12.., tag 0, default Offset::NONE],
+        /// Whether its disk is full, and it could not store the last response.
+        is_full: bool [12.., tag 1],
     }
 
     /// An epoch and the offset of its first record.

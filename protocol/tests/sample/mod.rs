@@ -23,7 +23,8 @@ struct Sample<'a> {
     version: i16,
     flexible: bool,
     /// Whether this is inside one of Milena's own fields. Other implementations copy its bytes, so
-    /// it must omit tagged fields that have their default of −1, as every encoder does.
+    /// it must omit tagged fields that have their default of −1, false or no elements, as every
+    /// encoder does.
     is_opaque: bool,
     random: &'a mut Rng,
 }
@@ -42,7 +43,12 @@ impl Sample<'_> {
                     self.is_opaque |= tag >= FIRST_OWN_TAG;
                     self.field(field, &mut body);
                     let is_opaque = std::mem::replace(&mut self.is_opaque, was_opaque);
-                    if is_opaque && body.iter().all(|byte| *byte == 0xff) {
+                    let is_default = match field.kind {
+                        Kind::Bool => body == [0],
+                        Kind::Array(..) => body == [1],
+                        _ => body.iter().all(|byte| *byte == 0xff),
+                    };
+                    if is_opaque && is_default {
                         continue;
                     }
                     tagged.push((tag, body));

@@ -263,6 +263,7 @@ fn session_request(
                     current_leader_epoch: partition.current_leader_epoch,
                     last_fetched_epoch: partition.last_fetched_epoch,
                     followed_epoch: partition.replica_log.reported_epoch(),
+                    is_full: partition.replica_log.is_full,
                     max_bytes: partition.partition_max_bytes,
                     log_start_offset: partition.log_start_offset,
                     high_watermark: match uses_high_watermark {

@@ -308,6 +308,7 @@ impl FetchOperation {
             fetch_offset: wanted.fetch_offset,
             log_start_offset: wanted.log_start_offset,
             leader_end_offset: offsets.log_end_offset,
+            is_full: wanted.is_full,
         })
     }
 

@@ -71,6 +71,7 @@ impl LeaderFixture {
     fn fetch(&self, follower: i32, offset: i64) -> FollowerFetch {
         FollowerFetch {
             followed_epoch: None,
+            is_full: false,
             follower: NodeId(follower),
             broker_epoch: Some(BrokerEpoch(100 + i64::from(follower))),
             leader_epoch: EPOCH,
@@ -447,4 +448,24 @@ fn the_only_replica_retries_no_gap() {
     let alone = PartitionEpochState { replicas: vec![NodeId(1)], ..standing(&[1], 9) };
     let mut leader = LeaderFixture::on(alone, 1).leader;
     assert!(!leader.retries_gap(ProducerId(7), Some(Offset(4))));
+}
+
+#[test]
+fn a_follower_without_space_leaves_the_isr_at_once_and_returns_when_it_has_caught_up() {
+    let mut fixture = LeaderFixture::begin(&[1, 2, 3], 2);
+    let fetch_when_full = |fixture: &mut LeaderFixture| {
+        let fetch = FollowerFetch { is_full: true, ..fixture.fetch(3, 5) };
+        fixture.step(LeaderInput::Fetched(fetch))
+    };
+    fetch_when_full(&mut fixture);
+    assert_eq!(fixture.proposed_isr(), None, "it lacks nothing");
+    fixture.appended(7);
+    fetch_when_full(&mut fixture);
+    let shrink = fixture.proposed().expect("a smaller ISR");
+    fixture.respond(&shrink, Ok(decided(&[1, 2], 10)));
+    fetch_when_full(&mut fixture);
+    assert_eq!(fixture.fetched(2, 7), Offset(7));
+    assert_eq!(fixture.proposed_isr(), None);
+    fixture.fetched(3, 7);
+    assert_eq!(fixture.proposed_isr(), Some(vec![1, 2, 3]));
 }

@@ -36,6 +36,7 @@ fn fetched(broker_epoch: i64, fetch_offset: i64) -> LeaderInput {
 
 fn fetch(broker_epoch: i64, fetch_offset: i64) -> FollowerFetch {
     FollowerFetch {
+        is_full: false,
         follower: FOLLOWER,
         broker_epoch: Some(BrokerEpoch(broker_epoch)),
         leader_epoch: EPOCH,

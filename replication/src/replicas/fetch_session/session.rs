@@ -82,6 +82,8 @@ pub struct PartitionFetchParams {
     pub last_fetched_epoch: LeaderEpoch,
     /// The newest epoch whose leader has accepted a follower's log, if the follower reports it.
     pub followed_epoch: Option<LeaderEpoch>,
+    /// Whether a follower has no space for records.
+    pub is_full: bool,
     /// At most this many bytes.
     pub max_bytes: i32,
     /// The start of a follower's log.

@@ -15,6 +15,7 @@ fn key(partition: i32) -> FetchPartitionKey {
 /// A partition of a session that was opened with partitions from 0 on.
 fn wanted(partition: i32, offset: i64) -> WantedPartition {
     let params = PartitionFetchParams {
+        is_full: false,
         fetch_offset: Offset(offset),
         current_leader_epoch: LeaderEpoch::NONE,
         last_fetched_epoch: LeaderEpoch::NONE,

@@ -9,6 +9,7 @@ use milena_protocol::api::node_fetch::{
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::super::partition::Partition;
+use super::super::planted::DurabilityBug;
 use super::super::role::ReplicaFetch;
 use super::plan::FetchPlan;
 
@@ -64,7 +65,12 @@ impl FetchSessionHandler {
 fn add(topics: &mut Vec<FetchTopic>, hosted: &Partition, ask: &ReplicaFetch, max_bytes: i32) {
     let topic_id = hosted.topic_id();
     let ReplicaFetch { followed_epoch, reserved_end, .. } = *ask;
-    let mut replica_log = FetchReplicaLog { followed_epoch, epochs: Vec::new(), reserved_end };
+    // A full directory still takes markers and internal records, so only a failed attempt counts.
+    let is_full = ask.retries > 0
+        && hosted.reader().is_directory_full()
+        && !DurabilityBug::FullFollowerStaysInIsr.is_planted();
+    let mut replica_log =
+        FetchReplicaLog { followed_epoch, epochs: Vec::new(), reserved_end, is_full };
     // A leader compares the logs before it accepts any.
     if ask.followed_epoch != ask.leadership.epoch {
         let start =

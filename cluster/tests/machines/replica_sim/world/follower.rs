@@ -221,6 +221,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         let extent = LogExtent { last_epoch, end_offset: fetch_offset };
         let log = LogSummary { extent, ..broker.disk.log.summary(machine.high_watermark()) };
         let fetch = FollowerFetch {
+            is_full: false,
             follower: id,
             broker_epoch: process.epoch,
             leader_epoch: from.epoch,
