@@ -48,7 +48,9 @@ impl MetadataProposal {
     /// Returns the free disk space that the proposal needs beyond the reserve, in bytes. Returns
     /// `None` if it only deletes topics or changes settings, which can free space on a full disk,
     /// or revokes permissions, which must remain possible to stop a user who fills the disk.
-    /// The same holds if it registers, fences or unfences a broker, which must be able to start.
+    /// The same holds if it registers, fences or unfences a broker, which must be able to start,
+    /// or only changes existing partitions or allocates producer ids, on which writes to other disks
+    /// depend.
     pub fn required_free_space(&self) -> Option<usize> {
         let makes_room = |record: &MetadataRecord| match record {
             MetadataRecord::RemoveTopic(_)
@@ -70,7 +72,11 @@ impl MetadataProposal {
                     | MetadataRecord::RegisterController(_)
             )
         };
-        if self.records.iter().all(makes_room) || self.records.iter().any(is_of_broker) {
+        let keeps_writable = |record: &MetadataRecord| {
+            matches!(record, MetadataRecord::PartitionChange(_) | MetadataRecord::ProducerIds(_))
+        };
+        let is_essential = |record: &MetadataRecord| makes_room(record) || keeps_writable(record);
+        if self.records.iter().all(is_essential) || self.records.iter().any(is_of_broker) {
             return None;
         }
         // Each record and the batch add a few bytes.
