@@ -16,6 +16,7 @@ use milena_protocol::ids::NodeId;
 use milena_replication::security::{AclResource, Visibility};
 use milena_replication::system::blocking;
 use milena_replication::system::clock::WallClock;
+use milena_storage::SpaceState;
 use tokio::time::timeout;
 
 use super::state::Balancer;
@@ -42,6 +43,11 @@ pub fn own_load(balancer: &Balancer) -> BrokerLoad {
         if let Some(space) = usage.space.filter(|_| usage.offline_reason.is_none()) {
             load.total_bytes += space.total_bytes;
             load.free_bytes += space.usable_bytes;
+        }
+    }
+    for directory in balancer.replicas.directories() {
+        if directory.space().state != SpaceState::Fine && !directory.is_offline() {
+            load.short_directories.insert(directory.id().to_string());
         }
     }
     let partitions = balancer.replicas.all();

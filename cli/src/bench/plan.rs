@@ -68,6 +68,7 @@ fn generate_cluster(arguments: &Plan) -> ClusterModel {
         rack: Some((id % 5).to_string().into()),
         role: BrokerRole::Open,
         disk: None,
+        is_short: false,
     });
     let filled = u64::from(arguments.brokers) * 4 / 5;
     let partitions = (0..arguments.replicas.div_ceil(REPLICATION_FACTOR as u32)).map(|index| {
@@ -85,6 +86,7 @@ fn generate_cluster(arguments: &Plan) -> ClusterModel {
             bytes: below(1 << 32),
             rate: below(200_000),
             mobility: Mobility::Free,
+            short_replicas: Vec::new(),
         }
     });
     let (brokers, partitions) = (brokers.collect(), partitions.collect());

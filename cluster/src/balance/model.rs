@@ -24,6 +24,8 @@ pub struct BrokerModel {
     pub role: BrokerRole,
     /// `None` if the broker has not reported it.
     pub disk: Option<DiskSpace>,
+    /// Whether one of its directories is low on space or full.
+    pub is_short: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +74,8 @@ pub struct PartitionModel {
     /// The bytes per second that each replica writes.
     pub rate: u64,
     pub mobility: Mobility,
+    /// The brokers that have it in a directory that is low on space or full.
+    pub short_replicas: Vec<NodeId>,
 }
 
 /// Why a partition may not be free to move.
@@ -84,6 +88,8 @@ pub enum Mobility {
     Cancelled,
     /// A replica is out of sync. Only a drain or a rebuild moves it.
     Degraded,
+    /// Its short replicas, and no others, are out of sync. It also moves to replace those.
+    OutOfSpace,
     /// An operator has assigned its topic. Only a drain moves it.
     Pinned,
     Moving,

@@ -1,6 +1,6 @@
 //! Builds the planner's model from the metadata and from what brokers report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
@@ -24,6 +24,8 @@ pub struct BrokerLoad {
     /// The size of its online volumes in bytes; 0 if unknown.
     pub total_bytes: u64,
     pub free_bytes: u64,
+    /// The ids of its directories that are low on space or full.
+    pub short_directories: BTreeSet<String>,
     /// By topic and partition.
     pub replicas: BTreeMap<String, BTreeMap<i32, ReplicaLoad>>,
 }
@@ -134,9 +136,27 @@ impl<'a> Survey<'a> {
             self.moving.push(MoveInProgress { id, key, partition, bytes, copied, is_own });
         }
         let recent = last.filter(|started| started.is_recent(input.now.wall));
-        let mobility = mobility(partition, ledger.is_pinned, recent);
+        let mut short_replicas: Vec<NodeId> = partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|id| is_short(input, partition, *id))
+            .collect();
+        let mobility = mobility(partition, ledger.is_pinned, recent, &short_replicas);
+        if mobility == Mobility::OutOfSpace {
+            // A reassignment that keeps a full replica would wait for it.
+            short_replicas.retain(|id| !partition.isr.contains(id));
+        }
         let replicas = partition.target_replicas().collect();
-        self.partitions.push(PartitionModel { id, topic_id, replicas, bytes, rate, mobility });
+        self.partitions.push(PartitionModel {
+            id,
+            topic_id,
+            replicas,
+            bytes,
+            rate,
+            mobility,
+            short_replicas,
+        });
     }
 
     /// Whether a broker has a replica, or is getting one.
@@ -177,7 +197,9 @@ impl<'a> Survey<'a> {
                     + self.arriving.get(id).unwrap_or(&0),
                 leaving: self.leaving.get(id).copied().unwrap_or(0),
             });
-            BrokerModel { id: *id, rack: registered.and_then(|it| it.rack.clone()), role, disk }
+            let is_short = input.loads.get(id).is_some_and(|it| !it.short_directories.is_empty());
+            let rack = registered.and_then(|it| it.rack.clone());
+            BrokerModel { id: *id, rack, role, disk, is_short }
         });
         let percent = resolver.broker(broker_keys::MILENA_BALANCE_DISK_LIMIT_PERCENT);
         ClusterModel {
@@ -189,12 +211,34 @@ impl<'a> Survey<'a> {
     }
 }
 
-fn mobility(partition: &PartitionImage, is_pinned: bool, recent: Option<&StartedMove>) -> Mobility {
+/// Whether a broker has its replica in a directory that is low on space or full.
+fn is_short(input: &BalanceInput<'_>, partition: &PartitionImage, broker: NodeId) -> bool {
+    let Some(BrokerLoad { short_directories: short, .. }) = input.loads.get(&broker) else {
+        return false;
+    };
+    !short.is_empty()
+        && partition.directory_of(broker).is_some_and(|id| short.contains(&id.to_string()))
+}
+
+fn mobility(
+    partition: &PartitionImage,
+    is_pinned: bool,
+    recent: Option<&StartedMove>,
+    short_replicas: &[NodeId],
+) -> Mobility {
+    let is_degraded = partition.isr.len() < partition.replicas.len();
+    let is_explained = |id: &NodeId| partition.isr.contains(id) || short_replicas.contains(id);
     match recent {
         _ if partition.is_reassigning() => Mobility::Moving,
         _ if partition.leader == NodeId::NONE => Mobility::Leaderless,
         _ if is_pinned => Mobility::Pinned,
-        _ if partition.isr.len() < partition.replicas.len() => Mobility::Degraded,
+        _ if is_degraded
+            && partition.replicas.iter().all(is_explained)
+            && recent.is_none_or(|started| started.stands(partition)) =>
+        {
+            Mobility::OutOfSpace
+        }
+        _ if is_degraded => Mobility::Degraded,
         Some(started) if started.stands(partition) => Mobility::Resting,
         Some(_) => Mobility::Cancelled,
         None => Mobility::Free,

@@ -36,6 +36,7 @@ pub fn plan(model: &ClusterModel, scope: PlanScope) -> BalancePlan {
 
 fn balance(layout: &mut Layout<'_>, tolerance: Tolerance) {
     safety::spread_over_racks(layout);
+    safety::relieve_short_directories(layout);
     safety::relieve_full_disks(layout);
     counts::even_out(layout, tolerance);
     for _ in 0..MAX_PASSES {

@@ -142,6 +142,11 @@ impl<'a> Layout<'a> {
         !self.original[partition].contains(&broker)
     }
 
+    /// Whether a broker has its replica in a directory that is low on space or full.
+    pub(super) fn is_short(&self, partition: usize, broker: usize) -> bool {
+        self.model.partitions[partition].short_replicas.contains(&self.model.brokers[broker].id)
+    }
+
     pub(super) fn is_same_rack(&self, one: usize, other: usize) -> bool {
         self.brokers[one].rack == self.brokers[other].rack
     }
@@ -162,7 +167,8 @@ impl<'a> Layout<'a> {
             (_, Drain) => Ok(()),
             (Mobility::Pinned, _) => Err(BalanceRule::Pinned),
             (_, DeadBroker) => Ok(()),
-            (Mobility::Degraded, _) => Err(BalanceRule::OutOfSync),
+            (Mobility::OutOfSpace, FullDisk) => Ok(()),
+            (Mobility::Degraded | Mobility::OutOfSpace, _) => Err(BalanceRule::OutOfSync),
             (Mobility::Cancelled, _) | (Mobility::Resting, FullDisk | DiskUsage | Traffic) => {
                 Err(BalanceRule::Resting)
             }
@@ -181,6 +187,12 @@ impl<'a> Layout<'a> {
             return Err(BalanceRule::TooFewBrokers);
         }
         self.may_change(partition, goal)?;
+        if goal == MoveReason::FullDisk
+            && self.model.partitions[partition].mobility == Mobility::OutOfSpace
+            && !self.is_short(partition, from)
+        {
+            return Err(BalanceRule::OutOfSync);
+        }
         // A replica that has to go is better in a crowded rack than missing.
         if goal > MoveReason::DeadBroker
             && self.in_rack(partition, to, from) > self.in_rack(partition, from, from)
@@ -192,7 +204,9 @@ impl<'a> Layout<'a> {
             _ => self.model.disk_limit,
         };
         let target = &self.brokers[to];
-        if target.peak + self.value(partition, Metric::Bytes) > limit * target.capacity {
+        if target.peak + self.value(partition, Metric::Bytes) > limit * target.capacity
+            || goal > MoveReason::DeadBroker && self.model.brokers[to].is_short
+        {
             return Err(BalanceRule::DiskLimit);
         }
         Ok(())

@@ -11,6 +11,8 @@ use crate::balance::model::{BalanceRule, BrokerRole, MoveReason};
 /// How far a disk may exceed the limit before it is relieved. Without this margin, a disk that a
 /// move has just filled to the limit would have to give the replica away again.
 const FULL_DISK_MARGIN: f64 = 0.05;
+/// The part of the bytes in directories that are low on space or full that one plan moves away.
+const SHORT_RELIEF: f64 = 0.1;
 
 /// Replaces the replicas on draining and dead brokers.
 pub(super) fn evacuate(layout: &mut Layout<'_>) {
@@ -66,8 +68,8 @@ fn evacuate_partition(
     Ok(())
 }
 
-/// The broker in the rack with the fewest replicas of the partition that has the fewest replicas,
-/// and then the least data.
+/// The broker in the rack with the fewest replicas of the partition that has space, then the
+/// fewest replicas, and then the least data.
 fn best_target(
     layout: &Layout<'_>,
     partition: usize,
@@ -78,7 +80,8 @@ fn best_target(
     open.filter(|to| layout.may_move(partition, (from, *to), goal).is_ok()).min_by_key(|to| {
         let bytes = layout.load(*to, Metric::Bytes) / layout.weight(*to, Metric::Bytes);
         let in_rack = layout.in_rack(partition, *to, from);
-        (in_rack, layout.replica_count(*to), bytes as u64, layout.topic_count(partition, *to))
+        let (is_short, count) = (layout.model.brokers[*to].is_short, layout.replica_count(*to));
+        (in_rack, is_short, count, bytes as u64, layout.topic_count(partition, *to))
     })
 }
 
@@ -108,6 +111,42 @@ pub(super) fn spread_over_racks(layout: &mut Layout<'_>) {
     }
 }
 
+/// Moves some replicas out of directories that are low on space or full. The sum of a broker's disks
+/// hides one of several that is, one that fills fast, and one that lacks inodes. The next plan moves
+/// more if the broker still reports them.
+pub(super) fn relieve_short_directories(layout: &mut Layout<'_>) {
+    let goal = MoveReason::FullDisk;
+    for from in layout.open.clone() {
+        let broker = &layout.model.brokers[from];
+        if !broker.is_short {
+            continue;
+        }
+        let leaving = broker.disk.map_or(0.0, |disk| disk.leaving as f64);
+        let mut hosted = layout.brokers[from].hosted.clone();
+        hosted.retain(|it| layout.is_short(*it, from) && layout.model.partitions[*it].bytes > 0);
+        let bytes: f64 = hosted.iter().map(|it| layout.value(*it, Metric::Bytes)).sum();
+        let wanted = SHORT_RELIEF * bytes - leaving;
+        sort_for_relief(layout, &mut hosted, wanted);
+        let mut moved = 0.0;
+        for partition in hosted {
+            if moved < wanted
+                && let Some(to) = best_target(layout, partition, from, goal)
+            {
+                moved += layout.value(partition, Metric::Bytes);
+                layout.shift(partition, (from, Some(to)), goal);
+            }
+        }
+    }
+}
+
+/// The largest of the partitions that do not overshoot first, then the smallest of the others.
+fn sort_for_relief(layout: &Layout<'_>, partitions: &mut [usize], excess: f64) {
+    partitions.stable_sort_by_key(|partition| {
+        let bytes = layout.value(*partition, Metric::Bytes);
+        (bytes > excess, (bytes - excess).abs() as u64)
+    });
+}
+
 /// Moves replicas off disks that are clearly above the limit, until they are below it.
 pub(super) fn relieve_full_disks(layout: &mut Layout<'_>) {
     let (goal, limit) = (MoveReason::FullDisk, layout.model.disk_limit);
@@ -120,11 +159,7 @@ pub(super) fn relieve_full_disks(layout: &mut Layout<'_>) {
         let excess = layout.brokers[from].used - limit * layout.brokers[from].capacity;
         let mut hosted = layout.brokers[from].hosted.clone();
         hosted.retain(|partition| layout.model.partitions[*partition].bytes > 0);
-        // The largest of those that do not overshoot first, then the smallest of the others.
-        hosted.stable_sort_by_key(|partition| {
-            let bytes = layout.value(*partition, Metric::Bytes);
-            (bytes > excess, (bytes - excess).abs() as u64)
-        });
+        sort_for_relief(layout, &mut hosted, excess);
         for partition in hosted {
             if usage(layout, from) > limit
                 && let Some(to) = best_target(layout, partition, from, goal)

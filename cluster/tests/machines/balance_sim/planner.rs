@@ -20,6 +20,7 @@ fn cluster(racks: &[Option<u64>], partitions: Vec<(Vec<i32>, u64)>) -> ClusterMo
         rack: rack.map(|rack| rack.to_string().into()),
         role: BrokerRole::Open,
         disk: None,
+        is_short: false,
     });
     let partitions = (0..).zip(partitions).map(|(index, (replicas, bytes))| PartitionModel {
         id: TopicPartition::new("topic", PartitionIndex(index)),
@@ -28,6 +29,7 @@ fn cluster(racks: &[Option<u64>], partitions: Vec<(Vec<i32>, u64)>) -> ClusterMo
         bytes,
         rate: 0,
         mobility: Mobility::Free,
+        short_replicas: Vec::new(),
     });
     let (brokers, partitions) = (brokers.collect(), partitions.collect());
     ClusterModel { brokers, partitions, disk_limit: 0.8, has_rates: true }
@@ -99,6 +101,23 @@ fn a_full_disk_is_relieved_even_if_that_makes_the_counts_uneven() {
     let reasons: Vec<_> = planned.moves.iter().map(|step| step.reason).collect();
     assert_eq!(reasons, [MoveReason::FullDisk; 2]);
     assert!(rules(&planned).contains(&(MoveReason::ReplicaCount, BalanceRule::DiskLimit)));
+}
+
+/// One of a broker's several disks may be full while their sum is half empty.
+#[test]
+fn a_directory_that_is_short_of_space_gives_replicas_away_and_gets_none() {
+    for mobility in [Mobility::Free, Mobility::OutOfSpace] {
+        let partitions = (0..6).map(|index| (vec![index % 3, (index + 1) % 3], GIB));
+        let mut model = cluster(&[None; 3], partitions.collect());
+        model.brokers[0].is_short = true;
+        (model.partitions[3].short_replicas, model.partitions[3].mobility) =
+            (vec![NodeId(0)], mobility);
+        let planned = plan(&model, PlanScope::IfUneven);
+        let relief = &planned.moves[0];
+        assert_eq!((relief.id.partition.0, relief.reason), (3, MoveReason::FullDisk));
+        assert!(!relief.after.contains(&NodeId(0)));
+        assert!(planned.moves.iter().all(|step| step.added().all(|id| id != NodeId(0))));
+    }
 }
 
 #[test]
