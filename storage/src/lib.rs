@@ -55,6 +55,7 @@ pub use directory::move_progress::MoveMark;
 pub use directory::previous_process::LossWitness;
 pub use directory::replay::salvage::SalvagedBatches;
 pub use directory::replay::undelivered::UndeliveredRecords;
+pub use directory::set_aside::SetAside;
 pub use directory::{DirectoryOptions, DirectoryUsage, FoundPartition, LogDirectory};
 pub use disk::checkpoint;
 pub use disk::map::arenas::limit_allocator_arenas;

@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import shutil
 from functools import partial
 
 from .deployment import SOURCE_IDS, Cluster, CommandError
@@ -24,21 +23,12 @@ def churn_topics(soak: Soak, source: Cluster) -> None:
         is_last = soak.stopping.wait(soak.retention_seconds / 30)
         retry(f"delete {topic}", partial(delete_topic, source, topic), CommandError)
         soak.progress("topics created and deleted")
-        delete_stray_logs(soak, source)
         if is_last:
             return
 
 
 def delete_topic(source: Cluster, topic: str) -> None:
     source.run(f"topic delete {topic} --if-exists")
-
-
-def delete_stray_logs(soak: Soak, source: Cluster) -> None:
-    """A node that was down during a deletion leaves the logs for the operator to delete."""
-    for node in source.nodes:
-        for log in list(node.container.volume.glob("churn-*-stray")):
-            shutil.rmtree(log)
-            soak.say(f"deleted {log.name} on {node.name}")
 
 
 def unbalance(soak: Soak, source: Cluster) -> None:

@@ -209,9 +209,45 @@ pub(super) const FULL_DISKS: FindingKind = FindingKind {
     id: "full disks",
     one: "1 disk is full",
     many: "disks are full",
-    advice: "Writes that do not fit are rejected. Enlarge the disk, lower retention.ms or \
-             retention.bytes, or delete old records.",
+    advice: "Partitions reject writes unless enough other replicas have free space. Enlarge the \
+             disk, lower retention.ms or retention.bytes, or delete old records.",
     command: Some("milena topic trim --help"),
+};
+
+pub(super) const LOW_DISKS: FindingKind = FindingKind {
+    id: "disks that are almost full",
+    one: "1 disk is almost full",
+    many: "disks are almost full",
+    advice: "Enlarge the disk, lower retention.ms or retention.bytes, or let the balancer move \
+             replicas to other brokers.",
+    command: Some("milena cluster balance --dry-run"),
+};
+
+pub(super) const EXHAUSTED_NODES: FindingKind = FindingKind {
+    id: "nodes out of descriptors or memory",
+    one: "1 node rejects writes for lack of file descriptors or memory",
+    many: "nodes reject writes for lack of file descriptors or memory",
+    advice: "Raise ulimit -n, ulimit -v or vm.max_map_count. See \"Sizing\" in \
+             docs/operate/durability.md.",
+    command: None,
+};
+
+pub(super) const STRAY_LOGS: FindingKind = FindingKind {
+    id: "stray logs",
+    one: "1 stray log takes disk space",
+    many: "stray logs take disk space",
+    advice: "The node does not host these logs, but has no record of their removal, so they may \
+             have the only copy of their records. Delete the directories unless you need those.",
+    command: Some("milena log dump --help"),
+};
+
+pub(super) const QUARANTINED_FILES: FindingKind = FindingKind {
+    id: "quarantined files",
+    one: "1 quarantined file takes disk space",
+    many: "quarantined files take disk space",
+    advice: "They have what a recovery, a repair or a truncation has removed from a log. Delete \
+             the files unless you need their records.",
+    command: Some("milena log dump --help"),
 };
 
 pub(super) const QUORUM: FindingKind = FindingKind {

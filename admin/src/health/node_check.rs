@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
-    BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, FULL_DISKS,
-    HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, OFFLINE_DIRECTORIES,
-    OFFLINE_LOGS, PENDING_BALANCE, REBALANCING_GROUPS, REGISTRY_FAILURES, REGISTRY_WARNINGS,
-    SLOW_FOLLOWERS, STALLED_NODES, UNBALANCED_CLUSTER, ZOOKEEPER_OUTAGES,
+    BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, EXHAUSTED_NODES,
+    FULL_DISKS, HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, LOW_DISKS,
+    OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES, REBALANCING_GROUPS,
+    REGISTRY_FAILURES, REGISTRY_WARNINGS, SLOW_FOLLOWERS, STALLED_NODES, STRAY_LOGS,
+    UNBALANCED_CLUSTER, ZOOKEEPER_OUTAGES,
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
@@ -24,6 +25,7 @@ use crate::balance::BalanceAdvice;
 use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
 use crate::format::names::{NameKind, rewrite_names};
+use crate::format::size::format_bytes;
 
 /// The maximum number of stalls reported per node. Further ones usually follow from these.
 const MAX_STALLS: usize = 3;
@@ -46,6 +48,10 @@ pub(super) struct NodeCheck {
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
     faults: BTreeMap<NodeId, &'static str>,
     full_disks: Vec<String>,
+    low_disks: Vec<String>,
+    exhausted: Vec<String>,
+    stray_logs: AffectedItems,
+    quarantined_files: AffectedItems,
     damage: ClusterDamage,
     offline_storage: OfflineStorageCheck,
     losses: ClusterLosses,
@@ -79,6 +85,7 @@ pub(super) struct NodeFindings {
     pub losses: [Finding; 2],
     pub warnings: Vec<Finding>,
     pub balance_hint: Finding,
+    pub quarantine_hint: Finding,
     pub mirror_hints: [Finding; 3],
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
     pub faults: BTreeMap<NodeId, &'static str>,
@@ -143,7 +150,19 @@ impl NodeCheck {
         for directory in report.directories.iter().filter(|directory| directory.is_offline) {
             self.offline_storage.note_directory(node, &directory.path);
         }
-        self.full_disks.extend(describe_full_disks(node, &report.directories));
+        for directory in report.directories.iter().chain(&report.metadata_directory) {
+            self.full_disks.extend(directory.is_full().then(|| describe_disk(node, directory)));
+            self.low_disks.extend(directory.is_low().then(|| describe_disk(node, directory)));
+        }
+        self.exhausted.extend(observed.exhaustion.iter().map(|why| format!("node {node}: {why}")));
+        for kept in &observed.set_aside {
+            let is_visible =
+                !kept.path.is_empty() && kept.topic.as_deref().is_none_or(may_see_topic);
+            let size = format_bytes(i64::try_from(kept.bytes).unwrap_or(i64::MAX));
+            let items =
+                if kept.is_stray { &mut self.stray_logs } else { &mut self.quarantined_files };
+            items.add(is_visible.then(|| format!("{} of node {node} ({size})", kept.path)));
+        }
         self.losses.add(node, &observed.replica_losses, may_see_topic);
         self.tier.add(node, &observed.tier, &may_see_topic);
         for range in &observed.damaged_ranges {
@@ -182,6 +201,7 @@ impl NodeCheck {
         let (tier_failures, [failing_uploads, failing_backup, untiered_topics]) =
             self.tier.findings();
         failures.extend(tier_failures);
+        failures.push(Finding::new(&EXHAUSTED_NODES, self.exhausted));
         failures.push(Finding::new(&HUNG_NODES, self.hung));
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
         failures.push(Finding::new(&REGISTRY_FAILURES, Vec::from_iter(self.registry_failures)));
@@ -196,6 +216,7 @@ impl NodeCheck {
             losses: self.losses.findings(),
             warnings: vec![
                 Finding::new(&STALLED_NODES, self.stalled),
+                Finding::new(&LOW_DISKS, self.low_disks),
                 failing_uploads,
                 failing_backup,
                 untiered_topics,
@@ -209,11 +230,13 @@ impl NodeCheck {
                 self.held_dead_letters.into_finding(&HELD_DEAD_LETTERS),
                 self.rebalancing_groups.into_finding(&REBALANCING_GROUPS),
                 Finding::new(&BLOCKED_BALANCER, self.balance.blocked),
+                self.stray_logs.into_finding(&STRAY_LOGS),
             ],
             balance_hint: Finding::new(
                 if self.balance.is_automatic { &PENDING_BALANCE } else { &UNBALANCED_CLUSTER },
                 Vec::from_iter(self.balance.plan),
             ),
+            quarantine_hint: self.quarantined_files.into_finding(&QUARANTINED_FILES),
             mirror_hints: mirrors.hints,
             faults: self.faults,
         };
@@ -223,13 +246,15 @@ impl NodeCheck {
 }
 
 pub fn full_disks(node: NodeId, directories: &[DirectoryReport]) -> Option<Finding> {
-    let full = describe_full_disks(node, directories);
+    let full = directories.iter().filter(|directory| directory.is_full());
+    let full: Vec<String> = full.map(|directory| describe_disk(node, directory)).collect();
     (!full.is_empty()).then(|| Finding::new(&FULL_DISKS, full))
 }
 
-fn describe_full_disks(node: NodeId, directories: &[DirectoryReport]) -> Vec<String> {
-    let describe = |it: &DirectoryReport| {
-        format!("{} of node {node} ({} bytes free)", it.path, it.free_bytes.unwrap_or(0))
-    };
-    directories.iter().filter(|directory| directory.is_full()).map(describe).collect()
+fn describe_disk(node: NodeId, directory: &DirectoryReport) -> String {
+    let mut facts = vec![format!("{} bytes free", directory.free_bytes.unwrap_or(0))];
+    facts.extend(directory.shortage.iter().map(|shortage| format!("short of {shortage}")));
+    let seconds = directory.seconds_until_full.filter(|_| directory.is_low());
+    facts.extend(seconds.map(|seconds| format!("full in about {}", format_seconds(seconds))));
+    format!("{} of node {node} ({})", directory.path, facts.join(", "))
 }

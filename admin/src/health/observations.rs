@@ -38,6 +38,12 @@ pub struct NodeObservations {
     pub slow_followers: BTreeMap<i32, SlowFollower>,
     /// Data directories and logs that are offline.
     pub offline_storage: OfflineStorage,
+    /// Why it has just rejected records, if it lacks descriptors, maps or memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exhaustion: Option<String>,
+    /// The largest stray logs and quarantined files, which wait for an operator.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<SetAsideReport>,
     /// Records that its replicas have lost.
     pub replica_losses: ReplicaLosses,
     /// The balancer's advice for the cluster, from one of its brokers.
@@ -60,6 +66,19 @@ pub struct NodeObservations {
     /// How far that time was ahead of the requester's clock, in milliseconds.
     #[serde(skip)]
     pub clock_ahead_ms: Option<i64>,
+}
+
+/// A stray log or a quarantined file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SetAsideReport {
+    /// Empty if the caller may not describe the topic.
+    pub path: String,
+    /// `None` if it has records of any topic.
+    pub topic: Option<String>,
+    pub bytes: u64,
+    /// Whether it is a whole log.
+    pub is_stray: bool,
 }
 
 /// Problems of the schema registry, as sentences. Several nodes may report the same one.

@@ -9,6 +9,7 @@ use milena_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLo
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Timestamp};
+use milena_storage::SpaceState;
 use milena_storage::disk::DiskSpace;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -25,6 +26,8 @@ const LONG_TRANSACTION: Duration = Duration::from_secs(120);
 #[serde(default)]
 pub struct BrokerReport {
     pub directories: Vec<DirectoryReport>,
+    /// The directory of the metadata log, if it is not one of them.
+    pub metadata_directory: Option<DirectoryReport>,
     /// The problems that only the broker itself can detect.
     pub observations: NodeObservations,
     /// The transactional ids that it coordinates and whose transactions have been open for minutes.
@@ -51,6 +54,12 @@ pub struct DirectoryReport {
     pub total_bytes: Option<u64>,
     /// The free space on its volume; null if unknown.
     pub free_bytes: Option<u64>,
+    /// `fine`, `low` or `full`; null if the broker does not report it.
+    pub space_state: Option<String>,
+    /// What is running out; null unless it is low or full.
+    pub shortage: Option<String>,
+    /// The time until it is full at the current rate; null unless it is filling.
+    pub seconds_until_full: Option<u64>,
     /// The number of replicas that are moving here from another directory of the broker.
     pub incoming_replicas: usize,
     /// The bytes of those replicas that have been copied.
@@ -140,10 +149,22 @@ impl BrokerReport {
 impl DirectoryReport {
     /// Whether the volume is so full that the broker rejects writes.
     pub fn is_full(&self) -> bool {
+        if self.space_state.is_some() {
+            return self.is_in(SpaceState::Full);
+        }
         let space = self.total_bytes.zip(self.free_bytes).filter(|_| !self.is_offline);
         space.is_some_and(|(total_bytes, usable_bytes)| {
             DiskSpace { total_bytes, usable_bytes }.is_full()
         })
+    }
+
+    /// Whether the volume is running out of space, but is not full yet.
+    pub fn is_low(&self) -> bool {
+        self.is_in(SpaceState::Low)
+    }
+
+    fn is_in(&self, state: SpaceState) -> bool {
+        !self.is_offline && self.space_state.as_deref() == Some(state.name())
     }
 }
 

@@ -39,9 +39,10 @@ impl ControllerDriver {
         // If this controller is not active, the job is dropped, which notifies the caller.
         let Some(duties) = self.duties.as_mut() else { return Ok(()) };
         assert_eq!(duties.epoch(), self.quorum.member.epoch(), "a decision in an earlier epoch");
-        let controller = self.quorum.store.controller();
+        let view = self.quorum.store.controller().with_space(duties.sessions.space());
         let (records, reply) =
-            job(DecisionContext { controller, sessions: &mut duties.sessions, now });
+            job(DecisionContext { controller: &view, sessions: &mut duties.sessions, now });
+        drop(view);
         match self.admit(records)? {
             Ok(proposal) => {
                 self.append(proposal)?;

@@ -84,7 +84,8 @@ impl LeaderDuties {
         if now < self.next_leader_check {
             return Vec::new();
         }
-        let ControllerDecision { records, response: partitions } = controller.run_maintenance();
+        let ControllerDecision { records, response: partitions } =
+            controller.with_space(self.sessions.space()).run_maintenance();
         self.next_leader_check = now.plus(controller.maintenance_interval(partitions));
         if partitions > 0 {
             info!(partitions, "elected preferred leaders, or leaders for offline partitions");

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use milena_cluster::controller::ControllerDecision;
 use milena_cluster::wire::ControllerApi;
-use milena_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use milena_protocol::api::broker_heartbeat::BrokerHeartbeatResponse;
 use milena_protocol::api::broker_registration::{
     BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
+use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_replication::request::RequestContext;
@@ -37,7 +38,7 @@ node_requests!(
     allocate_producer_ids::AllocateProducerIdsRequest.broker_id,
     alter_partition::AlterPartitionRequest.broker_id,
     assign_replicas_to_dirs::AssignReplicasToDirsRequest.broker_id,
-    broker_heartbeat::BrokerHeartbeatRequest.broker_id,
+    node_heartbeat::BrokerHeartbeatRequest.broker_id,
     broker_registration::BrokerRegistrationRequest.broker_id,
     controller_registration::ControllerRegistrationRequest.controller_id
 );

@@ -18,6 +18,7 @@ mod resources;
 pub(crate) mod runtime;
 mod secure;
 mod serve;
+mod set_aside;
 mod start;
 mod startup_banner;
 

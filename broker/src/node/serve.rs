@@ -32,7 +32,7 @@ use super::ports::endpoint;
 use super::secure;
 use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
-use super::{audit_topic, client_metrics_export};
+use super::{audit_topic, client_metrics_export, set_aside};
 use crate::backup;
 use crate::broker::Broker;
 use crate::ca::{certificates, rotation};
@@ -208,6 +208,7 @@ impl Node {
         }
         tasks::spawn(status::export_metrics(broker.clone()));
         start_self_checks(&broker, logs);
+        tasks::spawn(set_aside::review_set_aside(broker.clone(), self.metadata_offset_at_start));
         if let Some(tracer) = broker.tracer.clone() {
             let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);
             tasks::spawn(tracer.export(resource));

@@ -9,6 +9,8 @@ use milena_admin::health::{
 };
 use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
 use milena_protocol::ids::NodeId;
+use milena_replication::replicas::planted::DurabilityBug;
+use milena_storage::{LogDirectory, SpaceState};
 use tokio::time::timeout;
 
 use crate::broker::Broker;
@@ -25,6 +27,7 @@ pub async fn health_report(broker: &Broker, transactions_timeout: Duration) -> B
     BrokerReport {
         fenced_brokers: image.brokers().filter(|it| it.fenced).map(|it| it.id.0).collect(),
         directories: directories(broker),
+        metadata_directory: broker.replicas.metadata_directory().map(|it| describe_space(it)),
         observations: observations(broker).received(broker.clock.now()),
         long_transactions,
         hidden_partitions: Vec::new(),
@@ -53,6 +56,7 @@ pub fn observations(broker: &Broker) -> NodeObservations {
     NodeObservations {
         // Not from the last sample: a node that has just started must not seem healthy.
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
+        exhaustion: broker.replicas.recent_exhaustion().map(|error| error.to_string()),
         replica_losses: broker.replicas.losses(),
         tier: tier_problems(&broker.tier_sources()),
         mirrors: MirrorProblems::of(&broker.mirrors.report("")),
@@ -70,18 +74,14 @@ pub fn directories(broker: &Broker) -> Vec<DirectoryReport> {
     let cordoned = registered.and_then(|it| it.cordoned_log_dirs.as_deref()).unwrap_or_default();
     let moves = broker.replicas.moves().all();
     let open = broker.replicas.directories().iter().map(|directory| {
-        let usage = directory.usage();
         let incoming = moves.iter().filter(|it| it.target_id() == directory.id());
         let incoming: Vec<_> = incoming.map(|it| it.progress()).collect();
         DirectoryReport {
-            path: directory.path().display().to_string(),
-            is_offline: usage.offline_reason.is_some(),
             is_cordoned: cordoned.contains(&directory.id()),
-            total_bytes: usage.space.map(|space| space.total_bytes),
-            free_bytes: usage.space.map(|space| space.usable_bytes),
             incoming_replicas: incoming.len(),
             incoming_copied_bytes: incoming.iter().map(|it| it.copied_bytes).sum(),
             incoming_remaining_bytes: incoming.iter().map(|it| it.bytes_left).sum(),
+            ..describe_space(directory)
         }
     });
     let unusable = broker.replicas.unusable_directories().iter().map(|failure| DirectoryReport {
@@ -90,6 +90,22 @@ pub fn directories(broker: &Broker) -> Vec<DirectoryReport> {
         ..DirectoryReport::default()
     });
     open.chain(unusable).collect()
+}
+
+fn describe_space(directory: &LogDirectory) -> DirectoryReport {
+    let (usage, space) = (directory.usage(), directory.space());
+    let is_hidden = DurabilityBug::FullDiskIsHealthy.is_planted();
+    let state = if is_hidden { SpaceState::Fine } else { space.state };
+    DirectoryReport {
+        path: directory.path().display().to_string(),
+        is_offline: usage.offline_reason.is_some(),
+        total_bytes: usage.space.map(|space| space.total_bytes),
+        free_bytes: usage.space.map(|space| space.usable_bytes),
+        space_state: Some(state.name().to_owned()),
+        shortage: space.shortage.map(|shortage| shortage.to_string()),
+        seconds_until_full: space.time_until_full.map(|time| time.as_secs()),
+        ..DirectoryReport::default()
+    }
 }
 
 async fn list_long_transactions(broker: &Broker, ids: &mut Vec<String>) {

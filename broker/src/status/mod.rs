@@ -17,6 +17,7 @@ mod otlp_metrics;
 mod sampler;
 pub mod share_delay;
 pub mod share_lag;
+mod space_metrics;
 pub mod visibility;
 
 pub use health_report::{directories, health_report, observations, request_health_report};

@@ -22,6 +22,7 @@ use milena_storage::disk::DiskSpace;
 
 use super::group_scrape;
 use super::mirror_metrics::MirrorMetrics;
+use super::space_metrics::SpaceMetrics;
 use crate::broker::Broker;
 
 /// Collects the current state. `address` is the node's client-facing address, if known.
@@ -122,6 +123,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.registry.clone(),
             broker.tiering.clone(),
             Arc::new(MirrorMetrics(broker.mirrors.report(""))),
+            Arc::new(SpaceMetrics::of(broker)),
             broker.config.otlp.logs.clone(),
         ],
         directory_moves: broker.replicas.moves().state(),

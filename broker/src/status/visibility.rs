@@ -58,6 +58,12 @@ pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservatio
     rename_keys(&mut losses.lost, |partition| view.partition_name(partition));
     rename_keys(&mut losses.waiting, |partition| view.partition_name(partition));
     rename_keys(&mut offline.logs, |path| view.redact(path));
+    // Redaction finds only the names of topics that exist.
+    for kept in &mut problems.set_aside {
+        if kept.topic.take_if(|topic| !view.sees(AclResource::Topic(topic))).is_some() {
+            kept.path.clear();
+        }
+    }
     for report in &mut problems.damaged_ranges {
         report.topic = view.name(AclResource::Topic(&report.topic));
     }

@@ -11,6 +11,7 @@ use milena_protocol::metadata_record::{BrokerRegistrationChangeRecord, MetadataR
 use super::directories::has_lost_all;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
+use super::space_reports::ShortDirectories;
 use crate::metadata::image::BrokerImage;
 use crate::time::MonotonicTime;
 
@@ -30,6 +31,7 @@ pub struct BrokerHeartbeat {
     pub offline_log_dirs: Vec<Uuid>,
     /// The ids of its cordoned log directories; none if it does not report them (KIP-1066).
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
+    pub short_log_dirs: ShortDirectories,
 }
 
 impl BrokerHeartbeat {
@@ -43,6 +45,7 @@ impl BrokerHeartbeat {
             wants_shut_down: false,
             offline_log_dirs: Vec::new(),
             cordoned_log_dirs: None,
+            short_log_dirs: ShortDirectories::default(),
         }
     }
 }
@@ -86,6 +89,9 @@ impl Controller {
         let next =
             if is_idle { self.next(broker, beat, sessions) } else { BrokerTransition::Stays };
         records.extend(self.step(broker, next));
+        if records.is_empty() {
+            records = self.with_space(sessions.space()).hand_over_full_directories(broker);
+        }
         records.extend(self.cordon(broker, beat.cordoned_log_dirs.as_deref()));
         // Other records may change the same partitions.
         if records.is_empty() {

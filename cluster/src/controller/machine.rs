@@ -1,6 +1,8 @@
 //! The controller's state, and how records change it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::codec::Text;
@@ -10,6 +12,7 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId,
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 use milena_protocol::partition::TopicIdPartition;
 
+use super::space_reports::SpaceReports;
 use crate::configs::{ConfigResolver, StaticValues, broker_keys};
 use crate::metadata::delta::ReplayError;
 use crate::metadata::image::{BrokerImage, MetadataImage};
@@ -52,7 +55,9 @@ pub struct Controller {
     pub(super) static_values: StaticValues,
     pub(super) image: MetadataImage,
     /// Topics whose names contain dots or underscores, by their name in metrics.
-    pub(super) metric_names: BTreeMap<String, BTreeSet<Text>>,
+    pub(super) metric_names: Arc<BTreeMap<String, BTreeSet<Text>>>,
+    /// Empty, except in a view from [`Controller::with_space`].
+    pub(super) space: SpaceReports,
     /// The reassignments that remove replicas, each with an offset by which it had its target.
     pub(super) removals: BTreeMap<TopicIdPartition, Offset>,
 }
@@ -64,10 +69,18 @@ impl Controller {
         let removals = removals
             .map(|(topic, index, _)| (TopicIdPartition::new(topic.id(), index), image.offset()))
             .collect_btree();
-        let metric_names = BTreeMap::new();
-        let mut controller = Self { node, static_values, image, metric_names, removals };
+        let (metric_names, space) = Default::default();
+        let mut controller = Self { node, static_values, image, metric_names, space, removals };
         names.into_iter().for_each(|name| controller.note_name(name));
         controller
+    }
+
+    /// A view whose decisions avoid the directories that are short of space.
+    pub fn with_space(&self, space: &SpaceReports) -> Cow<'_, Self> {
+        if self.space == *space {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Self { space: space.clone(), ..self.clone() })
     }
 
     /// The metadata up to the last appended record.
@@ -181,17 +194,18 @@ impl Controller {
 
     fn note_name(&mut self, name: Text) {
         if let Some(metric_name) = ambiguous_metric_name(&name) {
-            self.metric_names.entry(metric_name).or_default().insert(name);
+            Arc::make_mut(&mut self.metric_names).entry(metric_name).or_default().insert(name);
         }
     }
 
     fn forget_name(&mut self, topic_id: Uuid) {
         let Some(topic) = self.image.topic_by_id(topic_id) else { return };
         let Some(metric_name) = ambiguous_metric_name(topic.name()) else { return };
-        if let Some(names) = self.metric_names.get_mut(&metric_name) {
+        let metric_names = Arc::make_mut(&mut self.metric_names);
+        if let Some(names) = metric_names.get_mut(&metric_name) {
             names.remove(topic.name());
             if names.is_empty() {
-                self.metric_names.remove(&metric_name);
+                metric_names.remove(&metric_name);
             }
         }
     }

@@ -24,10 +24,17 @@ impl Controller {
         let is_open = |broker: &BrokerImage| broker.is_active() && !drains.contains_key(&broker.id);
         // Drained brokers are a last resort, like fenced ones.
         let has_open = self.image.brokers().any(|it| is_open(it) && it.takes_new_replicas());
+        // So are brokers that are short of space.
+        let has_space = |broker: &BrokerImage| is_open(broker) && !self.space.is_short(broker);
+        let any_has_space = self.image.brokers().any(|it| has_space(it) && it.takes_new_replicas());
         let brokers = brokers.map(|broker| BrokerState {
             id: broker.id,
             rack: broker.rack.clone(),
-            is_live: if has_open { is_open(broker) } else { broker.is_active() },
+            is_live: match (any_has_space, has_open) {
+                (true, _) => has_space(broker),
+                (false, true) => is_open(broker),
+                (false, false) => broker.is_active(),
+            },
         });
         brokers.collect()
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
+use super::space_reports::{ShortDirectories, SpaceReports};
 use crate::metadata::image::{BrokerImage, MetadataImage};
 use crate::time::MonotonicTime;
 
@@ -22,6 +23,7 @@ use crate::time::MonotonicTime;
 pub struct BrokerSessions {
     timeout: Duration,
     brokers: BTreeMap<NodeId, BrokerSession>,
+    space: SpaceReports,
 }
 
 #[derive(Clone, Debug)]
@@ -69,7 +71,8 @@ impl BrokerSessions {
             let session = BrokerSession::of(broker, (!broker.fenced).then_some(now));
             (broker.id, BrokerSession { is_inherited: true, ..session })
         };
-        let mut sessions = Self { timeout, brokers: image.brokers().map(known).collect_btree() };
+        let brokers = image.brokers().map(known).collect_btree();
+        let mut sessions = Self { timeout, brokers, space: SpaceReports::default() };
         sessions.update_from_image(now, image);
         sessions
     }
@@ -110,6 +113,17 @@ impl BrokerSessions {
             known.excused = Duration::ZERO;
             known.metadata_offset = read;
         }
+    }
+
+    /// Records the directories that a heartbeat reports as short of space.
+    pub fn record_space(&mut self, id: NodeId, epoch: BrokerEpoch, short: &ShortDirectories) {
+        if self.brokers.get(&id).is_some_and(|known| known.epoch == epoch) {
+            self.space.record(id, epoch, short);
+        }
+    }
+
+    pub fn space(&self) -> &SpaceReports {
+        &self.space
     }
 
     /// Extends all sessions by the time during which this controller could not process heartbeats.

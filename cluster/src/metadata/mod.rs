@@ -4,5 +4,6 @@ pub mod batch;
 pub mod delta;
 pub mod image;
 pub mod private;
+pub mod removals;
 pub mod snapshot;
 pub mod topic_names;

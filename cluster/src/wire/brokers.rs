@@ -4,7 +4,7 @@
 use milena_protocol::api::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
 };
-use milena_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use milena_protocol::api::broker_heartbeat::BrokerHeartbeatResponse;
 use milena_protocol::api::broker_registration::{
     BrokerRegistrationFeature, BrokerRegistrationListener, BrokerRegistrationRequest,
     BrokerRegistrationResponse,
@@ -13,6 +13,7 @@ use milena_protocol::api::controller_registration::{
     ControllerRegistrationFeature, ControllerRegistrationListener, ControllerRegistrationRequest,
     ControllerRegistrationResponse,
 };
+use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use milena_protocol::api::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
@@ -26,7 +27,9 @@ use crate::controller::brokers::{
     BrokerRegistration, ControllerRegistration, UncheckedRegistration,
 };
 use crate::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
-use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
+use crate::controller::{
+    BrokerSessions, Controller, ControllerDecision, ControllerError, ShortDirectories,
+};
 use crate::metadata::image::EndpointImage;
 use crate::time::ClockReading;
 
@@ -121,6 +124,10 @@ impl BrokerHeartbeat {
             wants_shut_down: request.want_shut_down,
             offline_log_dirs: request.offline_log_dirs.clone(),
             cordoned_log_dirs: request.cordoned_log_dirs.clone(),
+            short_log_dirs: ShortDirectories {
+                low: request.low_log_dirs.clone(),
+                full: request.full_log_dirs.clone(),
+            },
         }
     }
 
@@ -133,6 +140,8 @@ impl BrokerHeartbeat {
             want_shut_down: self.wants_shut_down,
             offline_log_dirs: self.offline_log_dirs.clone(),
             cordoned_log_dirs: self.cordoned_log_dirs.clone(),
+            low_log_dirs: self.short_log_dirs.low.clone(),
+            full_log_dirs: self.short_log_dirs.full.clone(),
         }
     }
 }
@@ -161,6 +170,7 @@ impl ControllerApi for BrokerHeartbeatRequest {
     ) -> ControllerDecision<Result<HeartbeatAnswer, ControllerError>> {
         let beat = BrokerHeartbeat::in_request(self);
         sessions.record_heartbeat(now.instant, beat.id, beat.epoch, beat.metadata_offset);
+        sessions.record_space(beat.id, beat.epoch, &beat.short_log_dirs);
         controller.heartbeat(&beat, sessions)
     }
 

@@ -263,6 +263,7 @@ impl ScenarioRunner {
             wants_shut_down: words.contains(&"wants-shut-down"),
             offline_log_dirs: directories(words, "offline").unwrap_or_default(),
             cordoned_log_dirs: directories(words, "cordoned"),
+            ..BrokerHeartbeat::of(id, epoch)
         };
         self.sessions.record_heartbeat(self.now, beat.id, beat.epoch, beat.metadata_offset);
         let sessions = self.sessions.clone();

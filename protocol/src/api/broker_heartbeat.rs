@@ -8,7 +8,8 @@ use crate::error_code::ErrorCode;
 use crate::ids::{BrokerEpoch, NodeId, Offset, Uuid};
 use crate::message;
 
-message! {
+/// Declares the request with additional fields.
+macro_rules! heartbeat_request { ($($fields:tt)*) => { message! {
     pub struct BrokerHeartbeatRequest: 0..=2, flexible 0 {
         broker_id: NodeId [0..],
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
@@ -22,8 +23,14 @@ message! {
         offline_log_dirs: Vec<Uuid> [1.., tag 0],
         /// Directories that must not get new partitions.
         cordoned_log_dirs: Option<Vec<Uuid>> [2.., nullable 2.., tag 1],
+        $($fields)*
     }
+} } }
+pub(super) use heartbeat_request;
 
+heartbeat_request! {}
+
+message! {
     /// The broker's state as the controller sees it.
     pub struct BrokerHeartbeatResponse: 0..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.

@@ -85,7 +85,7 @@ pub const ALL: &[Api] = &[
     Api::of::<super::describe_cluster::DescribeClusterRequest>(),
     Api::of::<super::describe_producers::DescribeProducersRequest>(),
     Api::of::<super::broker_registration::BrokerRegistrationRequest>(),
-    Api::of::<super::broker_heartbeat::BrokerHeartbeatRequest>(),
+    Api::of::<super::node_heartbeat::BrokerHeartbeatRequest>(),
     Api::of::<super::unregister_broker::UnregisterBrokerRequest>(),
     Api::of::<super::describe_transactions::DescribeTransactionsRequest>(),
     Api::of::<super::list_transactions::ListTransactionsRequest>(),

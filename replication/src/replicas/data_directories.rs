@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -9,14 +11,18 @@ use milena_storage::{
     IncompleteLog, Log, LogConfig, LogDirectory, OpenLogError, StorageError, locate_log,
 };
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::disk_failures::DiskFailures;
-use super::full_disks::FullDisks;
+use super::full_disks::watch_space;
 use crate::system::log_suppressor::LogSuppressor;
 use crate::telemetry::names::PartitionName;
 
 /// The log of the metadata, which belongs to no topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
+/// How long health fails after records were rejected for lack of descriptors, maps or memory.
+const EXHAUSTED_FOR: Duration = Duration::from_secs(10);
 
 /// A partition's log, and the directory that holds it.
 pub(super) struct OpenedLog {
@@ -29,21 +35,36 @@ pub(super) struct OpenedLog {
 /// A broker's data directories; there is at least one.
 pub(super) struct DataDirectories {
     all: Vec<Arc<LogDirectory>>,
-    full_disks: Arc<FullDisks>,
+    /// Notified when one of them gets low or full, or has space again.
+    pub(super) space_changed: Arc<Notify>,
     exhaustion: Mutex<LogSuppressor>,
+    last_exhaustion: Mutex<Option<(Instant, StorageError)>>,
     pub(super) failures: DiskFailures,
     /// The directory of the metadata log, if it is not one of `all`. It gets no partitions.
     pub(super) of_metadata: Option<Arc<LogDirectory>>,
     /// Unopened logs whose length nothing here records.
     unrecorded: Mutex<HashSet<TopicIdPartition>>,
+    /// Whether a log could not be deleted or quarantined for a reason that may pass.
+    pub(super) has_leftovers: AtomicBool,
 }
 
 impl DataDirectories {
     /// Wraps directories that are already open.
     pub(super) fn new(all: Vec<Arc<LogDirectory>>) -> Self {
         let failures = DiskFailures::watch(&all);
-        let (full_disks, exhaustion, unrecorded) = Default::default();
-        Self { failures, all, full_disks, exhaustion, of_metadata: None, unrecorded }
+        let space_changed = Arc::default();
+        all.iter().for_each(|directory| watch_space(directory, &space_changed));
+        let (exhaustion, last_exhaustion, unrecorded, has_leftovers) = Default::default();
+        Self {
+            failures,
+            all,
+            space_changed,
+            exhaustion,
+            last_exhaustion,
+            of_metadata: None,
+            unrecorded,
+            has_leftovers,
+        }
     }
 
     /// Notes a replica that the start expects in the directory `named`. If that directory or
@@ -82,13 +103,15 @@ impl DataDirectories {
         }
     }
 
-    /// Records that a directory rejected a client's records because its disk is full.
-    pub(super) fn note_full(&self, id: Uuid) {
-        drop(self.find(id).and_then(|full| self.full_disks.note(full)));
+    /// The error with which records were just rejected for lack of descriptors, maps or memory.
+    pub(super) fn recent_exhaustion(&self) -> Option<StorageError> {
+        let last = self.last_exhaustion.lock().clone();
+        last.filter(|(at, _)| at.elapsed() < EXHAUSTED_FOR).map(|(_, error)| error)
     }
 
     /// Records that a client's records were rejected for lack of descriptors, maps or memory.
     pub(super) fn note_exhausted(&self, error: &StorageError) {
+        *self.last_exhaustion.lock() = Some((Instant::now(), error.clone()));
         if self.exhaustion.lock().is_news() {
             warn!(
                 %error,
@@ -220,10 +243,12 @@ impl DataDirectories {
         }
     }
 
-    /// The directory with the fewest logs; one that works and is not cordoned if there is any.
+    /// The directory with the fewest logs; one that works, is not cordoned and has space if there
+    /// is any.
     fn emptiest(&self, is_cordoned: impl Fn(Uuid) -> bool) -> Option<&Arc<LogDirectory>> {
         self.all.iter().min_by_key(|directory| {
-            (directory.is_offline(), is_cordoned(directory.id()), directory.log_count())
+            let (is_cordoned, space) = (is_cordoned(directory.id()), directory.space().state);
+            (directory.is_offline(), is_cordoned, space, directory.log_count())
         })
     }
 
@@ -238,6 +263,7 @@ impl DataDirectories {
         if let Some(Err(error)) = deleted {
             let partition = PartitionName(topic, index);
             error!(%partition, %error, "cannot delete the log");
+            self.has_leftovers.fetch_or(error.is_transient(), Ordering::Relaxed);
         }
     }
 
@@ -248,8 +274,8 @@ impl DataDirectories {
         }
     }
 
-    /// Quarantines the unopened logs that this broker does not keep. Nothing is deleted, so that an
-    /// operator can inspect them.
+    /// Quarantines the unopened logs that this broker does not keep. They are deleted later if the
+    /// metadata log proves their removal.
     pub(super) fn quarantine_stray_logs(&self, is_kept: impl Fn(&str, PartitionIndex) -> bool) {
         self.seal_marks_if_all_recorded();
         for directory in &self.all {
@@ -260,7 +286,10 @@ impl DataDirectories {
                 let partition = PartitionName(&name, index);
                 match directory.quarantine_log(&name, index) {
                     Ok(()) => warn!(%partition, "set aside a stray log"),
-                    Err(error) => error!(%partition, %error, "ignoring a stray log"),
+                    Err(error) => {
+                        error!(%partition, %error, "ignoring a stray log");
+                        self.has_leftovers.fetch_or(error.is_transient(), Ordering::Relaxed);
+                    }
                 }
             }
             directory.forget_absent_logs(&is_kept);

@@ -167,7 +167,7 @@ macro_rules! with_api_rows {
             => respond_later(describe_producers::handle);
         broker_registration::BrokerRegistrationRequest 0..=4, Controller, [ClusterAction Cluster]
             => respond_later(controller_decision::registration);
-        broker_heartbeat::BrokerHeartbeatRequest 0..=2, Controller, [ClusterAction Cluster]
+        node_heartbeat::BrokerHeartbeatRequest 0..=2, Controller, [ClusterAction Cluster]
             => respond_later(controller_decision::heartbeat);
         unregister_broker::UnregisterBrokerRequest 0..=0, ActiveController, [Alter Cluster]
             => forward_or(controller_decision::handle_client_request);

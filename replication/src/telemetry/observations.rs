@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use milena_admin::health::NodeObservations;
+use milena_admin::health::{NodeObservations, SetAsideReport};
 use parking_lot::Mutex;
 
 use super::backup::BackupBoard;
@@ -13,6 +13,9 @@ use super::history::History;
 use super::stalls::StallBoard;
 use super::topic_rates::TopicRates;
 use crate::system::clock::WallClock;
+
+/// The most stray logs and quarantined files that a report lists.
+const MAX_SET_ASIDE: usize = 1000;
 
 /// The latest observations.
 #[derive(Debug, Default)]
@@ -29,6 +32,8 @@ pub struct Observed {
     pub tier_backup: BackupBoard,
     /// Whether the node should be a voter, but the quorum has not added it yet.
     pub is_joining_voters: AtomicBool,
+    /// The stray logs and quarantined files, the largest first.
+    pub set_aside: Mutex<Vec<SetAsideReport>>,
     ca_warnings: Mutex<Vec<String>>,
     sampled: Mutex<NodeObservations>,
 }
@@ -42,6 +47,7 @@ impl Observed {
             ca_warnings,
             damaged_ranges: self.damage.reports(),
             is_joining_voters: self.is_joining_voters.load(Ordering::Relaxed),
+            set_aside: self.set_aside.lock().iter().take(MAX_SET_ASIDE).cloned().collect(),
             stalls: self.stalls.now(),
             stalled_seconds: self.stalls.longest().as_secs(),
             wall_clock_ms: WallClock.now().0,

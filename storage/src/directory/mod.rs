@@ -66,6 +66,7 @@ mod names;
 pub(crate) mod previous_process;
 pub(crate) mod replay;
 mod restart;
+pub(crate) mod set_aside;
 mod slow_logs;
 mod start_space;
 mod stop;

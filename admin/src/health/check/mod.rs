@@ -78,7 +78,7 @@ impl<'a> ClusterHealthCheck<'a> {
         let causes = RootCauses::new(survey, quorum, &partitions, &nodes.faults).explain(&findings);
         let reassignments = partitions.reassigning;
         let mut hints = partitions.into_hints();
-        hints.push(nodes.balance_hint);
+        hints.extend([nodes.balance_hint, nodes.quarantine_hint]);
         hints.extend(nodes.mirror_hints);
         hints.retain(|hint| hint.count > 0);
         let healthy = findings.is_empty() && !survey.is_incomplete();

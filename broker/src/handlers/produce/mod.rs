@@ -533,14 +533,8 @@ impl<'a> ProduceAppender<'a> {
 
     fn log_fault(&self, partition: &Partition, error: &AppendError) -> AppendFault {
         debug!(%partition, %error, client = %self.context.client_id, "produce rejected");
-        match error {
-            AppendError::Storage(StorageError::Full) => {
-                self.broker.replicas.note_full(partition.directory_id());
-            }
-            AppendError::Storage(error @ StorageError::Exhausted { .. }) => {
-                self.broker.replicas.note_exhausted(error);
-            }
-            _ => {}
+        if let AppendError::Storage(error @ StorageError::Exhausted { .. }) = error {
+            self.broker.replicas.note_exhausted(error);
         }
         append_fault(error)
     }

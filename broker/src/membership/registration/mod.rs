@@ -12,7 +12,7 @@ use failed_directories::UnreportedFailures;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
-use milena_cluster::controller::{Controller, ControllerDecision, features};
+use milena_cluster::controller::{Controller, ControllerDecision, ShortDirectories, features};
 use milena_cluster::metadata::batch::CORDONED;
 use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
 use milena_cluster::wire::broker_epoch;
@@ -21,8 +21,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_replication::config::{is_cordoned, unknown_cordoned_dirs};
 use milena_replication::metadata::MetadataCache;
+use milena_replication::replicas::planted::DurabilityBug;
 use milena_replication::telemetry::names::TruncatedList;
-use milena_storage::{LogDirectory, StorageError};
+use milena_storage::{LogDirectory, SpaceState, StorageError};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::controller::active_controller::ActiveController;
@@ -59,6 +61,8 @@ pub struct BrokerLifecycle {
     pub metadata: Arc<MetadataCache>,
     /// The data directories, which keep the broker's epoch for the next run.
     pub directories: Vec<Arc<LogDirectory>>,
+    /// Notified when one of them gets low or full, or has space again.
+    pub space_changed: Arc<Notify>,
     pub metadata_directory: PathBuf,
     /// The configuration of the node, which the metadata may override.
     pub static_values: StaticValues,
@@ -302,17 +306,20 @@ impl BrokerLifecycle {
                     view = view.wait_for(is_news) => {
                         view.map(|view| Some((view.leader, view.epoch)))
                     }
-                    () = self.metadata.until(is_other_cordon) => Ok(None),
+                    () = self.metadata.until(is_other_cordon) => {
+                        self.log_cordon();
+                        Ok(None)
+                    }
+                    () = self.space_changed.notified() => Ok(None),
                 }
             };
-            // Another controller, or a change of `cordoned.log.dirs`, ends the pause early.
+            // Another controller, or a change of the directories, ends the pause early.
             let news = timeout(pause, news).await;
             match news {
                 Ok(Ok(Some(news))) => informed = news,
-                Ok(Ok(None)) => self.log_cordon(),
                 // The controller's thread ends only with the process.
                 Ok(Err(_)) => std::future::pending().await,
-                Err(_) => {}
+                Ok(Ok(None)) | Err(_) => {}
             }
         }
     }
@@ -390,6 +397,20 @@ impl BrokerLifecycle {
         failed.map(|directory| directory.id()).collect()
     }
 
+    fn short_directories(&self) -> ShortDirectories {
+        let mut short = ShortDirectories::default();
+        for directory in &self.directories {
+            match directory.space().state {
+                SpaceState::Full if !DurabilityBug::FullLeaderKeepsLeading.is_planted() => {
+                    short.full.push(directory.id());
+                }
+                SpaceState::Low | SpaceState::Full => short.low.push(directory.id()),
+                SpaceState::Fine => {}
+            }
+        }
+        short
+    }
+
     async fn send_heartbeat(
         &self,
         epoch: BrokerEpoch,
@@ -400,6 +421,7 @@ impl BrokerLifecycle {
             wants_shut_down,
             offline_log_dirs: self.failed_directories(),
             cordoned_log_dirs: self.cordoned(),
+            short_log_dirs: self.short_directories(),
             ..BrokerHeartbeat::of(self.registration.id, epoch)
         };
         HeartbeatAnswer::in_response(&self.channel.decided(beat.to_request()).await?)

@@ -183,7 +183,9 @@ fn a_voter_without_marks_does_not_report_a_deleted_topic_as_lost() {
     delete_marks(&directory);
     fs::remove_dir_all(directory.join(METADATA_LOG)).unwrap();
     cluster.node(3).start();
-    until("its log is set aside", || !files_ending(&directory, "-stray").is_empty());
+    until("its log is deleted", || {
+        !directory.join("orders-0").exists() && files_ending(&directory, "-stray").is_empty()
+    });
     cluster.until_healthy();
 }
 

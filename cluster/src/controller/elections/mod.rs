@@ -115,6 +115,16 @@ impl Controller {
                     message,
                 ));
             }
+            if has_leader && self.is_full(partition, preferred) {
+                let message = format!(
+                    "The preferred leader was not available. Free space on the disk of broker \
+                     {preferred}, which is full."
+                );
+                return Err(ControllerError::new(
+                    ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
+                    message,
+                ));
+            }
             PartitionTarget { leader: preferred, ..PartitionTarget::same(partition) }
         };
         let changed = change(found, index, partition, &target);
@@ -285,6 +295,7 @@ impl Controller {
             partition.leader != preferred
                 && partition.isr.contains(&preferred)
                 && self.may_lead(partition, preferred)
+                && !self.is_full(partition, preferred)
                 && is_imbalanced(preferred)
         };
         let mut records = self.change_each(involves, |_, partition| {

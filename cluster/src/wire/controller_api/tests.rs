@@ -5,11 +5,11 @@ use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
 };
-use milena_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersTopicPartitions};
 use milena_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopic,
 };
+use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use milena_protocol::api::unregister_controller::UnregisterControllerRequest;
 use milena_protocol::ids::{

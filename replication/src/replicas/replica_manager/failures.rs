@@ -11,10 +11,11 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{
-    FailureScope, LogDirectory, OpenLogError, StorageFailure, UndeliveredRecords,
+    FailureScope, LogDirectory, OpenLogError, StorageError, StorageFailure, UndeliveredRecords,
 };
 
 use super::super::disk_failures::log_failure;
+use super::super::full_disks::watch_space;
 use super::ReplicaManager;
 use crate::telemetry::names::PartitionName;
 
@@ -30,7 +31,10 @@ impl ReplicaManager {
     /// Adds the directory of the metadata log if it is not a data directory, and logs its failures.
     #[must_use]
     pub fn with_metadata_directory(mut self, directory: Option<Arc<LogDirectory>>) -> Self {
-        directory.iter().for_each(|directory| directory.on_failure(log_failure));
+        if let Some(directory) = &directory {
+            directory.on_failure(log_failure);
+            watch_space(directory, &Arc::default());
+        }
         self.directories.of_metadata = directory;
         self
     }
@@ -38,6 +42,11 @@ impl ReplicaManager {
     /// The data directories, and that of the metadata log if it is another.
     pub fn all_directories(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
         self.directories().iter().chain(&self.directories.of_metadata)
+    }
+
+    /// The directory of the metadata log, if it is not a data directory.
+    pub fn metadata_directory(&self) -> Option<&Arc<LogDirectory>> {
+        self.directories.of_metadata.as_ref()
     }
 
     /// The data directories that could not be opened at start.
@@ -81,7 +90,21 @@ impl ReplicaManager {
             OpenLogError::Storage(error) if error.is_offline() => {
                 debug!(%partition, %error, "cannot open the log");
             }
-            error => error!(%partition, %error, "cannot open the log"),
+            // The directory has reported that it is full.
+            OpenLogError::Storage(StorageError::Full) => {
+                debug!(%partition, "no space to open the log");
+            }
+            OpenLogError::Storage(error @ StorageError::Exhausted { .. }) => {
+                error!(%partition, %error, "cannot open the log");
+                self.note_exhausted(error);
+            }
+            error => {
+                error!(%partition, %error, "cannot open the log");
+                let (path, cause) = (partition.to_string().into(), error.to_string());
+                let operation = "open a log";
+                let failure = StorageFailure { scope: FailureScope::Log, path, operation, cause };
+                self.directories.failures.unopened_logs.lock().insert(replica, failure);
+            }
         }
     }
 
@@ -136,7 +159,7 @@ impl ReplicaManager {
     }
 
     /// Takes a replica out of the ISR and the elections, unless no other replica is eligible.
-    fn report_lost(&self, TopicIdPartition { topic_id, partition }: TopicIdPartition) {
+    pub(super) fn report_lost(&self, TopicIdPartition { topic_id, partition }: TopicIdPartition) {
         let directory = Uuid::LOST_DIRECTORY;
         self.shared.report_directory(DirectoryAssignment { directory, topic_id, partition });
     }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -20,6 +20,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{LogDirectory, RecordValidation, StorageError};
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
 use super::context::ReplicaContext;
 use super::data_directories::DataDirectories;
@@ -139,9 +140,14 @@ impl ReplicaManager {
         self.directories.share_descriptors(files);
     }
 
-    /// Records that a data directory rejected a client's records because its disk is full.
-    pub fn note_full(&self, directory: Uuid) {
-        self.directories.note_full(directory);
+    /// Notifies one waiter when a data directory gets low or full, or has space again.
+    pub fn space_changed(&self) -> Arc<Notify> {
+        Arc::clone(&self.directories.space_changed)
+    }
+
+    /// The error with which records were just rejected for lack of descriptors, maps or memory.
+    pub fn recent_exhaustion(&self) -> Option<StorageError> {
+        self.directories.recent_exhaustion()
     }
 
     /// Records that a client's records were rejected for lack of descriptors, maps or memory.
@@ -334,6 +340,16 @@ impl ReplicaManager {
             let known = image.topic(name).and_then(|topic| topic.partition(index));
             known.is_some_and(|known| known.replicas.contains(&self.node))
         });
+    }
+
+    /// Quarantines the logs that could not be deleted or quarantined for lack of space or
+    /// descriptors. Blocks.
+    pub fn retry_stray_logs(&self) {
+        if self.directories.has_leftovers.swap(false, Ordering::Relaxed) {
+            // No newer image may add a replica meanwhile.
+            let _unopened = self.unopened.lock();
+            self.quarantine_stray_logs(&self.image());
+        }
     }
 
     /// Waits until new logs are queued for opening.

@@ -162,6 +162,9 @@ impl ReplicaManager {
         if !error.is_offline() {
             error!(partition = %hosted, %error, "cannot lead or follow");
         }
+        if matches!(error, StorageError::Exhausted { .. }) {
+            self.note_exhausted(&error);
+        }
         self.failed.write().insert(key);
         !error.is_transient()
     }
@@ -364,6 +367,14 @@ impl ReplicaManager {
                 Ok(partition) => opened.partitions.push(partition),
                 Err(error) => {
                     self.note_open_failure(assignment.topic.name(), assignment.key(), &error);
+                    // A new replica starts in the ISR, where it would hold up all writes.
+                    if matches!(&error, OpenLogError::Storage(error) if error.is_transient())
+                        && !assignment.is_expected
+                        && assignment.partition.isr.len() > 1
+                        && assignment.partition.isr.contains(&self.node)
+                    {
+                        self.report_lost(assignment.key());
+                    }
                     opened.failed.push(assignment.key());
                     if is_retriable(&error) {
                         opened.deferred.push(assignment.key());

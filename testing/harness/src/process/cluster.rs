@@ -18,6 +18,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::broker::{create_replicated, in_parallel, produce, until, until_some};
 use super::new_mount::in_new_mount;
+use super::small_disk::SmallDisk;
 use super::{Connection, Process, moment, serve};
 use crate::background::Background;
 use crate::binary::milena;
@@ -105,6 +106,13 @@ impl Node {
     /// Starts the node in a new mount of its directory, as a container restart does.
     pub fn start_in_new_mount(&mut self) {
         self.launch(in_new_mount(milena()));
+    }
+
+    /// Starts the node with its data directory on a small disk instead.
+    pub fn start_on(&mut self, disk: &SmallDisk) {
+        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
+        let directory = disk.path().join("data");
+        self.process = Some(Process::launch(disk.command(milena()), &directory, &settings));
     }
 
     fn launch(&mut self, mut command: Command) {

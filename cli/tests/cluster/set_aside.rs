@@ -1,0 +1,63 @@
+//! What a node keeps of topics and replicas that were removed while it was down.
+
+use std::fs;
+use std::path::Path;
+
+use milena_harness::command::{CommandLine, assert_contains, stdout};
+use milena_harness::files::{copy_directory, files_ending};
+use milena_harness::process::broker::{Broker, batch, until};
+use milena_harness::process::cluster::Cluster;
+use milena_protocol::ids::Uuid;
+
+fn logs_of(directory: &Path, topic: &str) -> usize {
+    let names = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name());
+    names.filter(|name| name.to_string_lossy().starts_with(topic)).count()
+}
+
+#[test]
+fn what_was_removed_while_a_node_was_down_is_deleted_when_it_returns() {
+    let mut cluster = Cluster::live(3, &[]);
+    for topic in ["deleted", "recreated", "moved"] {
+        cluster.until_created(topic, 1, if topic == "moved" { 2 } else { 3 });
+        cluster.write(topic, batch(&[1]));
+    }
+    cluster.run("topic move moved --partition 0 --to 1,3");
+    cluster.node(3).stop();
+    for line in [
+        "topic delete deleted --yes",
+        "topic delete recreated --yes",
+        "topic create recreated -p 1 -r 3",
+        "topic move moved --partition 0 --to 1,2",
+    ] {
+        until(line, || cluster.succeeds(line));
+    }
+    cluster.node(3).start();
+    let directory = cluster.node(3).directory();
+    until("the logs are deleted", || {
+        ["deleted", "recreated", "moved"].map(|topic| logs_of(directory, topic)) == [0, 1, 0]
+    });
+}
+
+#[test]
+fn what_no_record_has_removed_is_listed_with_its_size_or_expires() {
+    let mut broker = Broker::start(&[]);
+    broker.create("kept", &[]);
+    broker.produce("kept", batch(&[1]));
+    let root = broker.directory.path().to_owned();
+    let unknown = root.join("unknown-0");
+    copy_directory(&root.join("kept-0"), &unknown);
+    let metadata = format!("version: 0\ntopic_id: {}\n", Uuid::from_u128(77 << 64));
+    fs::write(unknown.join("partition.metadata"), metadata).unwrap();
+    let [committed, expired] = ["quarantined", "unconfirmed.quarantined"]
+        .map(|suffix| root.join(format!("kept-0/00000000000000000000.log.1000.{suffix}")));
+    for file in [&committed, &expired] {
+        fs::write(file, [1; 2048]).unwrap();
+    }
+    let broker = broker.restart(&[]);
+    let health = || stdout(&broker.process.output("cluster health --json"));
+    until("the stray log is listed", || health().contains("1 stray log takes disk space"));
+    let stray = files_ending(&root, "-stray").pop().expect("it is kept");
+    let quarantined = format!("{} of node 1 (2.0 KiB)", committed.display());
+    assert_contains(&health(), &[&format!("{} of node 1 (", stray.display()), &quarantined]);
+    assert!(committed.exists() && !expired.exists());
+}

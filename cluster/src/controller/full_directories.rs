@@ -1,0 +1,126 @@
+//! Moves leadership out of full log directories.
+//!
+//! Only an in-sync replica with free space takes over, so nothing changes while all are full, and
+//! no partition loses its leader. A full follower is left to its leader, which removes it from the
+//! ISR when it cannot store a record.
+
+use milena_protocol::ids::{NodeId, Uuid};
+use milena_protocol::metadata_record::MetadataRecord;
+
+use super::elections::PartitionTarget;
+use super::machine::Controller;
+use crate::metadata::image::{BrokerImage, PartitionImage};
+
+impl Controller {
+    /// Whether a broker has reported the directory of its replica as full.
+    pub(super) fn is_full(&self, partition: &PartitionImage, id: NodeId) -> bool {
+        let directory = partition.directory_of(id).unwrap_or(Uuid::UNASSIGNED_DIRECTORY);
+        self.image.broker(id).is_some_and(|broker| self.space.is_full(broker, directory))
+    }
+
+    /// Returns the changes for the partitions that a broker leads in full directories.
+    pub(super) fn hand_over_full_directories(&self, broker: &BrokerImage) -> Vec<MetadataRecord> {
+        if !self.space.has_full_directory(broker) {
+            return Vec::new();
+        }
+        let involves = |partition: &PartitionImage| {
+            partition.leader == broker.id && self.is_full(partition, broker.id)
+        };
+        self.change_each(involves, |topic, partition| {
+            let leader = partition.replicas.iter().copied().find(|id| {
+                partition.isr.contains(id)
+                    && self.may_lead(partition, *id)
+                    && !self.is_full(partition, *id)
+            })?;
+            // It may lack the space to truncate its log, and would then never fetch.
+            let mut isr = partition.isr.clone();
+            if isr.len() > self.min_insync_replicas(topic, partition) {
+                isr.retain(|id| *id != broker.id);
+            }
+            let elr = partition.elr.clone();
+            Some(PartitionTarget {
+                isr,
+                elr,
+                leader,
+                is_unclean: false,
+                recovers: false,
+                is_renewed: false,
+            })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex};
+    use milena_protocol::metadata_record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+
+    use super::*;
+    use crate::configs::StaticValues;
+    use crate::controller::space_reports::{ShortDirectories, SpaceReports};
+    use crate::metadata::image::MetadataImage;
+
+    const TOPIC: Uuid = Uuid::from_u128(4711);
+
+    fn directory(id: i32) -> Uuid {
+        Uuid::from_u128(1000 + id as u128)
+    }
+
+    /// Broker 1 leads a partition on brokers 1 to 3 with `min.insync.replicas=2`. Returns its leader
+    /// and ISR after every broker's heartbeat and a preferred leader election.
+    fn settle(isr: &[i32], full: &[i32]) -> (i32, Vec<i32>) {
+        let broker = |id: i32| RegisterBrokerRecord {
+            broker_id: NodeId(id),
+            broker_epoch: BrokerEpoch(1),
+            log_dirs: vec![directory(id), directory(id + 10)],
+            fenced: false,
+            ..Default::default()
+        };
+        let partition = PartitionRecord {
+            topic_id: TOPIC,
+            partition_id: PartitionIndex(0),
+            replicas: [1, 2, 3].map(NodeId).to_vec(),
+            directories: [1, 2, 3].map(directory).to_vec(),
+            isr: isr.iter().copied().map(NodeId).collect(),
+            leader: NodeId(1),
+            ..Default::default()
+        };
+        let mut records: Vec<MetadataRecord> = (1..=3).map(|id| broker(id).into()).collect();
+        records
+            .extend([TopicRecord { name: "t".into(), topic_id: TOPIC }.into(), partition.into()]);
+        let mut space = SpaceReports::default();
+        for id in full {
+            let short = ShortDirectories { low: Vec::new(), full: vec![directory(*id)] };
+            space.record(NodeId(id % 10), BrokerEpoch(1), &short);
+        }
+        let values = StaticValues::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
+        let controller = Controller::new(NodeId(0), values, MetadataImage::default());
+        let mut controller = controller.with_space(&space).into_owned();
+        let mut apply = |decide: &dyn Fn(&Controller) -> Vec<MetadataRecord>| {
+            let (base, records) = (controller.image.offset().plus(1), decide(&controller));
+            controller.replay(base.max(Offset::ZERO), LeaderEpoch(1), &records).unwrap();
+        };
+        apply(&|_| records.clone());
+        for id in (1..=3).map(NodeId) {
+            apply(&|it| it.hand_over_full_directories(it.image.broker(id).unwrap()));
+        }
+        apply(&|it| it.run_maintenance().records);
+        apply(&|it| it.elect_leaders(None, false).records);
+        let partition = controller.image.partition(TOPIC, PartitionIndex(0)).unwrap();
+        (partition.leader.0, partition.isr.iter().map(|id| id.0).collect())
+    }
+
+    #[test]
+    fn an_in_sync_replica_with_space_takes_over_and_keeps_the_leadership() {
+        assert_eq!(settle(&[1, 2, 3], &[1]), (2, vec![2, 3]));
+        assert_eq!(settle(&[1, 2, 3], &[1, 2]), (3, vec![2, 3]));
+        assert_eq!(settle(&[1, 3], &[1]), (3, vec![1, 3]));
+    }
+
+    #[test]
+    fn the_leader_stays_unless_that_helps() {
+        assert_eq!(settle(&[1, 2, 3], &[1, 2, 3]), (1, vec![1, 2, 3]), "all are full");
+        assert_eq!(settle(&[1, 2], &[1, 2]), (1, vec![1, 2]), "3 may lack records");
+        assert_eq!(settle(&[1, 2, 3], &[11]), (1, vec![1, 2, 3]), "its other disk is full");
+    }
+}
