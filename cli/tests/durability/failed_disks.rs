@@ -204,10 +204,12 @@ fn a_single_node_waits_for_space_for_its_metadata_log() {
     assert_eq!(create(connection, "orders", 1, &[("retention.ms", "-1")]), ErrorCode::NONE);
     assert_eq!(produce_one(connection, "orders"), ErrorCode::NONE);
     // As if the other program had taken the space of the reserve too.
-    let reserve = disk.seen_from_outside().join("data/reserve");
-    until("the reserve is gone", || {
-        reserve.metadata().is_ok_and(|it| it.len() > 0) && fs::remove_file(&reserve).is_ok()
-    });
+    for name in ["data/reserve", "data/reserve-metadata"] {
+        let reserve = disk.seen_from_outside().join(name);
+        until("the reserve is gone", || {
+            reserve.metadata().is_ok_and(|it| it.len() > 0) && fs::remove_file(&reserve).is_ok()
+        });
+    }
     disk.fill();
 
     let mut admin = process.connect();

@@ -164,9 +164,7 @@ impl SpaceMonitor {
         if purpose != Purpose::Records && !self.is_rejecting_writes() {
             return Ok(());
         }
-        if let Some(mut measuring) = self.measuring.try_lock() {
-            self.update(&mut measuring, PROBE_INTERVAL);
-        }
+        self.update(&mut self.measuring.lock(), PROBE_INTERVAL);
         if purpose == Purpose::Records && self.is_full() { Err(StorageError::Full) } else { Ok(()) }
     }
 
