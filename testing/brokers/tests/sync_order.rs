@@ -5,10 +5,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 use milena_admin::command::{Command, execute};
+use milena_admin::mirror::report::{MirrorsQuery, NodeTopic};
+use milena_admin::status::query;
 use milena_brokers::history::RunHistory;
 use milena_brokers::host::{ClusterSetup, PORT, SimulatedHost, name};
 use milena_brokers::plan::{Mount, PowerCut};
@@ -21,10 +24,10 @@ use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
-use milena_cluster::mirror::commands::MirrorCommand;
+use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
 use milena_cluster::mirror::ledger::{FenceMethod, LINKAGE_SETTING};
 use milena_cluster::mirror::settings::LinkSettings;
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp};
 use milena_storage::WriteOptions;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -168,9 +171,13 @@ async fn sync_every_record(admin: &Admin, topic: &str) {
 }
 
 async fn produce(admin: &Admin, topic: &str) {
+    send(admin, NewRecord::new(topic)).await;
+}
+
+async fn send(admin: &Admin, record: NewRecord) {
     let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
     let producer = Producer::new(admin.client().clone(), options);
-    let record = NewRecord::new(topic).partition(PartitionIndex(0)).value(VALUE);
+    let record = record.partition(PartitionIndex(0)).value(VALUE);
     producer.send(record).await.unwrap().wait().await.unwrap();
 }
 
@@ -190,10 +197,17 @@ async fn record_count(admin: &Admin, topic: &str) -> usize {
     consumer.poll(Duration::from_secs(5)).await.unwrap().len()
 }
 
-/// The number of records in a replica's first segment.
+/// The number of records in a replica's segments.
 fn records_on_disk(host: &mut SimulatedHost, _: &mut Sim<'static>) -> usize {
-    let segment = std::fs::read(host.root().join(format!("{TOPIC}-0/{:020}.log", 0))).unwrap();
-    segment.windows(VALUE.len()).filter(|bytes| *bytes == VALUE.as_bytes()).count()
+    let files = std::fs::read_dir(host.root().join(format!("{TOPIC}-0"))).unwrap();
+    let segments =
+        files.map(|it| it.unwrap().path()).filter(|it| it.extension() == Some("log".as_ref()));
+    let bytes: Vec<u8> = segments.flat_map(|path| std::fs::read(path).unwrap()).collect();
+    bytes.windows(VALUE.len()).filter(|bytes| *bytes == VALUE.as_bytes()).count()
+}
+
+fn first_segment(host: &SimulatedHost) -> PathBuf {
+    host.root().join(format!("{TOPIC}-0/{:020}.log", 0))
 }
 
 fn partition() -> TopicPartition {
@@ -267,6 +281,42 @@ fn a_power_cut_leaves_no_mirrored_group_ahead_of_its_records() {
         let destination = machines.power_cycle(DESTINATION).await;
         assert_eq!(committed(&destination).await, Some(2));
         assert_eq!(record_count(&destination, TOPIC).await, 2);
+    });
+}
+
+/// The first mirror of which a broker reports something that `is_wanted`.
+async fn find_mirror(admin: &Admin, is_wanted: impl Fn(&NodeTopic) -> bool) -> Option<NodeTopic> {
+    for node in (1..=DESTINATION.len() as i32).map(NodeId) {
+        let links = query(admin, node, &MirrorsQuery(LINK)).await.ok()??.links;
+        let mut topics = links.into_values().flat_map(|link| link.topics.into_values());
+        if let Some(topic) = topics.find(&is_wanted) {
+            return Some(topic);
+        }
+    }
+    None
+}
+
+#[test]
+fn a_group_that_a_cut_has_set_back_stays_there_in_a_power_cut() {
+    Machines::simulate(&[SOURCE, DESTINATION], async |machines| {
+        let (source, destination) = link().await;
+        machines.await_periodic_sync(SOURCE.start).await;
+        produce(&source, TOPIC).await;
+        until("the copy", async || (end_of(&destination, TOPIC).await == 2).then_some(())).await;
+        machines.power_cycle(SOURCE).await;
+        commit(&destination, 2).await;
+        let is_stopped = |it: &NodeTopic| it.partitions.iter().any(|it| it.stop.is_some());
+        let topic = until("the stop", async || find_mirror(&destination, is_stopped).await).await;
+
+        machines.await_periodic_sync(DESTINATION.start).await;
+        let (topic_id, leader_epoch) = (topic.topic_id, topic.partitions[0].leader_epoch);
+        let tail =
+            StoppedPartition { topic_id, partition: 0, leader_epoch, offset: 1, end_offset: 2 };
+        let cut = MirrorCommand::Truncate { link: LINK.to_owned(), partitions: vec![tail] };
+        execute(&destination, &Command::Mirror(cut)).await.unwrap();
+        let is_cut = |it: &NodeTopic| it.entry.cuts.values().any(|cut| !cut.is_pending);
+        until("the cut", async || find_mirror(&destination, is_cut).await).await;
+        assert_eq!(committed(&machines.power_cycle(DESTINATION).await).await, Some(1));
     });
 }
 
@@ -386,4 +436,49 @@ fn a_replica_of_a_synced_topic_leads_after_a_power_cut() {
         })
         .await;
     });
+}
+
+#[test]
+fn a_follower_empties_its_log_only_once_the_leader_has_synced() {
+    Machines::simulate(&[Range { start: 0, end: 3 }], async |machines| {
+        let admin = connect(0..3).await;
+        let topic = NewTopic::new(TOPIC).config("segment.ms", "1").config("retention.ms", "-1");
+        let topic = topic.config("min.insync.replicas", "1");
+        create(&admin, NewTopic { assignment: vec![vec![NodeId(1), NodeId(2)]], ..topic }).await;
+        for hour in 1..=2 {
+            // Segments roll by the timestamps of their records.
+            let record = NewRecord::new(TOPIC).timestamp(Timestamp(hour * 3_600_000));
+            send(&admin, record).await;
+            machines.await_periodic_sync(1).await;
+        }
+        machines.with_each(1..2, |host, _| host.stop()).await;
+        until("the stop", async || {
+            machines.with_each(1..2, |host, _| host.take_exit()).await.remove(0)
+        })
+        .await;
+        machines.with_each(1..2, SimulatedHost::kill).await;
+        machines.with_each(1..2, lose_first_segment).await;
+
+        machines.await_periodic_sync(0).await;
+        produce(&admin, TOPIC).await;
+        machines.start(1..2).await;
+        until("the first segment is back", async || {
+            let exists = machines.with_each(1..2, |host, _| first_segment(host).exists()).await;
+            exists[0].then_some(())
+        })
+        .await;
+        machines.cut_power(0..1).await;
+        assert_eq!(machines.with_each(0..1, records_on_disk).await, [3]);
+    });
+}
+
+/// With its entry in the manifest, a segment would be repaired in place.
+fn lose_first_segment(host: &mut SimulatedHost, _: &mut Sim<'static>) {
+    let segment = first_segment(host);
+    for file in std::fs::read_dir(segment.parent().unwrap()).unwrap() {
+        let path = file.unwrap().path();
+        if path.file_stem() == segment.file_stem() || path.ends_with("milena-segments") {
+            std::fs::remove_file(path).unwrap();
+        }
+    }
 }
