@@ -125,24 +125,48 @@ impl GroupCoordinator {
         let mut named = BTreeSet::new();
         request.protocols.retain(|protocol| named.insert(protocol.name.clone()));
         // An empty group can change its protocol, whatever the migration policy is.
-        let tombstones = match self.groups.get(&group_id) {
-            Some(HostedGroup::Classic(_) | HostedGroup::Share(_)) => None,
+        match self.groups.get(&group_id) {
+            Some(HostedGroup::Classic(_) | HostedGroup::Share(_)) => {}
             Some(HostedGroup::Consumer(group)) if !group.is_deserted() => {
                 return self.join_consumers(now, ticket, caller, &request, outputs);
             }
-            Some(HostedGroup::Consumer(group)) => Some(group.tombstones()),
-            Some(HostedGroup::Streams(group)) => Some(group.tombstones()),
-            None => Some(Vec::new()),
-        };
-        if let Some(tombstones) = tombstones {
-            let id = group_id.detach();
-            let group = classic::ClassicGroup::new(id.clone(), now.wall);
-            self.groups.insert(id, HostedGroup::Classic(group));
-            append(tombstones, OnFailure::Rebuild, outputs);
+            Some(HostedGroup::Consumer(group)) => {
+                self.replace_empty(now, &group_id, group.tombstones(), outputs);
+            }
+            Some(HostedGroup::Streams(group)) => {
+                self.replace_empty(now, &group_id, group.tombstones(), outputs);
+            }
+            None => {
+                let group = classic::ClassicGroup::new(group_id.detach(), now.wall);
+                self.groups.insert(group_id.detach(), HostedGroup::Classic(group));
+            }
         }
         self.with_classic(&group_id, |group| {
             group.join(now, ticket, caller, request, &settings, outputs);
         });
+    }
+
+    /// Replaces an empty group, which `records` delete, by a classic one. That is recorded at once:
+    /// if its member never joined, its offsets would otherwise expire by their last commit.
+    fn replace_empty(
+        &mut self,
+        now: ClockReading,
+        id: &Text,
+        mut records: Vec<CoordinatorRecord>,
+        outputs: &mut GroupOutputs,
+    ) {
+        let stored = GroupMetadataValue {
+            protocol_type: Text::from_static("consumer"),
+            protocol: None,
+            leader: None,
+            current_state_timestamp: now.wall,
+            ..Default::default()
+        };
+        // The id was short enough for the records of the other group.
+        records.extend(record::group(id, Some(&stored)).ok());
+        let group = classic::ClassicGroup::restore(id.detach(), stored);
+        self.groups.insert(id.detach(), HostedGroup::Classic(group));
+        append(records, OnFailure::Rebuild, outputs);
     }
 
     fn check_join(&self, request: &JoinGroupRequest) -> Result<(), ErrorCode> {

@@ -23,7 +23,7 @@ pub struct OpenTransaction {
     pub partition: TopicPartition,
 }
 
-/// What a coordinator knows of an [`OpenTransaction`]. Of several coordinators, the greatest counts.
+/// What a coordinator knows of an [`OpenTransaction`]. Of several, the greatest counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionFate {
     /// It is neither open nor committed here.

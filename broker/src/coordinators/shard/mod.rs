@@ -294,7 +294,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     /// a step.
     fn release(self: &Arc<Self>, appended: AckRequirement, releases: Vec<DeferredOutput<M>>) {
         if releases.is_empty() {
-            // On a durable partition, the high watermark passes only records whose sync is requested.
+            // The high watermark of a durable partition waits until a sync is requested.
             if appended.must_flush && !self.partition.counts(&appended) {
                 self.partition.begin_sync(appended.end);
             }

@@ -11,7 +11,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 
 use super::offsets::{TOPIC, commit, commit_of, committed};
-use super::world::{CoordinatorFixture, GROUP};
+use super::world::{CoordinatorFixture, GROUP, JoiningMember};
 
 const MINUTE_MS: u64 = 60_000;
 const JOIN: i32 = 0;
@@ -107,6 +107,17 @@ fn retention_starts_when_the_last_member_leaves() {
 fn retention_starts_when_the_last_session_expires() {
     for heartbeat in [consumer_heartbeat, streams_heartbeat] {
         assert_retention_starts_now(idle_group(heartbeat));
+    }
+}
+
+#[test]
+fn a_classic_member_that_never_joins_does_not_shorten_the_retention() {
+    for heartbeat in [consumer_heartbeat, streams_heartbeat] {
+        let mut world = idle_group(heartbeat);
+        heartbeat(&mut world, LEAVE);
+        let ticket = world.send_join(&JoiningMember::new());
+        assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::MEMBER_ID_REQUIRED);
+        assert_retention_starts_now(world);
     }
 }
 
