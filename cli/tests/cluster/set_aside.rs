@@ -24,9 +24,9 @@ fn what_was_removed_while_a_node_was_down_is_deleted_when_it_returns() {
     cluster.run("topic move moved --partition 0 --to 1,3");
     cluster.node(3).stop();
     for line in [
-        "topic delete deleted --yes",
-        "topic delete recreated --yes",
-        "topic create recreated -p 1 -r 3",
+        "topic delete deleted --yes --if-exists",
+        "topic delete recreated --yes --if-exists",
+        "topic create recreated -p 1 -r 3 --if-not-exists",
         "topic move moved --partition 0 --to 1,2",
     ] {
         until(line, || cluster.succeeds(line));
