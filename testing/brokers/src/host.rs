@@ -198,6 +198,11 @@ impl SimulatedHost {
         self.stops.send_replace(true);
     }
 
+    /// Returns whether the process has been signalled to shut down.
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.stops.borrow()
+    }
+
     /// Kills the process.
     pub fn kill(&mut self, sim: &mut Sim<'_>) {
         if self.life == HostState::Up {
@@ -273,7 +278,7 @@ impl SimulatedHost {
 
     /// Starts the process, powering on the machine if necessary.
     pub fn start(&mut self, sim: &mut Sim<'_>, mount: Mount) -> io::Result<()> {
-        if self.life == HostState::Up && !*self.stops.borrow() {
+        if self.life == HostState::Up && !self.is_stopping() {
             return Ok(());
         }
         // A process that is too slow to shut down is killed.

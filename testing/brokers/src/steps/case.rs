@@ -19,7 +19,7 @@ pub(super) enum Survivors {
 /// What is left of a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FreeSpace {
-    /// Most of the reserve, as when clients fill it.
+    /// Part of the reserve, as when records and committed offsets fill it.
     Reserve,
     /// As when another program fills it.
     Nothing,

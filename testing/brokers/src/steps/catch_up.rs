@@ -35,8 +35,7 @@ pub(super) async fn run(stage: &Stage) -> Result<(), RunError> {
         stage.enter("return");
         cluster.start(FOLLOWER).await;
         wait_for_isr(session, 2).await?;
-        stage.enter("take-over");
-        cluster.kill(LEADER).await;
+        cluster.stop(LEADER);
         Ok(())
     };
     stage.perform(operation).await?;

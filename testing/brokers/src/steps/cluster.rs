@@ -29,6 +29,7 @@ const MOMENT: Duration = Duration::from_millis(15);
 #[derive(Clone, Copy, Debug)]
 enum Command {
     Start,
+    Stop,
     Kill,
 }
 
@@ -91,14 +92,19 @@ impl Cluster {
         for (command, node) in self.commands.take() {
             match command {
                 Command::Start => hosts[node].start(sim, Mount::Same)?,
+                Command::Stop => hosts[node].stop(),
                 Command::Kill => hosts[node].kill(sim),
             }
         }
         for (id, host) in (1..).zip(hosts.iter_mut()) {
-            if host.take_exit().is_some() {
+            if host.take_exit().is_none() {
+                continue;
+            }
+            if !host.is_stopping() {
                 let error = host.status().error.clone().unwrap_or_default();
                 return Err(format!("exit: node {id} stops: {error}").into());
             }
+            host.kill(sim);
         }
         Ok(())
     }
@@ -106,6 +112,11 @@ impl Cluster {
     pub(super) async fn start(&self, node: usize) {
         self.commands.borrow_mut().push((Command::Start, node));
         sleep(MOMENT).await;
+    }
+
+    /// Signals a node to shut down, and does not wait for that.
+    pub(super) fn stop(&self, node: usize) {
+        self.commands.borrow_mut().push((Command::Stop, node));
     }
 
     pub(super) async fn kill(&self, node: usize) {
@@ -118,6 +129,13 @@ impl Cluster {
         let host = &self.hosts.borrow()[node];
         let is_serving = host.status().is_serving || !host.is_up();
         if is_serving { Ok(()) } else { Err(format!("node {} does not serve", node + 1).into()) }
+    }
+
+    /// Creates a node's reserve files, which is otherwise the work of a thread.
+    pub(super) fn keep_reserve(&self, node: usize) {
+        if let Some(broker) = self.hosts.borrow()[node].broker() {
+            broker.replicas.directories().iter().for_each(|directory| directory.keep_reserve());
+        }
     }
 
     pub(super) fn volume(&self, node: usize) -> &Volume {
@@ -147,6 +165,8 @@ fn setup(case: &Case) -> ClusterSetup {
         "log.segment.delete.delay.ms=0".to_owned(),
         // A node that was down replays the metadata that it has missed.
         format!("metadata.log.max.record.bytes.between.snapshots={}", 1 << 30),
+        // A full follower must leave the ISR long before it counts as slow.
+        "replica.lag.time.max.ms=300000".to_owned(),
         "offsets.topic.num.partitions=1".to_owned(),
         "transaction.state.log.num.partitions=1".to_owned(),
         format!("transaction.state.log.min.isr={}", nodes.min(2)),

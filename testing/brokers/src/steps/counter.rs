@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use super::case::{Fault, FreeSpace, Step};
 use super::volume::Volume;
 
-/// A little less than the space that a node reserves on a large disk.
-const RESERVE_LEFT_BYTES: u64 = 60 << 20;
+/// Of the 64 MiB that a node reserves: enough for markers and metadata, but not for offsets.
+const RESERVE_LEFT_BYTES: u64 = 28 << 20;
 
 #[derive(Debug, Default)]
 struct Position {

@@ -3,6 +3,10 @@
 
 use milena_admin::health::check_cluster;
 use milena_client::admin::NewTopic;
+use milena_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::builder::BatchOptions;
 
 use super::cluster::Cluster;
@@ -18,6 +22,9 @@ const REPLICATED: &str = "replicated";
 const LARGE_BYTES: usize = 200 << 10;
 /// The writes of that size after which even the space that a node has freed is used up.
 const WRITES_TO_REFILL: usize = 32;
+/// The sizes of the values that use up preallocated space. The last leaves too little for a marker.
+const FILLER_BYTES: [usize; 3] = [4_000, 400, 0];
+const GROUP: &str = "filler";
 
 pub(super) fn topics(nodes: usize) -> Vec<NewTopic> {
     let topic = |name, replicas: usize| {
@@ -74,6 +81,52 @@ async fn check_health(session: &Session, node: usize) -> Result<(), RunError> {
         Err(format!("{partition} takes writes on a full disk").into())
     })
     .await
+}
+
+/// Writes ever smaller records to a partition, and offsets of it, until none fits any more.
+pub(super) async fn use_up_allocated_space(
+    session: &Session,
+    partition: Partition,
+) -> Result<(), RunError> {
+    write_until_rejected("records", async |bytes| {
+        let batch = batch(BatchOptions::default(), "", bytes, 0);
+        try_write(session, partition, &batch).await.map(drop)
+    })
+    .await?;
+    write_until_rejected("offsets", async |bytes| commit_offset(session, partition, bytes).await)
+        .await
+}
+
+async fn write_until_rejected(
+    what: &str,
+    write: impl AsyncFn(usize) -> Result<(), RunError>,
+) -> Result<(), RunError> {
+    let mut total = 0;
+    for bytes in FILLER_BYTES {
+        while write(bytes).await.is_ok() {
+            total += bytes.max(1);
+            if total >= LARGE_BYTES {
+                return Err(format!("reserve: a full disk takes {total} bytes of {what}").into());
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn commit_offset(session: &Session, of: Partition, bytes: usize) -> Result<(), RunError> {
+    let partitions = vec![OffsetCommitRequestPartition {
+        partition_index: PartitionIndex(of.index),
+        committed_metadata: Some(".".repeat(bytes).into()),
+        ..Default::default()
+    }];
+    let topic =
+        OffsetCommitRequestTopic { name: of.topic.into(), partitions, ..Default::default() };
+    let request =
+        OffsetCommitRequest { group_id: GROUP.into(), topics: vec![topic], ..Default::default() };
+    let (_, coordinator) = session.admin.client().coordinator(GROUP).await?;
+    let response = coordinator.submit(&request, 9)?.wait().await?;
+    let code = response.topics[0].partitions[0].error_code;
+    if code.is_none() { Ok(()) } else { Err(code.to_string().into()) }
 }
 
 /// Every partition takes writes again.

@@ -99,7 +99,8 @@ pub(super) struct Reading {
     pub(super) high_watermark: i64,
 }
 
-/// Reads a partition from its start, without the records that the broker reports as aborted.
+/// Reads a partition from its start, without the records that the broker reports as aborted, and
+/// those with an empty key.
 pub(super) async fn read(
     session: &Session,
     source: Source,
@@ -126,6 +127,7 @@ pub(super) async fn read(
                 RecordKind::Marker { producer, is_commit: false } => _ = aborting.remove(&producer),
                 RecordKind::Marker { .. } => {}
                 RecordKind::InTransaction(producer) if aborting.contains(&producer) => {}
+                _ if record.key.is_empty() => {}
                 _ => _ = keys.insert(record.offset, String::from_utf8(record.key)?),
             }
         }

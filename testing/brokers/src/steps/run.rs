@@ -41,7 +41,7 @@ pub fn simulate(
     panics::watch();
     milena_client::simulation::seed(0);
     if let Some(bug) = bug {
-        bug.switch.plant();
+        bug.plant();
     }
     let mut sim = Builder::new()
         .rng_seed(0)

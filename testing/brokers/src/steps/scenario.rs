@@ -89,11 +89,11 @@ impl Scenario {
         all
     }
 
-    /// Returns whether it has cases with a full disk, which stops no producer, and leaves too few
-    /// replicas beside a node that stays down.
+    /// Returns whether it has cases with a full disk.
     pub(super) fn fills_disks(self) -> bool {
         match self.operation {
-            Operation::Transactions { fate, .. } => fate == ProducerFate::Continues,
+            Operation::Transactions { fate: ProducerFate::Restarts, .. } => false,
+            Operation::Transactions { fate: ProducerFate::Vanishes, .. } => self.nodes == 1,
             Operation::CatchUp => false,
             _ => true,
         }
@@ -102,7 +102,9 @@ impl Scenario {
     /// Returns whether the operation must finish while one disk is full.
     pub(super) fn needs_no_space(self) -> bool {
         match self.operation {
-            Operation::Transactions { .. } => self.replicas == 3,
+            Operation::Transactions { fate, .. } => {
+                self.replicas == 3 || fate == ProducerFate::Vanishes
+            }
             Operation::Deletion { .. } => true,
             Operation::Reassignment { .. } | Operation::CatchUp | Operation::Repair => false,
         }

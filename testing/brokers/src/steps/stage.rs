@@ -47,6 +47,9 @@ impl Stage {
             Ok(set_features(&session.admin, None).await?)
         })
         .await?;
+        if let Some((_, Fault::FullDisk { node, .. })) = cluster.case.fault {
+            cluster.keep_reserve(node);
+        }
         create_topics(&session, &full_disk::topics(scenario.nodes)).await?;
         Ok(Self { cluster, scenario, session })
     }

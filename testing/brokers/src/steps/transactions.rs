@@ -17,6 +17,7 @@ use milena_protocol::ids::PartitionIndex;
 use tokio::time::sleep;
 
 use super::cluster::MAX_TRANSACTION_MS;
+use super::full_disk;
 use super::producer::{Failure, TransactionalProducer};
 use super::requests::{Keys, create_topics, eventually, new_topic, read};
 use super::scenario::{Durability, ProducerFate};
@@ -27,6 +28,8 @@ const PARTITIONS: [Partition; 2] =
     [Partition { topic: "a", index: 0 }, Partition { topic: "b", index: 0 }];
 /// Whether each transaction commits. A lost marker of either kind is followed by one of the other.
 const ENDINGS: [bool; 3] = [true, false, true];
+/// These stay open across a periodic sync, so that their records can outlive their markers.
+const SLOW_TRANSACTIONS: [usize; 2] = [1, 2];
 /// The timeout of a transaction whose producer never returns.
 const SHORT_TRANSACTION_MS: i32 = 5_000;
 /// The transactions that may be rejected after the fault is over.
@@ -89,13 +92,19 @@ impl<'a> Transactions<'a> {
                 for commits in ENDINGS {
                     self.transact(&mut producer, commits, |phase| stage.enter(phase)).await?;
                 }
-                Ok(())
+                Ok::<_, RunError>(())
             };
             tokio::select! {
                 biased;
                 () = stage.cluster.counter.struck(), if fate != ProducerFate::Continues => Ok(()),
                 result = script => result,
+            }?;
+            if fate == ProducerFate::Vanishes && stage.cluster.volume(0).free_bytes().is_some() {
+                // The markers need space that other records do not get.
+                full_disk::use_up_allocated_space(&stage.session, PARTITIONS[0]).await?;
+                self.wait_until_ended().await?;
             }
+            Ok(())
         };
         stage.perform(operation).await?;
         if fate == ProducerFate::Restarts {
@@ -123,6 +132,10 @@ impl<'a> Transactions<'a> {
             }
             enter(format!("offsets-{number}"));
             producer.commit_offset(&group(number), PARTITIONS[0]).await?;
+            if SLOW_TRANSACTIONS.contains(&number) && !self.stage.scenario.durability.is_synced() {
+                enter(format!("pause-{number}"));
+                self.stage.wait_for_syncs().await;
+            }
             enter(format!("{}-{number}", if commits { "commit" } else { "abort" }));
             if commits {
                 self.raise(number, Outcome::InDoubt);
