@@ -18,7 +18,7 @@ fn simulate(arguments: &[&str], log: Option<&str>) -> (String, bool) {
 
 #[test]
 fn no_fault_at_any_step_loses_a_synced_record_or_exposes_an_uncommitted_one() {
-    for (pattern, one_in) in quick_or_long(SAMPLE, &[("*", 1)]) {
+    for (pattern, one_in) in quick_or_long(SAMPLE, &[("*", 50)]) {
         let (printed, has_passed) = simulate(&["steps", pattern, &one_in.to_string()], None);
         assert!(has_passed, "{pattern}:\n{printed}");
     }

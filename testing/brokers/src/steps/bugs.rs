@@ -47,8 +47,8 @@ pub const BUGS: &[StepBug] = &[
     bug(
         "marker-not-synced",
         Switch::Node(DurabilityBug::MarkerNotSynced),
-        "transactions-v1-restarts-1-node-unsynced/write-a-3.0/cut/1/keeps-nothing",
-        "exposed",
+        "transactions-v1-restarts-1-node-unsynced/write-a-2.0/cut/1/keeps-nothing",
+        "aborted",
     ),
     bug(
         "offsets-not-synced",
@@ -65,7 +65,7 @@ pub const BUGS: &[StepBug] = &[
     bug(
         "joins-isr-unsynced",
         Switch::Node(DurabilityBug::JoinsIsrUnsynced),
-        "catch-up-2-replicas-unsynced/aftermath.*/cut/2/keeps-nothing",
+        "catch-up-2-replicas-unsynced/aftermath.1*/cut/2/keeps-nothing",
         "lost",
     ),
     bug(

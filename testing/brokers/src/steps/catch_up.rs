@@ -4,9 +4,13 @@
 use std::time::Duration;
 
 use milena_client::consumer::Isolation::ReadUncommitted;
+use milena_protocol::record::builder::BatchOptions;
 use tokio::time::{Instant, sleep};
 
-use super::requests::{Keys, create_topics, eventually, new_topic, read, require_records, write};
+use super::requests::{
+    Keys, VALUE_BYTES, batch, create_topics, eventually, new_topic, require_records, try_write,
+    write,
+};
 use super::stage::Stage;
 use crate::enumeration::{Partition, RunError, Session, Source, node_id};
 
@@ -15,8 +19,8 @@ const LEADER: usize = 0;
 const FOLLOWER: usize = 1;
 /// Longer than a replica waits for better logs after a power cut.
 const OUTAGE: Duration = Duration::from_secs(40);
-/// The pause between two reads during that time.
-const READ_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause between two writes during that time.
+const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(stage: &Stage) -> Result<(), RunError> {
     let (cluster, session) = (&stage.cluster, &stage.session);
@@ -41,12 +45,12 @@ pub(super) async fn run(stage: &Stage) -> Result<(), RunError> {
     stage.perform(operation).await?;
 
     let deadline = Instant::now() + OUTAGE;
-    let source = Source::Leader(ReadUncommitted);
-    while read(session, source, PARTITION).await.is_err() && Instant::now() < deadline {
-        sleep(READ_INTERVAL).await;
+    let last = batch(BatchOptions::default(), "last", VALUE_BYTES, 0);
+    while try_write(session, PARTITION, &last).await.is_err() && Instant::now() < deadline {
+        sleep(WRITE_INTERVAL).await;
     }
     cluster.start(LEADER).await;
-    require_records(session, source, PARTITION, &kept).await?;
+    require_records(session, Source::Leader(ReadUncommitted), PARTITION, &kept).await?;
     require_records(session, Source::Replica(node_id(FOLLOWER)), PARTITION, &kept).await?;
     stage.require_health().await
 }

@@ -9,6 +9,7 @@ use milena_protocol::api::offset_commit::{
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::builder::BatchOptions;
 
+use super::case::FreeSpace;
 use super::cluster::Cluster;
 use super::requests::{batch, eventually, new_topic, try_write};
 use super::volume::used_bytes;
@@ -24,6 +25,8 @@ const LARGE_BYTES: usize = 200 << 10;
 const WRITES_TO_REFILL: usize = 32;
 /// The sizes of the values that use up preallocated space. The last leaves too little for a marker.
 const FILLER_BYTES: [usize; 3] = [4_000, 400, 0];
+/// The size of the reserve file of the coordinators, of which offsets may use a part.
+const MAX_FILLER_BYTES: usize = 1 << 20;
 const GROUP: &str = "filler";
 
 pub(super) fn topics(nodes: usize) -> Vec<NewTopic> {
@@ -37,7 +40,7 @@ pub(super) fn topics(nodes: usize) -> Vec<NewTopic> {
 pub(super) async fn check_while_full(
     cluster: &Cluster,
     session: &Session,
-    node: usize,
+    (node, left): (usize, FreeSpace),
     restarts: bool,
 ) -> Result<(), RunError> {
     if session.nodes > 1 {
@@ -46,6 +49,10 @@ pub(super) async fn check_while_full(
     check_health(session, node).await?;
     if restarts {
         cluster.kill(node).await;
+        if left == FreeSpace::Nothing {
+            // The other program takes what the node has freed.
+            cluster.volume(node).fill(0);
+        }
         cluster.start(node).await;
         eventually("start", async || cluster.require_serving(node)).await?;
     }
@@ -105,7 +112,7 @@ async fn write_until_rejected(
     for bytes in FILLER_BYTES {
         while write(bytes).await.is_ok() {
             total += bytes.max(1);
-            if total >= LARGE_BYTES {
+            if total >= MAX_FILLER_BYTES {
                 return Err(format!("reserve: a full disk takes {total} bytes of {what}").into());
             }
         }

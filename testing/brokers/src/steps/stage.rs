@@ -116,10 +116,11 @@ impl Stage {
                     eventually("start", async || cluster.require_serving(*node)).await?;
                 }
             }
-            Fault::FullDisk { node, .. } => {
+            Fault::FullDisk { node, left } => {
                 // A request that waits would block those behind it on a shared connection.
                 let session = Session::open(self.scenario.nodes).await?;
-                full_disk::check_while_full(cluster, &session, *node, rng.one_in(2)).await?;
+                full_disk::check_while_full(cluster, &session, (*node, *left), rng.one_in(2))
+                    .await?;
                 if self.scenario.needs_no_space() {
                     cluster.counter.finished().await;
                 }
