@@ -234,17 +234,22 @@ impl SimulatedHost {
         }
     }
 
-    /// Powers off the machine after the kernel has written back these logs, and no others.
+    /// Powers off the machine after the kernel has written back these entries of the data
+    /// directory, and no others.
     pub(crate) fn cut_power_keeping(
         &mut self,
         sim: &mut Sim<'_>,
-        logs: &[String],
+        entries: &[String],
     ) -> io::Result<()> {
         self.crash(sim);
         self.life = HostState::Off;
         let disk = self.disk.clone().restarted();
-        for log in logs.iter().map(|log| self.root.join(log)).filter(|log| log.is_dir()) {
-            disk.sync_all(&log)?;
+        for path in entries.iter().map(|name| self.root.join(name)).filter(|path| path.exists()) {
+            if path.is_dir() {
+                disk.sync_all(&path)?;
+            } else {
+                disk.sync_data(&disk.open(&path, OpenMode::Read)?)?;
+            }
             disk.sync_directory(&self.root)?;
         }
         disk.cut_power(&self.root)

@@ -7,11 +7,14 @@ use std::fmt;
 
 use super::scenario::Scenario;
 
+/// The file that shows a node how far its logs had got, if it outlives their records.
+const WRITTEN_MARKS: &str = "milena-written-marks";
+
 /// What a power cut leaves of the unsynced writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Survivors {
-    /// The logs in these directories, as if the kernel had written them back.
-    Logs(Vec<String>),
+    /// These entries of the data directory, as if the kernel had written them back.
+    Entries(Vec<String>),
     /// Random sectors and directory entries, which differ between the nodes.
     Torn,
 }
@@ -71,10 +74,10 @@ impl Case {
                 Fault::FullDisk { node: node(nodes)?, left: FreeSpace::Nothing }
             }
             ("cut", "torn") => cut(Survivors::Torn)?,
-            ("cut", "keeps-nothing") => cut(Survivors::Logs(Vec::new()))?,
+            ("cut", "keeps-nothing") => cut(Survivors::Entries(Vec::new()))?,
             ("cut", logs) => {
                 let logs = logs.strip_prefix("keeps-")?.split('+');
-                cut(Survivors::Logs(logs.map(str::to_owned).collect()))?
+                cut(Survivors::Entries(logs.map(str::to_owned).collect()))?
             }
             _ => return None,
         };
@@ -89,7 +92,8 @@ impl Case {
             let unsynced: BTreeSet<_> = nodes.iter().flat_map(|it| &step.unsynced[*it]).collect();
             let unsynced: Vec<String> = unsynced.into_iter().cloned().collect();
             let torn = (step.node.is_some() || !unsynced.is_empty()).then_some(Survivors::Torn);
-            let survivors = subsets(&unsynced).map(Survivors::Logs).chain(torn);
+            let marks = (!unsynced.is_empty()).then(|| vec![WRITTEN_MARKS.to_owned()]);
+            let survivors = subsets(&unsynced).chain(marks).map(Survivors::Entries).chain(torn);
             faults.extend(
                 survivors.map(|survivors| Fault::PowerCut { nodes: nodes.clone(), survivors }),
             );
@@ -126,8 +130,8 @@ impl fmt::Display for Case {
                 write!(f, "/{step}/cut/{}/", ids.join("+"))?;
                 match survivors {
                     Survivors::Torn => write!(f, "torn"),
-                    Survivors::Logs(logs) if logs.is_empty() => write!(f, "keeps-nothing"),
-                    Survivors::Logs(logs) => write!(f, "keeps-{}", logs.join("+")),
+                    Survivors::Entries(logs) if logs.is_empty() => write!(f, "keeps-nothing"),
+                    Survivors::Entries(logs) => write!(f, "keeps-{}", logs.join("+")),
                 }
             }
         }

@@ -83,7 +83,7 @@ impl Cluster {
             if let Fault::PowerCut { nodes, survivors } = fault {
                 for node in nodes {
                     match survivors {
-                        Survivors::Logs(logs) => hosts[*node].cut_power_keeping(sim, logs)?,
+                        Survivors::Entries(logs) => hosts[*node].cut_power_keeping(sim, logs)?,
                         Survivors::Torn => hosts[*node].cut_power(sim, PowerCut::Tears)?,
                     }
                 }

@@ -237,7 +237,7 @@ impl<'a> Transactions<'a> {
 
     async fn check_outcomes(&self) -> Result<(), RunError> {
         // Until then, a replica that has just been elected can hide committed records.
-        self.stage.require_health().await?;
+        let health = self.stage.require_health().await;
         // A marker may arrive between the reads of two partitions, but not in a second pass.
         self.wait_until_ended().await?;
         let (records, offsets) = self.wait_until_ended().await?;
@@ -263,7 +263,7 @@ impl<'a> Transactions<'a> {
             let what = format!("transaction {number} has {parts:?} of a, b and its offset");
             return Err(format!("{violation}: {what}, and is {outcome:?}").into());
         }
-        Ok(())
+        health
     }
 }
 
