@@ -1,12 +1,18 @@
 //! Cuts the power and fills disks at every step of an operation.
 
+use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
-use milena_brokers::steps::BUGS;
+use milena_brokers::steps::{BUGS, StepBug};
 use milena_seeds::quick_or_long;
 
 /// Patterns of cases, each with the share of them that runs.
-const SAMPLE: &[(&str, u64)] = &[];
+const SAMPLE: &[(&str, u64)] = &[
+    ("transactions-v2-continues-1-node-journaled", 60),
+    ("transactions-v1-restarts-3-replicas-mixed/*/cut/1+2+3", 500),
+    ("move-3-replicas-buffered", 1_500),
+    ("deletion-1-node-unsynced", 10),
+];
 
 /// Returns what the simulation prints, and whether it has passed.
 fn simulate(arguments: &[&str], log: Option<&str>) -> (String, bool) {
@@ -33,15 +39,30 @@ fn a_name_replays_its_case_exactly() {
     assert_eq!(first, simulate(&arguments, Some("info,turmoil=off")));
 }
 
+/// Returns the first case of a bug's example that fails with the bug, and the violation.
+fn reveal(bug: &StepBug) -> Option<(String, String)> {
+    if !bug.example.contains('*') {
+        let (transcript, _) = simulate(&["step", bug.example, bug.name], None);
+        let (_, violation) = transcript.lines().last()?.split_once(" ms: ")?;
+        return Some((bug.example.to_owned(), violation.to_owned()));
+    }
+    let (printed, _) = simulate(&["steps", bug.example, "1", bug.name], None);
+    let (case, violation) =
+        printed.lines().find_map(|line| line.strip_prefix("FAILED ")?.split_once(": "))?;
+    Some((case.to_owned(), violation.to_owned()))
+}
+
 /// The same case must pass without the bug, so that the violation is the bug's.
 #[test]
 fn each_planted_bug_violates_its_rule() {
+    let mut cases = BTreeSet::new();
     for bug in BUGS {
-        let (printed, _) = simulate(&["steps", bug.example, "1", bug.name], None);
-        let failure = printed.lines().find_map(|it| it.strip_prefix("FAILED ")?.split_once(": "));
-        let (case, violation) = failure.unwrap_or_else(|| panic!("{}: {printed}", bug.name));
-        assert!(violation.starts_with(bug.violates), "{}: {printed}", bug.name);
-        let (transcript, has_passed) = simulate(&["step", case], None);
-        assert!(has_passed, "{case} without {}:\n{transcript}", bug.name);
+        let (case, violation) = reveal(bug).unwrap_or_else(|| panic!("{} is not found", bug.name));
+        assert!(violation.starts_with(bug.violates), "{} in {case}: {violation}", bug.name);
+        cases.insert(case);
+    }
+    for case in cases {
+        let (transcript, has_passed) = simulate(&["step", &case], None);
+        assert!(has_passed, "{case} without a bug:\n{transcript}");
     }
 }

@@ -8,6 +8,7 @@ use milena_protocol::api::offset_commit::{
 };
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::builder::BatchOptions;
+use milena_storage::Disk;
 
 use super::case::FreeSpace;
 use super::cluster::Cluster;
@@ -88,6 +89,19 @@ async fn check_health(session: &Session, node: usize) -> Result<(), RunError> {
         Err(format!("{partition} takes writes on a full disk").into())
     })
     .await
+}
+
+/// The node also starts once its reserve files are used up, and another program has their space.
+pub(super) async fn check_start_without_reserve(
+    cluster: &Cluster,
+    node: usize,
+) -> Result<(), RunError> {
+    cluster.kill(node).await;
+    let volume = cluster.volume(node);
+    volume.entries_from("reserve").iter().try_for_each(|file| volume.disk.remove_file(file))?;
+    volume.fill(0);
+    cluster.start(node).await;
+    eventually("start", async || cluster.require_serving(node)).await
 }
 
 /// Writes ever smaller records to a partition, and offsets of it, until none fits any more.

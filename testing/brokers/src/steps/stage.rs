@@ -7,7 +7,7 @@ use milena_admin::health::check_cluster;
 use milena_seeds::Rng;
 use tokio::time::sleep;
 
-use super::case::Fault;
+use super::case::{Fault, FreeSpace};
 use super::cluster::Cluster;
 use super::full_disk;
 use super::requests::{create_topics, eventually};
@@ -119,10 +119,13 @@ impl Stage {
             Fault::FullDisk { node, left } => {
                 // A request that waits would block those behind it on a shared connection.
                 let session = Session::open(self.scenario.nodes).await?;
-                full_disk::check_while_full(cluster, &session, (*node, *left), rng.one_in(2))
-                    .await?;
+                let restarts = rng.one_in(2);
+                full_disk::check_while_full(cluster, &session, (*node, *left), restarts).await?;
                 if self.scenario.needs_no_space() {
                     cluster.counter.finished().await;
+                }
+                if restarts && *left == FreeSpace::Nothing {
+                    full_disk::check_start_without_reserve(cluster, *node).await?;
                 }
                 cluster.history.note(None, "the disk has space again");
                 cluster.volume(*node).free();

@@ -53,8 +53,12 @@ impl Volume {
 
     /// Returns the entries of the data directory that belong to a topic.
     pub(super) fn entries_of(&self, topic: &str) -> Vec<PathBuf> {
-        let prefix = format!("{topic}-");
-        entries(&self.root).into_iter().filter(|it| name_of(it).starts_with(&prefix)).collect()
+        self.entries_from(&format!("{topic}-"))
+    }
+
+    /// Returns the entries of the data directory whose names have a prefix.
+    pub(super) fn entries_from(&self, prefix: &str) -> Vec<PathBuf> {
+        entries(&self.root).into_iter().filter(|it| name_of(it).starts_with(prefix)).collect()
     }
 
     pub(super) fn note_sync(&self, segment: &File) -> io::Result<()> {
