@@ -8,10 +8,12 @@ use milena_seeds::quick_or_long;
 
 /// Patterns of cases, each with the share of them that runs.
 const SAMPLE: &[(&str, u64)] = &[
-    ("transactions-v2-continues-1-node-journaled", 60),
+    ("transactions-v2-continues-1-node-journaled", 100),
+    ("transactions-v2-restarts-1-node-synced/commit-3.*/cut/1/keeps-milena-written-marks", 1),
+    ("transactions-v2-restarts-1-node-unsynced/offsets-2.0/cut/1/keeps-milena-written-marks", 1),
     ("transactions-v1-restarts-3-replicas-mixed/*/cut/1+2+3", 500),
     ("move-3-replicas-buffered", 1_500),
-    ("deletion-1-node-unsynced", 10),
+    ("deletion-1-node-unsynced", 15),
 ];
 
 /// Returns what the simulation prints, and whether it has passed.
