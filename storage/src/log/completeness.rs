@@ -9,11 +9,13 @@ use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicPartition;
 
 use crate::disk::OpenMode;
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::state_file::Frame;
 use crate::environment::checkpoint_store::LogCheckpoints;
 use crate::environment::health;
 use crate::environment::marks::StoredMarks;
 use crate::error::StorageError;
-use crate::log::evidence::{FileEnding, IncompleteLog, LOST_RECORDS, ReachedOffset};
+use crate::log::evidence::{FileEnding, IncompleteLog, LOST_RECORDS, LOST_UNSYNCED, ReachedOffset};
 use crate::log::reader::ReadLimit;
 use crate::log::writer::Log;
 
@@ -142,7 +144,34 @@ impl Log {
     /// Fails if the mark cannot be written. It still applies to this process.
     pub fn expect_end_before_reboot(&mut self) -> Result<(), StorageError> {
         let lost = self.before_reboot.take().filter(|it| it.start > self.log_end_offset());
-        lost.map_or(Ok(()), |offsets| self.expect_end(offsets.end))
+        let Some(lost) = lost else { return Ok(()) };
+        let mut noted = Ok(());
+        if self.incomplete.is_none_or(|it| it.expected_end.is_none()) {
+            let (environment, path) = (&self.state.environment, self.lost_unsynced_path());
+            let (disk, text) =
+                (&*environment.disk, format!("{} {}", self.log_end_offset(), lost.end));
+            let write = || Frame::Line.replace(disk, &path, &text, DurabilityLevel::PowerLoss);
+            noted = environment.with_reserve(|| environment.check_io("note a loss", write()));
+        }
+        self.expect_end(lost.end).and(noted)
+    }
+
+    /// Whether the log lacks only records that were never synced, as after a power cut, so that no
+    /// abort marker is among them. Reads the disk.
+    pub fn has_lost_only_unsynced(&self) -> bool {
+        let Some(IncompleteLog { expected_end: Some(end), is_tail_lost: false, .. }) =
+            self.incomplete
+        else {
+            return false;
+        };
+        let (disk, lost) =
+            (&*self.state.environment.disk, format!("{} {end}", self.log_end_offset()));
+        let read = Frame::Line.read(disk, &self.lost_unsynced_path(), |text| Some(text == lost));
+        matches!(read, Ok(Some(true)))
+    }
+
+    fn lost_unsynced_path(&self) -> PathBuf {
+        self.state.directory.join(LOST_UNSYNCED)
     }
 
     fn expect_end(&mut self, end: Offset) -> Result<(), StorageError> {
@@ -165,12 +194,14 @@ impl Log {
     /// Fails if the sync fails or the mark cannot be removed. The next process then finds it again.
     pub fn mark_complete(&mut self) -> Result<(), StorageError> {
         self.accept_start();
-        if self.incomplete.take().is_none() {
-            return Ok(());
-        }
+        let Some(incomplete) = self.incomplete.take() else { return Ok(()) };
         // Only the mark shows that offsets are missing until what fills them is on the disk.
         self.flush()?;
         let environment = &self.state.environment;
+        if incomplete.expected_end.is_some() {
+            // A file that stays names offsets that are not lost any more.
+            let _ = environment.disk.remove_if_present(&self.lost_unsynced_path());
+        }
         let removed = IncompleteLog::remove(&*environment.disk, &self.state.directory);
         environment.check_io("mark a log as complete", removed)
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `reached-offset` | an end offset that the log has reached, in decimal; followed by `+` if it was being written to. The second line repeats the topic id |
 //! | `incomplete` | the log may lack records; the end offset that it had, if that is known, or `tail` |
+//! | `lost-unsynced` | the offsets that a power cut has taken, if none of them was synced |
 //! | `reserved-offsets` | the end of the offsets that the log's leader has lost |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
 //!
@@ -27,6 +28,7 @@ use crate::environment::health::is_exhaustion;
 pub(crate) const REACHED_OFFSET: &str = "reached-offset";
 pub(crate) const INCOMPLETE: &str = "incomplete";
 pub(crate) const RESERVED_OFFSETS: &str = "reserved-offsets";
+pub(crate) const LOST_UNSYNCED: &str = "lost-unsynced";
 pub(crate) const LOST_RECORDS: &str = "lost-records";
 /// The content of `incomplete` for [`IncompleteLog::is_tail_lost`].
 const LOST_TAIL: &str = "tail\n";

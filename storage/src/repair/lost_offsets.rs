@@ -15,7 +15,8 @@ impl Log {
     /// Extends an [incomplete](Self::incomplete) log to its former end with a batch without
     /// records, as the leader of `epoch`. Call it once no replica has more. A consumer that had
     /// read the lost records would otherwise miss the next ones. If that end is unknown, it skips
-    /// more offsets than the log can have lost.
+    /// more offsets than the log can have lost. Open transactions are aborted, unless the lost
+    /// records were [never synced](Self::has_lost_only_unsynced): their coordinators then end them.
     ///
     /// # Errors
     /// When the disk fails or is full, or the log has a later epoch.
@@ -26,6 +27,9 @@ impl Log {
     ) -> Result<(), AppendError> {
         let Some(incomplete) = self.incomplete else { return Ok(()) };
         let end = self.log_end_offset().max(incomplete.expected_end.unwrap_or(Offset::ZERO));
+        if self.has_lost_only_unsynced() {
+            return self.fill_to(end, epoch, now);
+        }
         let unknown = if incomplete.is_tail_lost { Self::UNKNOWN_TAIL_OFFSETS } else { 0 };
         self.skip_to(end.plus(unknown), epoch, now)
     }

@@ -245,16 +245,16 @@ impl Partition {
         }
         state.log_changed();
         self.update_footprint(&mut state, bytes);
-        let is_durable = self.is_durable();
+        let must_flush = must_sync || self.is_durable();
         let acknowledgement = AckRequirement {
             end: appended.last_offset.plus(1),
-            must_flush: is_durable || must_sync,
+            must_flush,
             leading_since: self.leadership.own_since(),
         };
         let end = state.log.log_end_offset();
         assert!(appended.duplicate || acknowledgement.end == end, "a batch is not the log's last");
         let has_moved = !appended.duplicate
-            && !is_durable
+            && !must_flush
             && state.step(&self.context, LeaderInput::Appended(end));
         drop(state);
         if has_moved {

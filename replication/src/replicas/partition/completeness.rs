@@ -222,6 +222,7 @@ impl Partition {
             .filter(|_| leader == NextLeader::This && is_start_lost)
             .map(|from| format!("offsets {from} to {} are lost", log.log_start_offset().plus(-1)));
         let aborted = match leader {
+            NextLeader::This if log.has_lost_only_unsynced() => String::new(),
             NextLeader::This => describe_aborted(log),
             // That replica knows which ones.
             NextLeader::Other { skips_offsets: true } => " (open transactions are aborted)".into(),

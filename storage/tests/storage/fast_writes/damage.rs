@@ -12,6 +12,7 @@ use super::fixture::{
     CHUNK_BYTES, FIRST_SEGMENT, Holder, append_numbered, commit, crash_with, durable, edit,
     file_has, fill_buffer, fill_journal, is_tail_lost, new_fast_log, open,
 };
+use crate::support::keyed::{self, in_transaction, pair};
 use crate::support::{
     NOW, TOPIC, TOPIC_ID, files_ending_in, open_directory, open_log, start_log, values,
 };
@@ -403,6 +404,28 @@ fn committed_records_that_are_missing_with_the_page_cache_are_known() {
         log.expect_end_before_reboot().unwrap();
         assert_eq!(log.incomplete().unwrap().expected_end, Some(end));
     }
+}
+
+/// Its coordinator may have committed it, and no abort marker is ever unsynced.
+#[test]
+fn a_loss_of_unsynced_records_aborts_no_transaction_also_after_another_start() {
+    let (root, disk, directory, mut log) = new_fast_log(LogConfig::default());
+    keyed::write(&mut log, in_transaction(7, 0), &[pair("key", None)]);
+    log.flush().unwrap();
+    fill_buffer(&directory, &mut log);
+    let end = log.log_end_offset();
+    log.update_high_watermark(end);
+    drop((log, directory));
+    disk.reboot(root.path()).unwrap();
+    garble_chunks(root.path());
+    let (directory, mut log) = start_log(root.path(), disk.clone(), LogConfig::default());
+    log.expect_end_before_reboot().unwrap();
+    assert_eq!(log.incomplete().unwrap().expected_end, Some(end));
+    drop((log, directory));
+
+    let (_directory, mut log) = start_log(root.path(), disk, LogConfig::default());
+    log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
+    assert_eq!((log.log_end_offset(), log.first_open_transaction_offset()), (end, Some(Offset(0))));
 }
 
 /// A journal without the header's copy is that of an earlier release, which has each group once.
