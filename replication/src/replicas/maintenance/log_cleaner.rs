@@ -48,6 +48,8 @@ struct LogCleaner {
 struct CleanerState {
     /// Logs that are being compacted.
     taken: BTreeSet<TopicIdPartition>,
+    /// The logs whose other replicas have not confirmed a sync. They wait until no other is due.
+    postponed: BTreeSet<TopicIdPartition>,
     /// Logs that cannot be compacted. They are not retried until a repair or a restart.
     uncleanable: BTreeSet<TopicIdPartition>,
     /// The expired tombstones and markers that the latest pass of a log kept, if any.
@@ -141,7 +143,7 @@ async fn run_cleaner_thread(
     }
 }
 
-/// Compacts the dirtiest log. Returns whether a log was compacted.
+/// Compacts the dirtiest log. Returns whether to continue with the next one at once.
 async fn compact_dirtiest(
     context: &Arc<MaintenanceContext>,
     cleaner: &Arc<LogCleaner>,
@@ -150,7 +152,15 @@ async fn compact_dirtiest(
     let shared = (context.clone(), cleaner.clone());
     let taken = blocking::spawn(move || shared.1.take(&shared.0)).await?;
     let Some((partition, compaction)) = taken else { return Ok(false) };
-    cleaner.sync_other_replicas(context, &partition).await;
+    if let Err(error) = cleaner.sync_other_replicas(context, &partition).await
+        && !partition.reader().is_directory_full()
+    {
+        debug!(%partition, error, "compaction is postponed");
+        let mut logs = cleaner.logs.lock();
+        logs.taken.remove(&partition.key());
+        logs.postponed.insert(partition.key());
+        return Ok(true);
+    }
     let replicated = cleaner.query_replicated_end(context, &partition).await;
     let (context, cleaner) = (context.clone(), cleaner.clone());
     blocking::spawn(move || cleaner.run_pass(&context, &settings, compaction, &replicated)).await
@@ -158,16 +168,18 @@ async fn compact_dirtiest(
 
 impl LogCleaner {
     /// A replica that leads after a power cut must have the records that supersede those which the
-    /// pass removes. One that does not respond must not let the disk fill up.
-    async fn sync_other_replicas(&self, context: &MaintenanceContext, partition: &Partition) {
+    /// pass removes. Only a full disk is a reason to compact without that.
+    async fn sync_other_replicas(
+        &self,
+        context: &MaintenanceContext,
+        partition: &Partition,
+    ) -> Result<(), String> {
         let (image, key) = (context.replicas.image(), partition.key());
-        let Some(placed) = image.partition(key.topic_id, key.partition) else { return };
+        let Some(placed) = image.partition(key.topic_id, key.partition) else { return Ok(()) };
         for node in placed.isr.iter().copied().filter(|node| *node != context.node_id) {
-            let replica = (node, placed.leader_epoch);
-            if let Err(error) = sync_replica(&self.brokers, &image, key, replica).await {
-                debug!(%partition, error, "compacting records that a replica may not have synced");
-            }
+            sync_replica(&self.brokers, &image, key, (node, placed.leader_epoch)).await?;
         }
+        Ok(())
     }
 
     async fn query_replicated_end(
@@ -235,7 +247,8 @@ impl LogCleaner {
         for partition in context.replicas.all() {
             let key = partition.key();
             there.insert(key);
-            if logs.taken.contains(&key) || logs.uncleanable.contains(&key) {
+            if [&logs.taken, &logs.postponed, &logs.uncleanable].iter().any(|it| it.contains(&key))
+            {
                 continue;
             }
             let compaction = partition.compaction();
@@ -261,6 +274,9 @@ impl LogCleaner {
         context.metrics.set_retained_expired(logs.retained.values().sum());
         context.metrics.set_uncleanable(logs.uncleanable.len());
         context.metrics.set_dirtiest(dirtiest_ratio);
+        if dirtiest.is_none() {
+            logs.postponed.clear();
+        }
         let (partition, compaction, _) = dirtiest?;
         logs.taken.insert(partition.key());
         Some((partition, compaction))
