@@ -10,11 +10,12 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from disk_rig import Load, Node, Run, UnavailableError, check, fill, prepare, until
+from disk_rig import Load, Node, Run, UnavailableError, check, prepare, until
 
 LOW, FULL = "is almost full", "disk is full"
 VALUE_BYTES = 100_000
 PARTITIONS = 6
+XFS_CREATE_BYTES = 256 << 10
 OFFSET_COMMIT, FIND_COORDINATOR = 8, 10
 # The most that offset.metadata.max.bytes allows by default.
 METADATA_BYTES = 4096
@@ -119,7 +120,9 @@ def filled_by_earlier_release(run: Run) -> None:
     """The followers of an earlier release use up the disk and its reserve. An upgrade heals it."""
     if not run.earlier_binary:
         raise UnavailableError("name a release up to e879711d with --earlier-binary")
-    # A full XFS creates no file.
+    # XFS creates no file with less free space, and a start may find nothing that it can free.
+    spare = run.disk.path / "spare"
+    spare.write_bytes(bytes(XFS_CREATE_BYTES if run.disk.file_system == "xfs" else 0))
     (run.disk.path / "filler").touch()
     current, run.binary = run.binary, run.earlier_binary
     first, small = start_three(run)
@@ -131,7 +134,9 @@ def filled_by_earlier_release(run: Run) -> None:
     for value_bytes in (VALUE_BYTES, 5000, 500):
         produce_bulk(first, 200, value_bytes)
     small.stop()
-    fill(run.disk.path)
+    run.disk.fill()
+    spare.unlink()
+    run.disk.sync()
     small.binary = current
     small.start()
     until("the full node serves", lambda: small.reports(FULL))

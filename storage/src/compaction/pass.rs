@@ -30,6 +30,7 @@ use super::walk::{IoPacer, visit_segment_batches};
 use crate::config::LogConfig;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::checkpoint_store::CheckpointFile;
+use crate::environment::space::Purpose;
 use crate::error::{CompactError, StorageError};
 use crate::index::producers::LastTrace;
 use crate::log::derived::aborted::AbortedSearch;
@@ -409,6 +410,9 @@ impl<'p> CompactionPass<'p> {
         environment.maintenance.mark_mapped(state.number);
         if environment.space.is_full() {
             sources.iter().for_each(|source| state.unlink_discarded(source));
+            let before: u64 = sources.iter().map(|source| source.size()).sum();
+            let purpose = Purpose::of_log(&state.topic, state.topic_id);
+            environment.space.refund(purpose, before.saturating_sub(bytes));
         }
         Ok(bytes)
     }

@@ -40,7 +40,7 @@ pub(crate) struct SpaceMonitor {
     total_bytes: AtomicU64,
     /// The largest segment of a compacted log that this process has seen.
     compacted_segment_bytes: AtomicU64,
-    /// What the coordinators may still use of their reserve file, which has been removed.
+    /// What the coordinators may still use below their floor: the space of their reserve file.
     coordinator_bytes: AtomicU64,
     segment_limit: SegmentLimit,
     /// Held during system calls, and while the listener runs.
@@ -200,6 +200,16 @@ impl SpaceMonitor {
         };
         let take = |left: u64| left.checked_sub(bytes).filter(|left| *left >= kept);
         Ok(self.coordinator_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok())
+    }
+
+    /// Lets the coordinators use again what compaction has freed in a log of this purpose, even if
+    /// another program keeps the free space below their floor.
+    pub(crate) fn refund(&self, purpose: Purpose, bytes: u64) {
+        if matches!(purpose, Purpose::Coordinators | Purpose::Transactions) {
+            let most = ReserveFile::size_bytes(self.total_bytes());
+            self.coordinator_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.coordinator_bytes.fetch_min(most, Ordering::Relaxed);
+        }
     }
 
     /// Returns whether the files of a new log of this purpose may be created.

@@ -9,12 +9,13 @@
 //! | the files of a new log | `3/4 R + C` |
 //! | offsets, share groups and ZooKeeper | `1/2 R + C` |
 //! | ending transactions | `3/8 R + C` |
-//! | compaction | `1/4 R` |
 //! | metadata changes that can be rejected | `1/8 R` |
+//! | compaction, which gives its space back | a quarter of a reserve file |
 //! | other metadata, deleting, starting | 0 |
 
 use milena_protocol::ids::Uuid;
 
+use super::reserve_files::ReserveFile;
 use crate::disk::DiskSpace;
 
 /// What a write is for.
@@ -64,7 +65,7 @@ impl Purpose {
             Self::NewLog => 6 * eighth + compaction_bytes,
             Self::Coordinators => 4 * eighth + share,
             Self::Transactions => 3 * eighth + share,
-            Self::Compaction => 2 * eighth,
+            Self::Compaction => ReserveFile::size_bytes(space.total_bytes) / 4,
             Self::OptionalMetadata => eighth,
             Self::Metadata | Self::Deletion => 0,
         };
