@@ -5,6 +5,7 @@
 
 use super::describe_node_status::DescribeNodeStatusRequest;
 use super::execute_command::ExecuteCommandRequest;
+use super::resolve_transactions::ResolveTransactionsRequest;
 use super::{ApiKey, Request};
 use crate::codec::{Context, DecodeError, Nullable, Reader, Text, Wire, Writer};
 
@@ -48,7 +49,9 @@ impl RequestHeader {
         let correlation_id = i32::decode(reader, PLAIN)?;
         let client_id = Text::decode_nullable(reader, PLAIN)?;
         let header_version = match api_key {
-            DescribeNodeStatusRequest::NUMBER | ExecuteCommandRequest::NUMBER => 2,
+            DescribeNodeStatusRequest::NUMBER
+            | ExecuteCommandRequest::NUMBER
+            | ResolveTransactionsRequest::NUMBER => 2,
             _ => {
                 ApiKey::from_number(api_key).map_or(1, |it| it.request_header_version(api_version))
             }

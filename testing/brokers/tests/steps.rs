@@ -11,6 +11,8 @@ const SAMPLE: &[(&str, u64)] = &[
     ("transactions-v2-continues-1-node-journaled", 100),
     ("transactions-v2-restarts-1-node-synced/commit-3.*/cut/1/keeps-milena-written-marks", 1),
     ("transactions-v2-restarts-1-node-unsynced/offsets-2.0/cut/1/keeps-milena-written-marks", 1),
+    // One of the two leaders needs a coordinator on another node to restore its marker.
+    ("transactions-v2-restarts-1-replica-unsynced/write-a-2.0/cut/2+3/keeps-nothing", 1),
     ("transactions-v1-restarts-3-replicas-mixed/*/cut/1+2+3", 500),
     ("move-3-replicas-buffered", 1_500),
     ("deletion-1-node-unsynced", 15),
