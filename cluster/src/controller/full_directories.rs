@@ -66,8 +66,8 @@ mod tests {
         Uuid::from_u128(1000 + id as u128)
     }
 
-    /// Broker 1 leads a partition on brokers 1 to 3 with `min.insync.replicas=2`. Returns its leader
-    /// and ISR after every broker's heartbeat and a preferred leader election.
+    /// Broker 1 leads a partition on brokers 1 to 3 with `min.insync.replicas=2`. Returns its
+    /// leader and ISR after every broker's heartbeat and a preferred leader election.
     fn settle(isr: &[i32], full: &[i32]) -> (i32, Vec<i32>) {
         let broker = |id: i32| RegisterBrokerRecord {
             broker_id: NodeId(id),

@@ -49,8 +49,8 @@ impl MetadataProposal {
     /// `None` if it only deletes topics or changes settings, which can free space on a full disk,
     /// or revokes permissions, which must remain possible to stop a user who fills the disk.
     /// The same holds if it registers, fences or unfences a broker, which must be able to start,
-    /// or only changes existing partitions or allocates producer ids, on which writes to other disks
-    /// depend.
+    /// or only changes existing partitions or allocates producer ids, on which writes to other
+    /// disks depend.
     pub fn required_free_space(&self) -> Option<usize> {
         let makes_room = |record: &MetadataRecord| match record {
             MetadataRecord::RemoveTopic(_)

@@ -76,7 +76,8 @@ impl RemovalSearch {
     /// broker knew while it wrote the log is older than the log: the replica has returned since,
     /// even if the metadata has lost that.
     pub fn is_reassigned(&self, replica: TopicIdPartition, last_known: Offset) -> bool {
-        matches!(self.replicas.get(&replica), Some(ReplicaHistory::RemovedAt(at)) if *at > last_known)
+        let history = self.replicas.get(&replica);
+        matches!(history, Some(ReplicaHistory::RemovedAt(at)) if *at > last_known)
     }
 }
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use milena_replication::replicas::replica_syncs::SYNC_OFFSET;
 use tokio::time::{Instant, sleep};
 
-use super::{FetchOperation, FetchTarget};
+use super::*;
 
 /// The pause between two looks at logs that wait for their periodic sync.
 const POLL_PAUSE: Duration = Duration::from_millis(50);

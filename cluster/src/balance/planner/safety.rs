@@ -111,9 +111,9 @@ pub(super) fn spread_over_racks(layout: &mut Layout<'_>) {
     }
 }
 
-/// Moves some replicas out of directories that are low on space or full. The sum of a broker's disks
-/// hides one of several that is, one that fills fast, and one that lacks inodes. The next plan moves
-/// more if the broker still reports them.
+/// Moves some replicas out of directories that are low on space or full. The sum of a broker's
+/// disks hides one of several that is, one that fills fast, and one that lacks inodes. The next
+/// plan moves more if the broker still reports them.
 pub(super) fn relieve_short_directories(layout: &mut Layout<'_>) {
     let goal = MoveReason::FullDisk;
     for from in layout.open.clone() {

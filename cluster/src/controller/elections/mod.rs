@@ -235,8 +235,8 @@ impl Controller {
     /// records, according to the loss witness or, for Apache Kafka brokers, an unclean shutdown
     /// (KIP-966). It leaves each ISR and is not eligible until it has caught up. There are two
     /// exceptions. Topics that sync every record (`flush.messages` is 1) have lost nothing;
-    /// otherwise a power failure on all brokers would leave no eligible leader. If that setting came
-    /// too late for a log, the broker withdraws it. Partitions with a single replica continue in a
+    /// otherwise a power failure on all brokers would leave no eligible leader. If that setting
+    /// came too late for a log, the broker withdraws it. Partitions with one replica continue in a
     /// new leader epoch. With `is_outdated`, its directories are an older copy, which may lack
     /// synced records too.
     pub(super) fn after_lossy_restart(

@@ -21,7 +21,7 @@ impl Partition {
 
     /// Records in the log whether it has `flush.messages=1` and other replicas, once all its
     /// records are synced. Blocks if that has changed.
-    pub(in crate::replicas) fn update_synced_mark(&self, replica_count: usize) {
+    pub(crate) fn update_synced_mark(&self, replica_count: usize) {
         let state = self.state.lock(Work::ChangeRole);
         let is_set = replica_count > 1 && state.log.config().flush_messages == 1;
         if let Err(error) = state.log.set_synced_mark(is_set) {
