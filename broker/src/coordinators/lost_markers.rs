@@ -94,7 +94,7 @@ impl LostMarkers {
             }
             let append = |partition: &Partition| {
                 let end = || partition.end_inherited(transaction, fate, WallClock.now());
-                run_in_place_if(fate == TransactionFate::Forgotten, end)
+                run_in_place_if(fate == TransactionFate::Unknown, end)
             };
             let decision = (transaction.producer(), fate == TransactionFate::Committed);
             match append_marker_with(&self.groups, partition, decision, append).await {

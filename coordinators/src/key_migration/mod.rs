@@ -19,7 +19,7 @@ mod view;
 
 pub use entry::{LogEntry, MigrationRecord};
 pub use plan::{StateKind, plan_cleanup, plan_copy};
-pub use progress::{CopyProgress, SourceOutcome, completion_record};
+pub use progress::{CopyProgress, SourceOutcome, completion_record, is_copy};
 pub use view::MovedKeys;
 
 #[cfg(test)]

@@ -38,7 +38,8 @@ pub(super) fn copy_producer(batch_offset: Offset) -> ProducerIdentity {
     ProducerIdentity { id: ProducerId(COPY_BIT | batch_offset.0), epoch: ProducerEpoch(0) }
 }
 
-pub(super) fn is_copy(producer: ProducerIdentity) -> bool {
+/// Whether a producer is that of a copy, which no transaction coordinator knows.
+pub fn is_copy(producer: ProducerIdentity) -> bool {
     producer.id.0 >= COPY_BIT
 }
 

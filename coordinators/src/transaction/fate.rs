@@ -26,11 +26,11 @@ pub struct OpenTransaction {
 /// What a coordinator knows of an [`OpenTransaction`]. Of several, the greatest counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionFate {
-    /// It is neither open nor committed here.
+    /// Its producer is not known here, or it has ended before the history begins.
     #[default]
     Unknown = 0,
-    /// It has ended, but before the history begins.
-    Forgotten = 1,
+    /// It is not open, and the history has no commit of it.
+    Uncommitted = 1,
     Committed = 2,
     /// The coordinator will write its marker.
     Open = 3,
@@ -39,7 +39,7 @@ pub enum TransactionFate {
 impl TransactionFate {
     /// Returns the fate with this number on the wire.
     pub fn from_number(number: i8) -> Option<Self> {
-        let all = [Self::Unknown, Self::Forgotten, Self::Committed, Self::Open];
+        let all = [Self::Unknown, Self::Uncommitted, Self::Committed, Self::Open];
         all.into_iter().find(|fate| *fate as i8 == number)
     }
 }
@@ -96,8 +96,10 @@ impl CommitHistory {
             TransactionFate::Open
         } else if self.runs.iter().any(|(known, run)| *known == id && run.contains(&epoch)) {
             TransactionFate::Committed
-        } else if self.start.id == id && epoch < self.start.epoch {
-            TransactionFate::Forgotten
+        } else if self.start.id == id && epoch >= self.start.epoch
+            || self.start.id != id && current.producer.id == id
+        {
+            TransactionFate::Uncommitted
         } else {
             TransactionFate::Unknown
         }

@@ -48,6 +48,8 @@ const MAX_WAITING: usize = 100;
 const MAX_DUE_PER_TICK: usize = 500;
 /// The backoff before retrying a due task whose record could not be appended.
 const FAILED_APPEND_BACKOFF: Duration = Duration::from_secs(1);
+/// No id expires sooner after a load: leaders that were down just as long need its history.
+const FIRST_EXPIRY: Duration = Duration::from_secs(3600);
 
 pub type TransactionCoordinator = TransactionMachine<KafkaTransactionRules>;
 
@@ -555,10 +557,15 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         self.begin(now);
         self.is_loaded = true;
         let mut step = StepOutputs::default();
+        let first_expiry = now.instant.plus(FIRST_EXPIRY.min(self.settings.id_expiration));
         let ids: Vec<Text> = self.entries.keys().cloned().collect();
         for id in ids {
             if self.entries[&id].marking.is_none() {
                 self.set_timer_by_state(&id);
+                let entry = &self.entries[&id];
+                if entry.transaction.state.is_idle() && entry.timer < Some(first_expiry) {
+                    self.set_timer(&id, first_expiry);
+                }
             } else if R::resumes() {
                 self.resume(&id, &mut step);
             }

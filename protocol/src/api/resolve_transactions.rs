@@ -32,7 +32,7 @@ message! {
     pub struct ResolveTransactionsResponse: 0..=0, flexible 0 {
         /// The error of a coordinator that is unavailable. The fates are those of the others.
         error_code: ErrorCode [0..],
-        /// For each transaction: 0 unknown, 1 ended with an unknown outcome, 2 committed, 3 open.
+        /// For each transaction: 0 unknown, 1 not committed, 2 committed, 3 open.
         fates: Vec<i8> [0..],
     }
 }

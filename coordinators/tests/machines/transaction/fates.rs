@@ -1,7 +1,7 @@
 //! What a coordinator reports of a transaction that is open in a partition.
 
 use milena_cluster::coordinator::ProducerIdentity;
-use milena_coordinators::transaction::TransactionFate::{Committed, Forgotten, Open, Unknown};
+use milena_coordinators::transaction::TransactionFate::{Committed, Open, Uncommitted, Unknown};
 use milena_coordinators::transaction::{
     OpenTransaction, TransactionFate, TransactionRequest, TransactionResponse,
 };
@@ -26,7 +26,7 @@ fn run(node: &mut TransactionFixture, holder: ProducerIdentity, commits: bool) -
 #[test]
 fn a_transaction_is_open_in_its_partitions_until_its_markers_are_written() {
     let (mut node, holder) = TransactionFixture::opened();
-    assert_eq!([0, 1].map(|index| fate(&mut node, holder, index)), [Open, Unknown]);
+    assert_eq!([0, 1].map(|index| fate(&mut node, holder, index)), [Open, Uncommitted]);
     assert_eq!(fate(&mut node, producer(holder.id.0 + 1, 0), 0), Unknown);
     node.immediate_response(5, end(holder, true)).unwrap();
     assert_eq!(fate(&mut node, holder, 0), Open);
@@ -44,7 +44,7 @@ fn commits_are_known_after_later_transactions_and_a_restart() {
     node.open(holders[4], 0);
     node.restart();
     let fates: Vec<_> = holders.iter().map(|holder| fate(&mut node, *holder, 0)).collect();
-    assert_eq!(fates, [Committed, Committed, Unknown, Committed, Open]);
+    assert_eq!(fates, [Committed, Committed, Uncommitted, Committed, Open]);
 }
 
 /// The open transaction may be a later one with the same epoch, which an earlier release forgot.
@@ -53,17 +53,17 @@ fn a_commit_of_version_1_proves_nothing() {
     let (mut node, holder) = TransactionFixture::initialized();
     node.decide_with_version_1(holder, true);
     node.write_markers();
-    assert_eq!(fate(&mut node, holder, 0), Unknown);
+    assert_eq!(fate(&mut node, holder, 0), Uncommitted);
 }
 
 #[test]
-fn an_outcome_that_compaction_has_removed_is_reported_as_forgotten() {
+fn an_outcome_that_compaction_has_removed_is_unknown() {
     let (mut node, first) = TransactionFixture::initialized();
     let second = run(&mut node, first, true);
     run(&mut node, second, true);
     node.log.drain(..node.log.len() - 1);
     node.restart();
-    assert_eq!([first, second].map(|holder| fate(&mut node, holder, 0)), [Forgotten, Committed]);
+    assert_eq!([first, second].map(|holder| fate(&mut node, holder, 0)), [Unknown, Committed]);
 }
 
 #[test]
@@ -73,6 +73,6 @@ fn the_history_is_bounded_and_says_where_it_begins() {
     for number in 0..200 {
         holder = run(&mut node, holder, number % 2 == 0);
     }
-    assert_eq!(fate(&mut node, first, 0), Forgotten);
+    assert_eq!(fate(&mut node, first, 0), Unknown);
     assert_eq!(fate(&mut node, producer(first.id.0, holder.epoch.0 - 2), 0), Committed);
 }

@@ -97,6 +97,8 @@ fn an_unused_id_expires() {
     node.pass(WEEK - Duration::from_secs(1));
     assert!(node.machine.transaction(ID).is_some());
     node.restart();
+    node.pass(Duration::from_secs(3599));
+    assert!(node.machine.transaction(ID).is_some(), "the id expires within an hour of a load");
     node.pass(Duration::from_secs(1));
     assert!(node.machine.transaction(ID).is_none());
     assert!(node.log.last().unwrap().value.is_none());

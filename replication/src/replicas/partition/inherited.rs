@@ -5,6 +5,7 @@
 //! here. Until then, the producer's later transactions wait, or their marker would decide it too.
 
 use milena_cluster::coordinator::ProducerIdentity;
+use milena_coordinators::key_migration::is_copy;
 use milena_coordinators::transaction::TransactionFate;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
@@ -55,7 +56,8 @@ impl Partition {
             let first_offset = state.transaction_start_offset.filter(|it| *it < epoch_start)?;
             Some(InheritedTransaction { state, first_offset })
         });
-        inherited.collect()
+        // The key migration ends its copies itself.
+        inherited.filter(|it| !is_copy(it.producer())).collect()
     }
 
     /// Returns a retriable error while an inherited transaction of an earlier epoch is open.
@@ -101,13 +103,52 @@ impl Partition {
             format!("the transaction of producer {} at offset {first_offset}", state.producer_id);
         if marker.is_commit {
             info!(partition = %self, "restored the commit marker of {name}");
-        } else if fate == TransactionFate::Unknown {
-            warn!(partition = %self, "aborted {name}, because no coordinator has it");
+        } else if fate == TransactionFate::Uncommitted {
+            warn!(partition = %self, "aborted {name}, which its coordinator has not committed");
         } else if let Err(error) = self.report_damage(&format!(
-            "{name} has lost its marker and is aborted, although it may have been committed"
+            "{name} is aborted, because no coordinator knows whether it was committed"
         )) {
             error!(partition = %self, %error, "cannot write the report of lost records");
         }
         Ok(receipt)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use milena_protocol::ids::{NodeId, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
+    use milena_protocol::record::{BatchBuilder, BatchOptions};
+    use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
+
+    use super::*;
+
+    /// No transaction coordinator knows its producer, so it would be aborted.
+    #[test]
+    fn a_copy_of_the_key_migration_does_not_count_as_inherited() {
+        let root = tempfile::tempdir().unwrap();
+        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+        let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
+        let (id, index) = (Uuid::from_u128(9 << 64), PartitionIndex(0));
+        let mut log = directory.open_log("t", id, index, LogConfig::default()).unwrap();
+        for (offset, producer) in [(0, 1 << 62), (1, 7)] {
+            let mut batch = BatchBuilder::new(BatchOptions {
+                producer_id: ProducerId(producer),
+                producer_epoch: ProducerEpoch(0),
+                is_transactional: true,
+                ..Default::default()
+            });
+            batch.append(Timestamp(1), None, Some(b"v"), &[]);
+            let mut batch = batch.build().unwrap().to_vec();
+            milena_protocol::record::batch::patch::place(
+                &mut batch,
+                Offset(offset),
+                LeaderEpoch(0),
+            );
+            log.append_as_follower(&batch, Timestamp(1)).unwrap();
+        }
+        let inherited = Partition::led_alone(directory.id(), log).inherited_transactions();
+        assert_eq!(inherited.iter().map(|it| it.producer().id.0).collect::<Vec<_>>(), [7]);
     }
 }
