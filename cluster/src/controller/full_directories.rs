@@ -1,8 +1,8 @@
 //! Moves leadership out of full log directories.
 //!
-//! Only an in-sync replica with free space takes over, so nothing changes while all are full, and
-//! no partition loses its leader. A full follower is left to its leader, which removes it from the
-//! ISR when it cannot store a record.
+//! An in-sync replica with free space takes over if `min.insync.replicas` of them have some. With
+//! fewer, it could not commit a record, and so could not even report the log's end. A full follower
+//! is left to its leader, which removes it from the ISR when it cannot store a record.
 
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
@@ -27,16 +27,15 @@ impl Controller {
             partition.leader == broker.id && self.is_full(partition, broker.id)
         };
         self.change_each(involves, |topic, partition| {
-            let leader = partition.replicas.iter().copied().find(|id| {
-                partition.isr.contains(id)
-                    && self.may_lead(partition, *id)
-                    && !self.is_full(partition, *id)
-            })?;
-            // It may lack the space to truncate its log, and would then never fetch.
-            let mut isr = partition.isr.clone();
-            if isr.len() > self.min_insync_replicas(topic, partition) {
-                isr.retain(|id| *id != broker.id);
+            let has_space =
+                |id: &NodeId| partition.isr.contains(id) && !self.is_full(partition, *id);
+            let with_space = || partition.replicas.iter().copied().filter(has_space);
+            if with_space().count() < self.min_insync_replicas(topic, partition) {
+                return None;
             }
+            let leader = with_space().find(|id| self.may_lead(partition, *id))?;
+            // It may lack the space to truncate its log, and would then never fetch.
+            let isr = partition.isr.iter().copied().filter(|id| *id != broker.id).collect();
             let elr = partition.elr.clone();
             Some(PartitionTarget {
                 isr,
@@ -113,13 +112,13 @@ mod tests {
     #[test]
     fn an_in_sync_replica_with_space_takes_over_and_keeps_the_leadership() {
         assert_eq!(settle(&[1, 2, 3], &[1]), (2, vec![2, 3]));
-        assert_eq!(settle(&[1, 2, 3], &[1, 2]), (3, vec![2, 3]));
-        assert_eq!(settle(&[1, 3], &[1]), (3, vec![1, 3]));
     }
 
     #[test]
     fn the_leader_stays_unless_that_helps() {
         assert_eq!(settle(&[1, 2, 3], &[1, 2, 3]), (1, vec![1, 2, 3]), "all are full");
+        assert_eq!(settle(&[1, 2, 3], &[1, 2]), (1, vec![1, 2, 3]), "3 alone commits nothing");
+        assert_eq!(settle(&[1, 3], &[1]), (1, vec![1, 3]), "3 alone commits nothing");
         assert_eq!(settle(&[1, 2], &[1, 2]), (1, vec![1, 2]), "3 may lack records");
         assert_eq!(settle(&[1, 2, 3], &[11]), (1, vec![1, 2, 3]), "its other disk is full");
     }

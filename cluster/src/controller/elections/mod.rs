@@ -108,7 +108,7 @@ impl Controller {
             if !self.may_lead(partition, preferred) || !partition.isr.contains(&preferred) {
                 let message = format!(
                     "The preferred leader was not available. Wait until broker {preferred} is \
-                     running and in sync."
+                     running and in sync, and its disk is not full."
                 );
                 return Err(ControllerError::new(
                     ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
