@@ -191,6 +191,18 @@ fn deleting_the_older_half_of_the_only_partition_frees_space() {
     });
 }
 
+#[test]
+fn a_partition_that_is_created_on_a_full_disk_has_lost_nothing() {
+    let Some(disk) = SmallDisk::make(24) else { return };
+    let mut broker = broker(&disk);
+    disk.fill();
+    until("the disk is reported as full", || is_reported_full(&broker.process));
+    assert!(create(&mut broker.connection, "t", 1, &[]).is_none());
+    disk.free();
+    until("a record is accepted", || broker.produce("t", batch(&[1])).error_code.is_none());
+    assert_eq!(broker.list("t", -1).offset, Offset(1));
+}
+
 /// As an earlier release leaves a disk that its followers have filled.
 #[test]
 fn a_node_starts_without_a_free_byte_or_a_reserve_and_deletes_a_topic() {

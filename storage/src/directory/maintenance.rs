@@ -27,6 +27,7 @@ use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::read_ahead::ReadAheadRequest;
 use crate::environment::space::Purpose;
+use crate::environment::space::SpaceState;
 use crate::environment::{
     DirectoryEnvironment, LogNumber, PageRequest, PopulateRequest, SYNC_INTERVAL, SyncCall,
 };
@@ -367,7 +368,7 @@ impl LogRegistry {
         }
     }
 
-    /// Unlinks paths whose delay has passed, or all pending paths on a full disk.
+    /// Unlinks paths whose delay has passed, or all pending paths on a low or full disk.
     pub(crate) fn unlink_due(&self, now: Instant) {
         for (number, file) in self.environment.maintenance.take_discarded() {
             let Some(number) = number else {
@@ -385,13 +386,13 @@ impl LogRegistry {
             let unlinks = self.unlinks.lock();
             !unlinks.files.is_empty() || !unlinks.directories.is_empty()
         };
-        let is_full = is_waiting && self.environment.space.is_full();
-        if is_full {
+        let is_short = is_waiting && self.environment.space.current().state != SpaceState::Fine;
+        if is_short {
             // Until then, only the deleted files show that their segments are not lost. If it
             // fails, the space that they free lets the next attempt succeed.
             let _ = self.write_changed_log_starts();
         }
-        let is_due = |at: Instant| is_full || at <= now;
+        let is_due = |at: Instant| is_short || at <= now;
         let mut unlinks = self.unlinks.lock();
         let mut files: Vec<_> = unlinks.files.extract_if(|_, at| is_due(*at)).collect();
         let mut directories: Vec<_> = unlinks.directories.extract_if(|_, at| is_due(*at)).collect();
@@ -407,7 +408,7 @@ impl LogRegistry {
         for (path, _) in directories {
             let _ = remove_log(disk, &path);
         }
-        if is_full {
+        if is_short {
             self.environment.space.measure();
         }
     }

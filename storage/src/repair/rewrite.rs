@@ -130,7 +130,12 @@ impl SegmentRewrite {
 
     fn write(&self, file: &File, bytes: &[u8], position: u64) -> Result<(), StorageError> {
         let environment = &self.state.environment;
-        environment.claim_space(Purpose::Records, bytes.len() as u64)?;
+        // A full disk cannot heal without its internal logs, and a repair returns its space.
+        let purpose = match Purpose::of_log(&self.state.topic, self.state.topic_id) {
+            purpose @ (Purpose::Records | Purpose::Metadata) => purpose,
+            _ => Purpose::Compaction,
+        };
+        environment.claim_space(purpose, bytes.len() as u64)?;
         let written = environment.disk.write_at(file, bytes, position);
         environment.check_io("write a repaired segment", written)
     }

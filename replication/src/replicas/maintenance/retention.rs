@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::Uuid;
+use milena_storage::SpaceState;
 use tokio::time::Instant;
 
 use super::context::MaintenanceContext;
@@ -14,7 +15,7 @@ use crate::telemetry::names::TruncatedList;
 
 /// How often retention is applied to logs on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often disks with free space are checked. It is long so that an idle node can sleep.
+/// The same on a low disk, and how often the others are checked, so that an idle node can sleep.
 const FREE_DISK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Applies retention to all logs every `log.retention.check.interval.ms`, until the runtime shuts
@@ -44,18 +45,19 @@ pub async fn enforce_retention(context: Arc<MaintenanceContext>) {
     }
 }
 
-/// Applies retention to all logs, or only to those on full disks. Returns whether a disk is full.
+/// Applies retention to all logs, or only to those on low and full disks. Returns whether a disk is
+/// full.
 fn apply_retention(context: &MaintenanceContext, to_all: bool) -> bool {
     let directories = context.replicas.directories().iter();
-    let full: Vec<Uuid> =
-        directories.filter(|directory| directory.is_full()).map(|full| full.id()).collect();
-    if full.is_empty() && !to_all {
+    let short = directories.filter(|directory| directory.space().state != SpaceState::Fine);
+    let short: Vec<Uuid> = short.map(|directory| directory.id()).collect();
+    if short.is_empty() && !to_all {
         return false;
     }
     let now = context.clock.now();
     let (mut segments, mut partitions) = (0, BTreeSet::new());
     for partition in context.replicas.all() {
-        if !to_all && !full.contains(&partition.directory_id()) {
+        if !to_all && !short.contains(&partition.directory_id()) {
             continue;
         }
         match partition.retain(now) {
@@ -74,5 +76,5 @@ fn apply_retention(context: &MaintenanceContext, to_all: bool) -> bool {
             segments, partitions = count, %which, "retention deleted segments"
         );
     }
-    !full.is_empty()
+    context.replicas.directories().iter().any(|directory| directory.is_full())
 }

@@ -13,6 +13,7 @@ use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_cluster::replica::incomplete::IncompleteAction;
 use milena_cluster::replica::sync_duty::{is_synced_topic, replaces_replica};
+use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::sort::StableSort;
@@ -147,7 +148,12 @@ impl ReplicaManager {
             unopened.wait(later.iter().map(ReplicaAssignment::key));
             unopened.mark_new(later.iter().filter(|it| !it.is_expected).map(|it| it.key()));
         }
-        unopened.defer(self.open(&to_open));
+        let deferred = self.open(&to_open);
+        // Otherwise the next attempt would take the missing log for a lost one.
+        let new = to_open.iter().filter(|it| !it.is_expected).map(ReplicaAssignment::key);
+        let new: BTreeSet<TopicIdPartition> = new.collect_btree();
+        unopened.mark_new(deferred.iter().copied().filter(|key| new.contains(key)));
+        unopened.defer(deferred);
     }
 
     /// Leads or follows a partition according to the image. Returns false if that must be retried.

@@ -304,6 +304,26 @@ fn compaction_frees_a_disk_that_offsets_have_filled() {
     assert_eq!(lead(&mut offsets, 20_000), Ok(()));
 }
 
+#[test]
+fn offsets_use_again_what_compaction_frees_on_a_disk_that_another_program_filled() {
+    let fixture = Fixture::new();
+    fixture.directory.keep_reserve();
+    let mut offsets = fixture.open("__consumer_offsets");
+    let compact = |offsets: &mut Log| {
+        offsets.roll(NOW).unwrap();
+        fixture.directory.maintain().unwrap();
+        compact_once(offsets, NOW).unwrap().unwrap();
+    };
+    // The checkpoints exist on a disk that has been in use.
+    lead(&mut offsets, 1000).unwrap();
+    compact(&mut offsets);
+    fixture.disk.leave(0);
+    for round in 0..3 {
+        assert!(fill(&mut offsets, lead, 1000) > 20, "round {round}");
+        compact(&mut offsets);
+    }
+}
+
 /// Each segment loses one record, so that its copy is almost as large.
 #[test]
 fn the_reserve_has_room_to_compact_the_largest_segment() {
