@@ -12,8 +12,6 @@ pub enum SpaceBug {
     MarkersNeedSpace,
     /// A start frees no space.
     StartNeedsSpace,
-    /// Records that may be committed are truncated without a copy if there is no space for one.
-    QuarantineNeedsSpace,
 }
 
 #[cfg(feature = "simulation")]

@@ -28,6 +28,14 @@ use crate::log::writer::Log;
 use crate::recovery::{self, RecoveryRules, RecoveryTarget, SafeRecoveryRules};
 
 impl LogDirectory {
+    /// Fails if the files of another log would use a share of the reserve that is not theirs.
+    pub(super) fn admit_new_log(&self, topic: &str, topic_id: Uuid) -> Result<(), StorageError> {
+        let environment = &self.registry.environment;
+        let is_admitted = environment.space.admits_new_log(Purpose::of_log(topic, topic_id));
+        let is_admitted = environment.check_io("query the free space", is_admitted)?;
+        is_admitted.then_some(()).ok_or(StorageError::Full)
+    }
+
     /// The number of logs in it, open or not.
     pub fn log_count(&self) -> usize {
         self.known.lock().len()
@@ -106,10 +114,7 @@ impl LogDirectory {
         let mut is_new = !self.known.lock().contains_key(&name);
         let mut is_link = self.links.contains(&name);
         if is_new {
-            let is_admitted = environment.space.admits_new_log(Purpose::of_log(&topic, topic_id));
-            if !environment.check_io("query the free space", is_admitted)? {
-                return Err(StorageError::Full.into());
-            }
+            self.admit_new_log(&topic, topic_id)?;
             self.forget_checkpoints(&topic, partition)?;
             environment.marks.release(id);
             match environment.disk.create_directory(&directory) {

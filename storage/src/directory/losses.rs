@@ -53,6 +53,7 @@ impl LogDirectory {
         if self.has_log(topic, partition) {
             return Ok(());
         }
+        self.admit_new_log(topic, topic_id)?;
         let marks = environment.checkpoints.marks(topic, partition);
         let is_of_other_topic = marks.tail.is_some_and(|mark| mark.topic_id != topic_id);
         if is_of_other_topic || marks == Default::default() {

@@ -22,7 +22,6 @@ use crate::environment::space::Purpose;
 use crate::error::StorageError;
 use crate::log::state::LogState;
 use crate::log::writer::Log;
-use crate::planted::SpaceBug;
 use crate::segment::SegmentFileKind;
 
 pub(crate) const COMMITTED_SUFFIX: &str = ".quarantined";
@@ -83,9 +82,6 @@ impl Log {
             }
             kept.map(|()| files)
         });
-        if kept == Err(StorageError::Full) && SpaceBug::QuarantineNeedsSpace.is_planted() {
-            return Ok(None);
-        }
         let files = kept?;
         if !is_committed {
             remove_expired(&*self.state.environment.disk, &self.state.directory, now);
