@@ -40,6 +40,8 @@ pub fn transaction_coordinators(
         configs: vec![
             ("cleanup.policy", "compact".to_owned()),
             ("compression.type", "uncompressed".to_owned()),
+            // Brokers sync it anyway, but the controller relies only on this after a power cut.
+            ("flush.messages", "1".to_owned()),
             ("min.insync.replicas", min_isr.to_string()),
             ("segment.bytes", segment_bytes.to_string()),
             ("unclean.leader.election.enable", "false".to_owned()),

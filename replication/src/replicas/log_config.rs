@@ -141,9 +141,10 @@ fn resolve(
         // Without its record, a transaction stays open forever and a group loses its offset.
         log.cleanup = LogCleanupPolicy { delete: false, compact: true };
     }
-    if topic == TRANSACTIONS_TOPIC && !DurabilityBug::TransactionLogNotSynced.is_planted() {
+    if topic == TRANSACTIONS_TOPIC {
         // Records and markers in other logs outlive a power cut, so what they rest on must too.
-        log.flush_messages = 1;
+        let is_synced = !DurabilityBug::TransactionLogNotSynced.is_planted();
+        log.flush_messages = if is_synced { 1 } else { u64::MAX };
     }
     if topic == SCHEMAS_TOPIC || resolver.topic(topic, keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) {
         // Records in other topics rely on their schema, and archived ones on their dead letter.
