@@ -55,12 +55,15 @@ struct SetAsideReview {
     last_known: Offset,
     /// What the metadata log was searched for in vain.
     unproven: BTreeSet<(PathBuf, Removal)>,
+    /// What this process has failed to delete. It is reported, and tried again at the next start.
+    undeletable: BTreeSet<PathBuf>,
 }
 
 /// Runs until the runtime shuts down. `last_known` is the last offset that the metadata log had
 /// when this process started.
 pub(super) async fn review_set_aside(broker: Arc<Broker>, last_known: Offset) {
-    let mut review = SetAsideReview { broker, last_known, unproven: BTreeSet::new() };
+    let (unproven, undeletable) = Default::default();
+    let mut review = SetAsideReview { broker, last_known, unproven, undeletable };
     let mut pause = FIRST_PAUSE;
     loop {
         sleep(pause).await;
@@ -96,6 +99,9 @@ impl SetAsideReview {
                     continue;
                 };
                 warn!(%path, %error, "cannot delete the records of a removed topic or replica");
+                if error.kind() == std::io::ErrorKind::PermissionDenied {
+                    self.undeletable.insert(kept.path.clone());
+                }
             }
             let topic = kept.partition.as_ref().map(|partition| partition.topic.to_string());
             let is_stray = kept.is_stray;
@@ -111,6 +117,7 @@ impl SetAsideReview {
     /// Returns the paths whose removal a committed record proves.
     fn find_proven<'a>(&mut self, found: impl Iterator<Item = &'a SetAside>) -> BTreeSet<PathBuf> {
         let image = self.broker.metadata.image_owned();
+        let found = found.filter(|it| !self.undeletable.contains(&it.path));
         let candidates =
             found.filter_map(|it| Some((it.path.clone(), self.removal_of(it, &image)?)));
         let candidates: BTreeSet<(PathBuf, Removal)> = candidates.collect_btree();
