@@ -151,7 +151,7 @@ keys! { ALL =>
     /// How long records are retained; -1 means no limit.
     RETENTION_MS: i64 = long("retention.ms").default("604800000").at_least(-1)
         .inherits(broker_keys::LOG_RETENTION_MS.declaration);
-    /// The maximum size of a log segment.
+    /// The maximum size of a log segment. It is also rolled at 1/32 of its disk, or earlier.
     SEGMENT_BYTES: u32 = int("segment.bytes").default("1073741824").at_least(1 << 20)
         .inherits(broker_keys::LOG_SEGMENT_BYTES.declaration);
     /// The maximum size of a segment's index.

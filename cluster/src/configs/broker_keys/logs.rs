@@ -122,7 +122,7 @@ keys! { LOGS_KEYS =>
     /// The maximum age of a segment before a new one is rolled.
     LOG_ROLL_MS: i64 = long("log.roll.ms").at_least(1).coarser(&[LOG_ROLL_HOURS.declaration])
         .at_run_time();
-    /// The maximum size of a log segment.
+    /// The maximum size of a log segment. It is also rolled at 1/32 of its disk, or earlier.
     LOG_SEGMENT_BYTES: u32 = int("log.segment.bytes").default("1073741824").at_least(1 << 20)
         .at_run_time();
     /// How long the files of a deleted segment stay on disk.
