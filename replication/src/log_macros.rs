@@ -12,6 +12,7 @@ const MOVED: &[(&str, &str)] = &[
     ("ca::identity::shared_join", "authority::shared_join"),
     ("ca::rotation", "background::node_identity"),
     ("controller::active_controller", "drivers::active_controller"),
+    ("controller::copy_repair", "drivers::controller::lost_metadata"),
     ("controller::decisions", "drivers::controller::decisions"),
     ("controller::decoy_secret", "background::decoy_secret"),
     ("controller::directory_assignments", "background::log_directories"),
