@@ -13,18 +13,24 @@ use milena_storage::LogReader;
 /// The largest size of a batch's records after decompression.
 const MAX_PLAIN_BYTES: usize = 256 << 20;
 
-/// Visits every entry of a log. Blocks.
+/// Visits every entry of a log. Returns the offset of the last batch without records, which covers
+/// lost offsets or remains of a compaction. Blocks.
 ///
 /// # Errors
 /// When the log cannot be read. What was built from the entries is then incomplete.
 pub(super) fn read_log(
     reader: &LogReader,
     visit: &mut dyn FnMut(LogEntry<'_>),
-) -> Result<(), String> {
-    let mut plain = Vec::new();
+) -> Result<Option<Offset>, String> {
+    let (mut plain, mut last_gap) = (Vec::new(), None);
     let start = reader.offsets().log_start_offset;
-    each_batch(reader, start, |batch| each_entry(batch, &mut plain, visit))?;
-    Ok(())
+    each_batch(reader, start, |batch| {
+        if batch.record_count() == 0 {
+            last_gap = Some(batch.base_offset());
+        }
+        each_entry(batch, &mut plain, visit)
+    })?;
+    Ok(last_gap)
 }
 
 /// Visits the entries of a batch. `plain` is a buffer for decompression.

@@ -146,6 +146,9 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// Applies the marker that commits or aborts a producer's transaction in this partition.
     fn replay_marker(&mut self, producer: ProducerIdentity, is_commit: bool);
 
+    /// Notes that no replica has the records at `offset`. Called just before [`Self::on_loaded`].
+    fn replay_loss(&mut self, _offset: Offset) {}
+
     /// Called after the whole partition has been replayed.
     fn on_loaded(&mut self, now: ClockReading, outputs: &mut CoordinatorOutputs<Self>);
 

@@ -22,7 +22,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::partition::TopicPartition;
 
 use super::attempt::MarkerAttempt;
@@ -551,6 +551,21 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
 
     fn replay_marker(&mut self, _producer: ProducerIdentity, _is_commit: bool) {
         // No transaction writes to this topic.
+    }
+
+    /// The next transaction of version 1 may have begun in the lost records, and the markers of an
+    /// earlier commit would commit it too. So such a commit becomes an open transaction that has
+    /// timed out. The partitions that have its marker keep it.
+    fn replay_loss(&mut self, offset: Offset) {
+        for TransactionEntry { transaction, marking, .. } in self.entries.values_mut() {
+            if transaction.state == TransactionState::PrepareCommit
+                && transaction.client_version < RAISES_EPOCH
+                && marking.take_if(|marking| marking.decision < offset).is_some()
+            {
+                transaction.state = TransactionState::Ongoing;
+                transaction.started_at = Timestamp(0);
+            }
+        }
     }
 
     fn on_loaded(&mut self, now: ClockReading, outputs: &mut TransactionOutputs) {

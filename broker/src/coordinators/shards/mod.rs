@@ -316,7 +316,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         let migration = self.migration.as_ref().filter(|_| placement == KeyPlacement::Kafka);
         let mut migration = migration.and_then(|it| it.of_partition(partition, epoch, count));
         let loaded = erased::spawn_blocking(move || {
-            load::read_log(source.reader(), &mut |entry| {
+            let last_gap = load::read_log(source.reader(), &mut |entry| {
                 if let Some(migration) = &mut migration {
                     migration.apply(entry);
                 }
@@ -331,6 +331,9 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
                     }
                 }
             })?;
+            if let Some(offset) = last_gap.filter(|_| source.unacknowledged_loss().is_some()) {
+                machine.replay_loss(offset);
+            }
             Ok((machine, migration))
         });
         loaded.await.unwrap_or_else(|error| Err(error.to_string())).map_err(LoadError::Unreadable)

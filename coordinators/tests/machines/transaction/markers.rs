@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use milena_coordinators::transaction::{MarkerOutcome, TransactionState};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
 
 use crate::transaction::node::{TransactionFixture, add, end, partition};
 
@@ -161,4 +162,17 @@ fn reports_to_the_previous_coordinator_do_not_count() {
     assert_eq!(node.state(), TransactionState::PrepareCommit);
     node.write_markers();
     assert_eq!(node.state(), TransactionState::CompleteCommit);
+}
+
+/// The lost records may have begun the next transaction, which has the same epoch.
+#[test]
+fn a_commit_of_version_1_is_not_resumed_if_later_records_are_lost() {
+    for (lost, is_commit) in [(Offset(0), true), (Offset(100), false)] {
+        let (mut node, holder) = TransactionFixture::initialized();
+        node.decide_with_version_1(holder, true);
+        node.restart_after_loss(Some(lost));
+        node.pass(Duration::from_secs(1));
+        let markers: Vec<_> = node.markers.iter().map(|markers| markers.is_commit).collect();
+        assert_eq!(markers, [is_commit], "lost at {lost}");
+    }
 }

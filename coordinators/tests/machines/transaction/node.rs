@@ -86,11 +86,19 @@ impl TransactionFixture {
 
     /// Starts the next leader epoch with the content of the log.
     pub fn restart(&mut self) {
+        self.restart_after_loss(None);
+    }
+
+    /// The same for a log that has lost the records at an offset.
+    pub fn restart_after_loss(&mut self, lost: Option<Offset>) {
         self.epoch += 1;
         self.markers.clear();
         self.machine = TransactionCoordinator::new(self.settings.clone(), LeaderEpoch(self.epoch));
         for offset in 0..self.log.len() {
             self.replay(offset);
+        }
+        if let Some(offset) = lost {
+            self.machine.replay_loss(offset);
         }
         let mut outputs = Vec::new();
         self.machine.on_loaded(self.clock(), &mut outputs);
