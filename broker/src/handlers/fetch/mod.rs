@@ -39,10 +39,10 @@ use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
 use crate::broker::{Broker, throttle};
 
 mod follower_logs;
+mod log_sync;
 mod read;
 mod remote;
 mod response;
-mod sync;
 mod throttled;
 mod wait;
 

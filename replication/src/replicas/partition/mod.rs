@@ -10,7 +10,7 @@
 //! | `append` | appends batches of clients and coordinators |
 //! | `acknowledge` | decides when an append is acknowledged |
 //! | `inherited` | ends transactions of earlier leaders that have lost their markers |
-//! | `sync` | syncs the log for steps that rely on it |
+//! | `log_sync` | syncs the log for steps that rely on it |
 //! | `followers` | serves the replicas that follow this leader |
 //! | `follow` | fetches from the leader and applies its responses |
 //! | `footprint` | lists its memory, for prefetching |
@@ -55,11 +55,11 @@ mod follow;
 pub mod followers;
 mod footprint;
 pub mod inherited;
+mod log_sync;
 pub mod mirror;
 mod relocation;
 mod remote_tier;
 mod role_changes;
-mod sync;
 
 /// A partition's identity and initial directory.
 #[derive(Clone, Debug)]
