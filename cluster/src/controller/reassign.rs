@@ -9,7 +9,7 @@
 //! The reassignment completes with the change that brings the whole target into the ISR: a replica
 //! syncs before it joins. If the target is in the ISR from the start, it completes once those
 //! brokers have applied its record, which makes them sync. Every change that removes a replica
-//! starts a new leader epoch, so that the leader no longer counts that replica.
+//! starts a new leader epoch, so that the leader stops counting that replica.
 
 use std::collections::BTreeMap;
 
