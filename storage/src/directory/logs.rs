@@ -341,7 +341,8 @@ impl LogDirectory {
                 renamed => renamed,
             }
         };
-        let renamed = state.map_or_else(rename, |state| state.with_segments_locked(rename));
+        let renamed = state.as_ref().map_or_else(rename, |it| it.with_segments_locked(rename));
+        state.inspect(|state| state.release_deleted());
         if renamed.as_ref().is_err_and(StorageError::is_transient) {
             // The log is still there, and a later call finds it.
             self.known.lock().insert(TopicPartition::new(topic, partition), None);

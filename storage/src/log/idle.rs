@@ -10,6 +10,7 @@ use parking_lot::MutexGuard;
 
 use crate::environment::ParkedLog;
 use crate::error::StorageError;
+use crate::log::growth_rate::NextSegment;
 use crate::log::state::{LogState, LogTail};
 
 impl LogState {
@@ -76,6 +77,16 @@ impl LogState {
         // The sync thread will no longer age the newest bytes.
         self.active().end_fresh_bytes();
         Ok(Some(tail))
+    }
+
+    /// Drops the maps of a deleted log. They would keep its space while any handle of it is left.
+    pub(crate) fn release_deleted(&self) {
+        let mut tail = self.tail.lock();
+        tail.writer = None;
+        tail.next = NextSegment::default();
+        for segment in self.segments.load().iter() {
+            segment.unmap_idle(self.environment.seconds(), 0);
+        }
     }
 
     fn release(&self, mut tail: MutexGuard<'_, LogTail>) -> Result<(), StorageError> {

@@ -456,7 +456,7 @@ impl LogState {
         self.deleted.store(true, Ordering::Release);
         self.environment.health.forget_log(self.number.0);
         for segment in self.segments.load().iter() {
-            self.environment.descriptors.close(segment.file_id);
+            segment.close(&self.environment);
         }
     }
 

@@ -79,7 +79,7 @@ impl LogState {
     /// Renames a segment's files, so that they are unlinked later.
     pub(crate) fn discard(&self, segment: &Segment) -> Result<(), StorageError> {
         let environment = &self.environment;
-        environment.descriptors.close(segment.file_id);
+        segment.close(environment);
         for kind in SegmentFileKind::ALL {
             let path = segment.path(kind);
             let removed = with_suffix(&path, DELETED_SUFFIX);
@@ -491,7 +491,7 @@ impl LogState {
         short: &Segment,
     ) -> Result<(), StorageError> {
         let environment = &self.environment;
-        environment.descriptors.close(old.file_id);
+        old.close(environment);
         let bytes = short.size();
         let (has_space, sent_end) = (self.has_space_for(bytes), Arc::clone(&old.sent_end));
         let timeout = if !has_space {

@@ -331,7 +331,7 @@ pub(super) fn swap_in(
         // Readers that still have the source must not read the new files.
         source.with_transactions(|_| ());
         source.set_replaced();
-        state.environment.descriptors.close(source.file_id);
+        source.close(&state.environment);
     }
     for kind in KINDS {
         rewrites.iter().try_for_each(|it| disk.rename(&it.path(kind), &it.source.path(kind)))?;

@@ -152,6 +152,8 @@ pub(crate) struct Segment {
     pub(crate) finished: AtomicBool,
     /// Compaction has replaced it by another segment, whose files may have the same names.
     replaced: AtomicBool,
+    /// Its file is about to be removed, and an open descriptor would keep its space.
+    is_closed: AtomicBool,
     /// Whether an empty batch was seen in it. This process has appended, recovered or verified
     /// every byte that a reader gets, so none is missed.
     has_empty_batches: AtomicBool,
@@ -201,6 +203,7 @@ impl Segment {
             sealed: AtomicBool::new(false),
             finished: AtomicBool::new(false),
             replaced: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
             has_empty_batches: AtomicBool::new(false),
             has_failed_write: AtomicBool::new(false),
             has_partial_batch: AtomicBool::new(false),
@@ -278,7 +281,19 @@ impl Segment {
         if let Some(file) = descriptors.get(self.file_id) {
             return Ok(file);
         }
-        descriptors.get_or_open(&*environment.disk, self.file_id, &self.path(SegmentFileKind::Log))
+        let path = self.path(SegmentFileKind::Log);
+        let file = descriptors.get_or_open(&*environment.disk, self.file_id, &path);
+        if self.is_closed.load(Ordering::SeqCst) {
+            descriptors.close(self.file_id);
+        }
+        file
+    }
+
+    /// Closes the log file before it is removed. A sync or a read that is still running may open it
+    /// again, but only until it ends.
+    pub(crate) fn close(&self, environment: &DirectoryEnvironment) {
+        self.is_closed.store(true, Ordering::SeqCst);
+        environment.descriptors.close(self.file_id);
     }
 
     /// Makes the writer's map the readers' map too.

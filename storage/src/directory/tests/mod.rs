@@ -71,3 +71,27 @@ fn a_producer_is_recovered_without_the_files_of_a_tick() {
     let (_directory, [mut log, _]) = open(root.path());
     assert!(append(&mut log, 16).unwrap().duplicate);
 }
+
+/// The descriptor would keep the space of the deleted segment.
+#[test]
+fn a_sync_that_runs_during_a_deletion_leaves_no_file_open() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, [mut log, _]) = open(root.path());
+    append(&mut log, 0).unwrap();
+    let (state, environment) = (&log.state, &log.state.environment);
+    state.set_deleted();
+    let before = environment.descriptors.count();
+    state.active().file(environment).unwrap();
+    assert_eq!(environment.descriptors.count(), before);
+}
+
+/// A share partition that no consumer reads keeps its handle for long.
+#[test]
+fn a_handle_of_a_deleted_log_keeps_no_segment_mapped() {
+    let root = tempfile::tempdir().unwrap();
+    let (directory, [mut log, _]) = open(root.path());
+    append(&mut log, 0).unwrap();
+    let map = Arc::downgrade(&log.state.active().current_map().unwrap());
+    directory.delete_log("t", PartitionIndex(0)).unwrap();
+    assert_eq!(map.strong_count(), 0);
+}
