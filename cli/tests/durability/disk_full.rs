@@ -7,6 +7,7 @@ use milena_harness::command::CommandLine;
 use milena_harness::milena;
 use milena_harness::process::broker::{
     Broker, TOPIC, batch, create, fetch, fetch_request, large, list, produce, records_of, until,
+    until_some,
 };
 use milena_harness::process::small_disk::SmallDisk;
 use milena_harness::process::{Connection, Process};
@@ -46,19 +47,20 @@ fn fill(connection: &mut Connection, topic: &str) -> i64 {
     unreachable!("the disk never fills")
 }
 
-/// Returns whether `milena cluster health` and the node itself report the full disk. They must
-/// agree.
+/// Returns whether `milena cluster health` and the node itself report the full disk, once they
+/// agree: the state can change between the two.
 fn is_reported_full(process: &Process) -> bool {
-    let output = process.output("cluster health --json");
     let is_full = |reported: &Value| {
         let findings = reported["findings"].as_array().expect("a list");
         findings.iter().any(|finding| finding["kind"] == "full disks")
     };
-    let by_command = is_full(&serde_json::from_slice(&output.stdout).unwrap());
-    let response = http_get(process, "/readyz");
-    assert_eq!(response.status, 200, "{}", response.body);
-    assert_eq!(is_full(&response.json()), by_command);
-    by_command
+    until_some("the command and the node agree", || {
+        let output = process.output("cluster health --json");
+        let by_command = is_full(&serde_json::from_slice(&output.stdout).unwrap());
+        let response = http_get(process, "/readyz");
+        assert_eq!(response.status, 200, "{}", response.body);
+        (is_full(&response.json()) == by_command).then_some(by_command)
+    })
 }
 
 /// Reads a topic from start to end. Returns the number of records.
