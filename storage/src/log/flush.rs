@@ -3,9 +3,9 @@
 //! A sync covers everything that was appended before it started. A failed sync is final: the kernel
 //! has marked the pages clean, so a later success would prove nothing.
 //!
-//! With `flush.messages=1`, a [`FlushHandle`] first tries the sync journal, which serves many logs
-//! with one sync. It may do so while another thread syncs the segments. The periodic sync
-//! journals other logs in the same way, if many are slow (`directory/slow_logs`).
+//! A [`FlushHandle`] first tries the sync journal, which serves many logs with one sync. It may do
+//! so while another thread syncs the segments. The periodic sync journals the logs without
+//! `flush.messages=1` in the same way, if many are slow (`directory/slow_logs`).
 //!
 //! Every sync raises the log's durable mark. Without the journal, a sync that a caller relies on
 //! also syncs the mark, so that damage to the newest records cannot pass for a torn write.
@@ -68,8 +68,8 @@ impl FlushHandle {
     /// Returns the journal that is likely to take the log's unsynced bytes now.
     pub(crate) fn journal(&self) -> Option<JournalId> {
         let state = self.place.load();
-        let journal = Some(&state.environment.sync_journal)
-            .filter(|it| it.has_space(JournalUse::Awaited) && state.is_awaited())?;
+        let journal =
+            Some(&state.environment.sync_journal).filter(|it| it.has_space(JournalUse::Awaited))?;
         let active = state.active();
         let durable_bytes = state.durable_bytes.lock();
         let (_, from) = durable_bytes.as_ref().filter(|(it, _)| it.file_id == active.file_id)?;
@@ -168,7 +168,7 @@ impl StagedEntry<'_> {
 impl LogState {
     /// Returns all that is not durable, unless only a sync of the segments can make it so.
     pub(crate) fn stage_entry(&self, purpose: JournalUse) -> Option<StagedEntry<'_>> {
-        if self.is_awaited() != (purpose == JournalUse::Awaited) {
+        if self.is_awaited() && purpose == JournalUse::Background {
             return None;
         }
         // A truncation holds the lock for long, and must not delay the other logs.
@@ -183,8 +183,7 @@ impl LogState {
             (mark, self.active(), Arc::clone(tail.writer.as_ref()?.map()))
         };
         let bytes = from..active.size();
-        // Retiring an entry syncs only the file, which lacks what the write buffer still has from
-        // before `flush.messages` was set.
+        // Retiring an entry syncs only the file, which lacks what the write buffer still has.
         let is_taken = active.file_id == segment.file_id
             && map.residency.is_in_file(bytes.end as usize)
             && !active.gaps.is_unsynced()

@@ -47,7 +47,7 @@ const GROUP_LIMIT_BYTES: u64 = 2560 << 10;
 /// The syncs that a journal serves. It is created for one kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JournalUse {
-    /// Those of logs with `flush.messages=1`, on which acknowledgements rely.
+    /// Those on which acknowledgements rely, such as those of logs with `flush.messages=1`.
     Awaited,
     /// The periodic sync of slow logs, which the sync of their durable marks follows.
     Background,

@@ -1,6 +1,6 @@
 //! The sync journal: one write and one sync make the appends of many logs durable.
 //!
-//! A log with `flush.messages=1` copies its unsynced bytes here instead of syncing its segment.
+//! A log whose sync is awaited copies its unsynced bytes here instead of syncing its segment.
 //! The journal's blocks are written in advance, so a sync changes no metadata of the file system.
 //! Segments are still synced every second, and the next process copies back what they lack. See
 //! `docs/decisions/0014-write-buffer-and-sync-journal.md`.

@@ -41,6 +41,19 @@ fn records_that_were_flushed_together_survive_a_power_cut() {
     assert_eq!(found, expected);
 }
 
+/// Transaction markers are synced in any topic.
+#[test]
+fn an_awaited_sync_of_an_unsynced_topic_uses_the_journal_too() {
+    let (root, disk, directory, mut log) = new_fast_log(LogConfig::default());
+    let mut expected = fill_journal(&directory, &mut log);
+    expected.push(append_numbered(&mut log, 100));
+    assert_eq!(FlushHandle::flush_together([&log.flush_handle()]), [true]);
+    drop((log, directory));
+    disk.cut_power(root.path()).unwrap();
+    let directory = open_directory(root.path(), Arc::new(disk));
+    assert_eq!(values(&open_log(&directory, LogConfig::default())), expected);
+}
+
 #[test]
 fn a_log_that_the_journal_cannot_take_is_left_to_the_caller() {
     let (_root, _disk, directory, mut log) = new_fast_log(durable());
