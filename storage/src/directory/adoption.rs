@@ -1,7 +1,7 @@
 //! Takes a data directory over from Apache Kafka or an earlier release.
 //!
-//! They rewrite state files and leave their detached trailers, and they compact logs without
-//! writing gap witnesses.
+//! They rewrite state files and leave their detached trailers, compact logs without writing gap
+//! witnesses, and leave `milena-synced` in a log that stops syncing its records.
 
 use std::io;
 use std::path::Path;
@@ -11,6 +11,7 @@ use crate::disk::Disk;
 use crate::disk::state_file::trailer_path;
 use crate::environment::checkpoint_store::CheckpointStore;
 use crate::log::evidence::INCOMPLETE;
+use crate::log::synced_mark;
 use crate::repair::offset_comparison::mark_unconfirmed;
 
 /// The broker's file with a detached trailer.
@@ -18,12 +19,12 @@ const QUORUM_VOTERS: &str = "quorum-voters";
 
 /// Call it before a state file is read, and before the traces of the other program are replaced.
 pub(super) fn adopt(disk: &dyn Disk, root: &Path, checkpoints: &CheckpointStore) -> io::Result<()> {
-    remove_trailer(disk, root, QUORUM_VOTERS)?;
+    remove_durably(disk, root, &trailer_path(&root.join(QUORUM_VOTERS)))?;
     for entry in disk.list(root)? {
         let Some((topic, partition)) = parse_log_name(&entry.name) else { continue };
         let log = root.join(&entry.name);
         // A failure recurs when the log is opened, and then concerns only that log.
-        let _ = remove_trailer(disk, &log, INCOMPLETE);
+        let _ = remove_durably(disk, &log, &trailer_path(&log.join(INCOMPLETE)));
         if checkpoints.marks(topic, partition).first_dirty.is_some() {
             // Writing the first witnesses syncs the directory.
             mark_unconfirmed(disk, &log);
@@ -32,11 +33,20 @@ pub(super) fn adopt(disk: &dyn Disk, root: &Path, checkpoints: &CheckpointStore)
     Ok(())
 }
 
-fn remove_trailer(disk: &dyn Disk, directory: &Path, name: &str) -> io::Result<()> {
-    let trailer = trailer_path(&directory.join(name));
-    if !trailer.is_file() {
+/// Call it before the other program's loss witness is replaced.
+pub(super) fn remove_synced_marks(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+    for entry in disk.list(root)?.iter().filter(|it| it.is_directory || it.is_link) {
+        let log = root.join(&entry.name);
+        // A failure recurs when the log is opened, and then concerns only that log.
+        let _ = remove_durably(disk, &log, &log.join(synced_mark::FILE_NAME));
+    }
+    Ok(())
+}
+
+fn remove_durably(disk: &dyn Disk, directory: &Path, file: &Path) -> io::Result<()> {
+    if !file.is_file() {
         return Ok(());
     }
-    disk.remove_file(&trailer)?;
+    disk.remove_file(file)?;
     disk.sync_directory(directory)
 }

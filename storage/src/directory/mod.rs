@@ -192,6 +192,9 @@ impl LogDirectory {
         if marks::follows_other_program(previous.as_ref(), &ledger) {
             adoption::adopt(&*disk, path, &ledger).map_err(at(path))?;
         }
+        if !previous.as_ref().is_some_and(|it| it.keeps_synced_marks) {
+            adoption::remove_synced_marks(&*disk, path).map_err(at(path))?;
+        }
         let last = previous.clone();
         let before_reboot = last.as_ref().filter(|it| it.has_lost_page_cache(&witness));
         let marks_before_reboot = marks::previous_written_marks(path, before_reboot, &ledger);

@@ -24,6 +24,8 @@ pub struct LossWitness {
     /// Names the page cache in other files, in every mount that shares it.
     cache_id: u64,
     is_of_earlier_release: bool,
+    /// Whether its process has kept the files `milena-synced` up to date, which 0.4.0 does not.
+    pub(super) keeps_synced_marks: bool,
     /// Whether all records of topics are durable, and no log of one has been opened since.
     pub(super) is_synced: bool,
     pub directory_id: Uuid,
@@ -52,6 +54,7 @@ impl LossWitness {
             mount,
             cache_id: cache_id.unwrap_or_else(|| random() as u64 | 1 << 63),
             is_of_earlier_release: false,
+            keeps_synced_marks: true,
             is_synced: false,
             directory_id,
             broker_epoch: BrokerEpoch(-1),
@@ -144,6 +147,7 @@ impl LossWitness {
             ("cache.mount", self.mount.mount_id.map(|id| id.to_string())),
             ("cache.file.system", self.mount.file_system_id.clone()),
             ("synced", self.is_synced.then(|| true.to_string())),
+            ("synced.marks", self.keeps_synced_marks.then(|| true.to_string())),
         ];
         for (name, value) in optional {
             if let Some(value) = value {
@@ -166,6 +170,7 @@ impl LossWitness {
             },
             cache_id: field("cache.id").or(mount_id)?.parse().ok()?,
             is_of_earlier_release,
+            keeps_synced_marks: field("synced.marks") == Some("true"),
             is_synced: field("synced") == Some("true"),
             directory_id: Uuid::parse(field("directory.id")?)?,
             broker_epoch: BrokerEpoch(field("broker.epoch")?.parse().ok()?),

@@ -170,3 +170,16 @@ fn a_witness_shows_that_an_earlier_release_has_run() {
     assert!(is_earlier());
     assert!(!is_earlier());
 }
+
+/// That release does not remove the mark when the topic stops syncing its records.
+#[test]
+fn a_synced_mark_does_not_outlast_a_rollback_to_0_4() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let (directory, log) = start_with_record(root.path(), &disk);
+    log.set_synced_mark(true).unwrap();
+    drop((log, directory));
+    let has_mark = || open_log(&start(root.path(), &disk), LogConfig::default()).has_synced_mark();
+    assert!(has_mark());
+    edit_witness(root.path(), |line| (!line.starts_with("synced.")).then(|| line.to_owned()));
+    assert!(!has_mark());
+}
