@@ -25,6 +25,7 @@ const ROLLED_SHARE_OF_RESERVE: u64 = 256;
 pub struct CompactionHandle {
     state: Arc<LogState>,
     replicated_end: Offset,
+    synced_end: Offset,
 }
 
 impl Log {
@@ -36,7 +37,7 @@ impl Log {
 
 impl CompactionHandle {
     pub(crate) fn new(state: Arc<LogState>) -> Self {
-        Self { state, replicated_end: Offset(i64::MAX) }
+        Self { state, replicated_end: Offset(i64::MAX), synced_end: Offset(i64::MAX) }
     }
 
     /// Returns a handle whose passes keep all tombstones and transaction markers from an offset on,
@@ -45,6 +46,13 @@ impl CompactionHandle {
     #[must_use]
     pub fn with_replicated_end(self, replicated_end: Offset) -> Self {
         Self { replicated_end, ..self }
+    }
+
+    /// Returns a handle whose passes let no record from an offset on supersede another, because
+    /// the next leader may lack it after a power cut.
+    #[must_use]
+    pub fn with_synced_end(self, synced_end: Offset) -> Self {
+        Self { synced_end, ..self }
     }
 
     pub fn topic(&self) -> &str {
@@ -86,7 +94,7 @@ impl CompactionHandle {
         state.ensure_available()?;
         // Read the high watermark first, so that any transaction that starts below it is already
         // known.
-        let high_watermark = state.high_watermark();
+        let high_watermark = state.high_watermark().min(self.synced_end);
         let config = state.config.load_full();
         let (open_from, segments) = {
             let tail = state.tail.lock();

@@ -5,7 +5,7 @@ use std::path::Path;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::control::ControlType;
 use milena_storage::disk::FaultDisk;
-use milena_storage::{Disk, Log, LogConfig, LogDirectory};
+use milena_storage::{CompactionBudget, Disk, Log, LogConfig, LogDirectory};
 
 use crate::support::keyed::{self, NO_PRODUCER, compacted, consume, in_transaction, pair, table};
 use crate::support::*;
@@ -96,4 +96,21 @@ fn compaction_removes_no_value_for_a_transaction_whose_marker_is_unsynced() {
     }
     log.update_high_watermark(log.log_end_offset());
     assert!(table(&consume(&log, Offset::ZERO, 1 << 20, true)).contains_key(&b"key"[..]));
+}
+
+#[test]
+fn compaction_removes_no_value_for_one_that_other_replicas_have_not_synced() {
+    let (_root, _disk, directory, mut log) = new_faulty_log(compacted());
+    let filler = "x".repeat(1_100);
+    for (key, value) in [("key", "old"), ("a", &filler), ("key", &filler), ("b", &filler)] {
+        keyed::write(&mut log, NO_PRODUCER, &[pair(key, Some(value))]);
+    }
+    log.flush().unwrap();
+    directory.maintain().unwrap();
+    let records_after_pass = |synced_end| {
+        let compaction = log.compaction().with_synced_end(Offset(synced_end));
+        compaction.compact(&CompactionBudget::default(), NOW, &mut |_| true).unwrap();
+        consume(&log, Offset::ZERO, 1 << 20, true).len()
+    };
+    assert_eq!([2, 4].map(records_after_pass), [4, 3]);
 }

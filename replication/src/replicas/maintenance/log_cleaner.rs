@@ -152,9 +152,8 @@ async fn compact_dirtiest(
     let shared = (context.clone(), cleaner.clone());
     let taken = blocking::spawn(move || shared.1.take(&shared.0)).await?;
     let Some((partition, compaction)) = taken else { return Ok(false) };
-    if let Err(error) = cleaner.sync_other_replicas(context, &partition).await
-        && !partition.reader().is_directory_full()
-    {
+    let compaction = compaction.with_synced_end(partition.reader().offsets().high_watermark);
+    if let Err(error) = cleaner.sync_other_replicas(context, &partition).await {
         debug!(%partition, error, "compaction is postponed");
         let mut logs = cleaner.logs.lock();
         logs.taken.remove(&partition.key());
@@ -168,7 +167,7 @@ async fn compact_dirtiest(
 
 impl LogCleaner {
     /// A replica that leads after a power cut must have the records that supersede those which the
-    /// pass removes. Only a full disk is a reason to compact without that.
+    /// pass removes.
     async fn sync_other_replicas(
         &self,
         context: &MaintenanceContext,
