@@ -88,6 +88,7 @@ pub use log::writer::{AppendContext, AppendInfo, Log};
 pub use planted::SpaceBug;
 pub use recovery::{RecoveryRules, SafeRecoveryRules};
 pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
+pub use repair::fill::is_placeholder;
 pub use repair::offline_check::{LogVerifier, VerifiedLog, verify_snapshot};
 pub use repair::offset_comparison::{DisputedBatch, OffsetComparison};
 pub use repair::scrub::{SegmentScrub, inspect_damage};

@@ -8,13 +8,13 @@ use milena_protocol::record::compression::{Compression, decompress};
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 use milena_replication::replicas::replay::each_batch;
-use milena_storage::LogReader;
+use milena_storage::{LogReader, is_placeholder};
 
 /// The largest size of a batch's records after decompression.
 const MAX_PLAIN_BYTES: usize = 256 << 20;
 
-/// Visits every entry of a log. Returns the offset of the last batch without records, which covers
-/// lost offsets or remains of a compaction. Blocks.
+/// Visits every entry of a log. Returns the offset of the last batch that covers lost records.
+/// Blocks.
 ///
 /// # Errors
 /// When the log cannot be read. What was built from the entries is then incomplete.
@@ -25,7 +25,7 @@ pub(super) fn read_log(
     let (mut plain, mut last_gap) = (Vec::new(), None);
     let start = reader.offsets().log_start_offset;
     each_batch(reader, start, |batch| {
-        if batch.record_count() == 0 {
+        if is_placeholder(batch) {
             last_gap = Some(batch.base_offset());
         }
         each_entry(batch, &mut plain, visit)

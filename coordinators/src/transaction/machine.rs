@@ -29,7 +29,7 @@ use super::attempt::MarkerAttempt;
 use super::decision::{TransactionContext, TransactionDecision};
 use super::fate::{CommitHistory, OpenTransaction, TransactionFate};
 use super::marking::{FIRST_ATTEMPT, PendingMarkers};
-use super::metadata::{RAISES_EPOCH, TransactionMetadata};
+use super::metadata::{LAST_EPOCH, RAISES_EPOCH, TransactionMetadata};
 use super::request::{
     DeferrableRequest, MarkerReport, ProducerRequest, TransactionEffect, TransactionMarkers,
     TransactionRequest, TransactionResponse,
@@ -66,6 +66,8 @@ pub struct TransactionMachine<R> {
     end: Offset,
     /// The log end offset at the start of this step. It identifies the decision of this step.
     step_end: Offset,
+    /// The last offset of which no replica has the record.
+    lost_at: Offset,
     now: ClockReading,
     is_loaded: bool,
     rules: PhantomData<fn() -> R>,
@@ -74,6 +76,8 @@ pub struct TransactionMachine<R> {
 #[derive(Debug)]
 struct TransactionEntry {
     transaction: TransactionMetadata,
+    /// The offset of its latest record.
+    offset: Offset,
     history: CommitHistory,
     /// The progress of the markers, while a decision is not complete.
     marking: Option<PendingMarkers>,
@@ -158,6 +162,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
             waits: BTreeSet::new(),
             end: Offset::ZERO,
             step_end: Offset::ZERO,
+            lost_at: Offset::NONE,
             now: ClockReading::default(),
             is_loaded: false,
             rules: PhantomData,
@@ -337,7 +342,11 @@ impl<R: TransactionRules> TransactionMachine<R> {
             let was_listed = self.waits.remove(&(waiting.deadline, id.clone(), waiting.ticket));
             assert!(was_listed, "{id}: a waiting request has no timeout");
         }
-        let completed = self.change(id, self.transaction(id), completed, step);
+        let precedes_loss = entry.offset < self.lost_at;
+        let mut completed = self.change(id, self.transaction(id), completed, step);
+        if precedes_loss {
+            completed = self.change(id, Some(&completed), completed.retired(), step);
+        }
         self.decide_in_turn(id, Some(completed), waiting, step);
     }
 
@@ -520,7 +529,8 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
     }
 
     fn replay(&mut self, record: ReplayedRecord<'_>) {
-        self.end = record.offset.plus(1);
+        let offset = record.offset;
+        self.end = offset.plus(1);
         let Some((id, content)) = record::read(&record) else { return };
         let Some(transaction) = content else {
             if let Some(at) = self.entries.remove(&id).and_then(|entry| entry.timer) {
@@ -529,7 +539,7 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
             }
             return;
         };
-        let decision = if self.is_loaded { self.step_end } else { record.offset };
+        let decision = if self.is_loaded { self.step_end } else { offset };
         let marking = transaction
             .state
             .decision()
@@ -538,10 +548,11 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
             let last_epoch = entry.transaction.last_epoch;
             entry.history.note(&transaction);
             entry.transaction = TransactionMetadata { last_epoch, ..transaction };
-            entry.marking = marking;
+            (entry.offset, entry.marking) = (offset, marking);
         } else {
             let (history, waiting) = (CommitHistory::begin(&transaction), Vec::new());
-            let entry = TransactionEntry { transaction, history, marking, waiting, timer: None };
+            let entry =
+                TransactionEntry { transaction, offset, history, marking, waiting, timer: None };
             self.entries.insert(id.clone(), entry);
         }
         if self.is_loaded {
@@ -553,17 +564,24 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         // No transaction writes to this topic.
     }
 
-    /// The next transaction of version 1 may have begun in the lost records, and the markers of an
-    /// earlier commit would commit it too. So such a commit becomes an open transaction that has
-    /// timed out. The partitions that have its marker keep it.
+    /// The lost records may have begun a transaction of any id that has no later record, and the
+    /// producer's next commit would publish it. So the id gets an open transaction that has timed
+    /// out in the last epoch, whose abort retires the producer id.
+    ///
+    /// A commit of version 2 is completed first. The markers of version 1 could commit the next
+    /// transaction too, so only the partitions that already have one keep the commit.
     fn replay_loss(&mut self, offset: Offset) {
-        for TransactionEntry { transaction, marking, .. } in self.entries.values_mut() {
-            if transaction.state == TransactionState::PrepareCommit
-                && transaction.client_version < RAISES_EPOCH
-                && marking.take_if(|marking| marking.decision < offset).is_some()
+        self.lost_at = offset;
+        for entry in self.entries.values_mut().filter(|entry| entry.offset < offset) {
+            let transaction = &mut entry.transaction;
+            if transaction.state != TransactionState::PrepareCommit
+                || transaction.client_version < RAISES_EPOCH
             {
                 transaction.state = TransactionState::Ongoing;
                 transaction.started_at = Timestamp(0);
+                transaction.producer.epoch = LAST_EPOCH;
+                transaction.next_producer_id = ProducerId::NONE;
+                entry.marking = None;
             }
         }
     }

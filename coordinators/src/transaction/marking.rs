@@ -31,7 +31,7 @@ pub(super) const FIRST_ATTEMPT: u32 = 1;
 /// the coordinator, the new one writes all markers again with its own epoch.
 #[derive(Clone, Debug)]
 pub(super) struct PendingMarkers {
-    pub(super) decision: Offset,
+    decision: Offset,
     attempts: u32,
     /// Partitions that are not known to have the marker.
     pub(super) remaining: BTreeSet<TopicPartition>,

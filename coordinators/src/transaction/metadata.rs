@@ -104,6 +104,17 @@ impl TransactionMetadata {
         }
     }
 
+    /// Fences all epochs of an idle producer id, so that the next producer gets another id.
+    pub(super) fn retired(&self) -> Self {
+        assert!(self.state.is_idle(), "a producer id is retired during its transaction");
+        Self {
+            producer: ProducerIdentity { epoch: LAST_EPOCH, ..self.producer },
+            last_epoch: ProducerEpoch::NONE,
+            started_at: Timestamp::NONE,
+            ..self.to(TransactionState::Empty, self.updated_at)
+        }
+    }
+
     /// Adds partitions to the transaction, and starts it if necessary.
     pub(super) fn with_partitions(
         &self,

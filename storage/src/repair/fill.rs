@@ -95,8 +95,9 @@ pub(super) fn placeholders(
     Some(bytes)
 }
 
-/// Whether a batch is one of those that [`placeholders`] makes for lost records.
-pub(super) fn is_placeholder(batch: &Batch<'_>) -> bool {
+/// Whether a batch covers the offsets of lost records. The empty batches that compaction leaves
+/// keep their timestamp.
+pub fn is_placeholder(batch: &Batch<'_>) -> bool {
     batch.record_count() == 0
         && batch.max_timestamp() == Timestamp::NONE
         && batch.producer_id().0 < 0

@@ -331,7 +331,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
                     }
                 }
             })?;
-            if let Some(offset) = last_gap.filter(|_| source.unacknowledged_loss().is_some()) {
+            if let Some(offset) = last_gap {
                 machine.replay_loss(offset);
             }
             Ok((machine, migration))

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use milena_cluster::coordinator::ProducerIdentity;
 use milena_coordinators::transaction::{MarkerOutcome, TransactionState};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
-use crate::transaction::node::{TransactionFixture, add, end, partition};
+use crate::transaction::node::{TransactionFixture, add, end, init, partition};
 
 /// Builds a node that has just committed a transaction with three partitions.
 fn committed() -> TransactionFixture {
@@ -174,5 +175,41 @@ fn a_commit_of_version_1_is_not_resumed_if_later_records_are_lost() {
         node.pass(Duration::from_secs(1));
         let markers: Vec<_> = node.markers.iter().map(|markers| markers.is_commit).collect();
         assert_eq!(markers, [is_commit], "lost at {lost}");
+    }
+}
+
+/// The producer may have an open transaction in partitions of which the coordinator knows nothing.
+#[test]
+fn a_producer_id_is_retired_if_records_after_its_last_one_are_lost() {
+    type History = fn(&mut TransactionFixture, ProducerIdentity) -> ProducerIdentity;
+    let histories: [(History, &[bool]); 3] = [
+        (|_, holder| holder, &[]),
+        (
+            |node, holder| {
+                node.open(holder, 0);
+                holder
+            },
+            &[false],
+        ),
+        (
+            |node, holder| {
+                node.open(holder, 0);
+                node.immediate_response(5, end(holder, true)).unwrap()
+            },
+            &[true],
+        ),
+    ];
+    for (history, expected) in histories {
+        let (mut node, first) = TransactionFixture::initialized();
+        let holder = history(&mut node, first);
+        node.restart_after_loss(Some(Offset(100)));
+        node.pass(Duration::from_secs(1));
+        let markers: Vec<_> = node.markers.iter().map(|markers| markers.is_commit).collect();
+        assert_eq!(markers, expected);
+        node.write_markers();
+        // Compaction may have removed the evidence of the loss by then.
+        node.restart();
+        assert_eq!(node.immediate_response(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
+        assert_ne!(node.immediate_response(5, init(None)).unwrap().id, holder.id, "{expected:?}");
     }
 }
