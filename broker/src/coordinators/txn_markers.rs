@@ -115,9 +115,9 @@ async fn write(
             writer.write_remote(leader, partitions).await;
         }));
     }
-    writer.report(outcomes).await;
+    writer.report(outcomes);
     if let Some(partitions) = local {
-        writer.report(writer.write_local(partitions.into_keys().collect()).await).await;
+        writer.report(writer.write_local(partitions.into_keys().collect()).await);
     }
 }
 
@@ -182,7 +182,7 @@ impl MarkerWriter {
             tokio::select! {
                 response = &mut response => break response,
                 () = self.any_moved(leader, &awaited) => {
-                    self.report_moved(leader, &mut awaited).await;
+                    self.report_moved(leader, &mut awaited);
                 }
             }
             if awaited.is_empty() {
@@ -199,7 +199,7 @@ impl MarkerWriter {
                 awaited.into_keys().map(failed(ErrorCode::NETWORK_EXCEPTION)).collect()
             }
         };
-        self.report(outcomes).await;
+        self.report(outcomes);
     }
 
     /// Waits until the leader cannot write the markers any more. Before transaction version 2 the
@@ -216,7 +216,7 @@ impl MarkerWriter {
             if timeout_at(deadline, self.any_moved(leader, awaited)).await.is_err() {
                 return;
             }
-            self.report_moved(leader, awaited).await;
+            self.report_moved(leader, awaited);
         }
     }
 
@@ -230,11 +230,7 @@ impl MarkerWriter {
 
     /// Reports partitions whose leader or leader epoch has changed, and stops waiting for them:
     /// anything the old leader still appends will be truncated.
-    async fn report_moved(
-        &self,
-        leader: NodeId,
-        awaited: &mut BTreeMap<TopicPartition, LeaderEpoch>,
-    ) {
+    fn report_moved(&self, leader: NodeId, awaited: &mut BTreeMap<TopicPartition, LeaderEpoch>) {
         let image = self.context.metadata.image_owned();
         let mut moved = MarkerOutcomes::new();
         awaited.retain(|at, epoch| {
@@ -245,7 +241,7 @@ impl MarkerWriter {
             }
             stays
         });
-        self.report(moved).await;
+        self.report(moved);
     }
 
     fn request<'a>(
@@ -273,7 +269,7 @@ impl MarkerWriter {
         }
     }
 
-    async fn report(&self, outcomes: MarkerOutcomes) {
+    fn report(&self, outcomes: MarkerOutcomes) {
         if outcomes.is_empty() {
             return;
         }
@@ -288,7 +284,7 @@ impl MarkerWriter {
         }
         let attempt = self.markers.attempt;
         let report = MarkerReport { transactional_id: id.clone(), attempt, outcomes };
-        if let Err(code) = self.shard.call(TransactionRequest::Report(report)).await {
+        if let Err(code) = self.shard.notify(TransactionRequest::Report(report)) {
             // The next coordinator of this partition writes the markers again.
             let partition = self.shard.partition();
             debug!(

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_cluster::coordinator::{
@@ -32,6 +33,9 @@ use tokio::time::timeout;
 
 use super::append_error::coordinator_code;
 
+/// How long records that nothing waits for may wait for the sync of later ones.
+const UNAWAITED_SYNC_DELAY: Duration = Duration::from_millis(100);
+
 /// Executes a coordinator's effects other than appends and responses. It must not block.
 pub type EffectHandler<M> =
     Arc<dyn Fn(&Arc<CoordinatorShard<M>>, <M as CoordinatorMachine>::Effect) + Send + Sync>;
@@ -47,6 +51,7 @@ pub struct CoordinatorShard<M: CoordinatorMachine> {
     changed: Notify,
     /// Signals that the coordinator has stopped, which drops the effects that await a commit.
     stopped: Notify,
+    is_sync_delayed: AtomicBool,
     context: ShardContext<M>,
     clock: WallClock,
 }
@@ -102,6 +107,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             }),
             changed: Notify::new(),
             stopped: Notify::new(),
+            is_sync_delayed: AtomicBool::new(false),
             context,
             clock: WallClock,
         });
@@ -131,27 +137,42 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     /// written.
     pub async fn call(self: &Arc<Self>, request: M::Request) -> Result<M::Reply, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        let is_deferred = {
-            let _stage = stages::begin("decide");
-            let mut state = self.state.lock();
-            if state.is_stopped {
-                return Err(ErrorCode::NOT_COORDINATOR);
-            }
-            let ticket = RequestTicket(state.next_ticket);
-            state.next_ticket += 1;
-            state.waiting.insert(ticket, sender);
-            let mut outputs = Vec::new();
-            state.machine.on_metadata_update(&self.context.metadata.image_owned());
-            let now = self.now();
-            run_in_place_if(state.machine.may_take_long(now, Some(&request)), || {
-                state.machine.handle(now, ticket, request, &mut outputs);
-                self.execute(&mut state, outputs);
-            });
-            stages::is_recorded() && state.waiting.contains_key(&ticket)
-        };
+        let is_deferred = self.handle(request, Some(sender))?;
         // A join waits for the other members, a transaction for the markers of the one before.
         let _stage = stages::begin(if is_deferred { "wait for the decision" } else { "commit" });
         receiver.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR))
+    }
+
+    /// Handles a request whose response is not needed, and so does not wait for the commit.
+    ///
+    /// # Errors
+    /// NOT_COORDINATOR if the coordinator has stopped.
+    pub fn notify(self: &Arc<Self>, request: M::Request) -> Result<(), ErrorCode> {
+        self.handle(request, None).map(drop)
+    }
+
+    /// Returns whether the request is traced, and the machine has deferred its response.
+    fn handle(
+        self: &Arc<Self>,
+        request: M::Request,
+        reply: Option<ShardReplySender<M::Reply>>,
+    ) -> Result<bool, ErrorCode> {
+        let _stage = stages::begin("decide");
+        let mut state = self.state.lock();
+        if state.is_stopped {
+            return Err(ErrorCode::NOT_COORDINATOR);
+        }
+        let ticket = RequestTicket(state.next_ticket);
+        state.next_ticket += 1;
+        state.waiting.extend(reply.map(|reply| (ticket, reply)));
+        let mut outputs = Vec::new();
+        state.machine.on_metadata_update(&self.context.metadata.image_owned());
+        let now = self.now();
+        run_in_place_if(state.machine.may_take_long(now, Some(&request)), || {
+            state.machine.handle(now, ticket, request, &mut outputs);
+            self.execute(&mut state, outputs);
+        });
+        Ok(stages::is_recorded() && state.waiting.contains_key(&ticket))
     }
 
     /// Ends a producer's transaction in this partition: `append` appends the marker, and the
@@ -296,7 +317,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         if releases.is_empty() {
             // The high watermark of a durable partition waits until a sync is requested.
             if appended.must_flush && !self.partition.counts(&appended) {
-                self.partition.begin_sync(appended.end);
+                self.sync_later();
             }
             return;
         }
@@ -328,6 +349,23 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                     warn!(%partition, %error, "a coordinator's records are not committed");
                     reject(releases, ErrorCode::NOT_COORDINATOR);
                 }
+            }
+        });
+    }
+
+    /// Requests a sync of the log after a delay, in which the next request usually syncs it.
+    fn sync_later(self: &Arc<Self>) {
+        if self.is_sync_delayed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let shard = Arc::downgrade(self);
+        tasks::spawn(async move {
+            tokio::time::sleep(UNAWAITED_SYNC_DELAY).await;
+            let Some(shard) = shard.upgrade() else { return };
+            shard.is_sync_delayed.store(false, Ordering::Release);
+            let appended = shard.state.lock().appended;
+            if !shard.partition.counts(&appended) {
+                shard.partition.begin_sync(appended.end);
             }
         });
     }

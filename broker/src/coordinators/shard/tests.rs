@@ -82,6 +82,8 @@ impl Disk for GatedDisk {
     }
 }
 
+/// A request for which [`EchoMachine`] emits no effect.
+const SILENT: u8 = 253;
 /// A request for which [`EchoMachine`] appends nothing.
 const READ: u8 = 254;
 /// A request whose record is larger than a segment.
@@ -114,7 +116,7 @@ impl CoordinatorMachine for EchoMachine {
             on_failure,
         }));
         outputs.push(CoordinatorOutput::Reply(ticket, request));
-        outputs.push(CoordinatorOutput::Effect(request));
+        outputs.extend((request != SILENT).then_some(CoordinatorOutput::Effect(request)));
     }
     fn tick(&mut self, _: ClockReading, _: &mut CoordinatorOutputs<Self>) {}
     fn deadline(&self) -> Option<MonotonicTime> {
@@ -186,6 +188,20 @@ async fn a_read_waits_for_the_commit_of_earlier_records() {
     assert_eq!(responses, [Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); 2]);
     assert_eq!(next(&mut case.effects).await, Some(7));
     assert_eq!(case.shard.call(READ).await, Ok(READ));
+}
+
+#[tokio::test]
+async fn a_record_that_nothing_waits_for_is_committed_too() {
+    let case = begin();
+    case.shard.notify(SILENT).unwrap();
+    let offsets = || case.shard.partition().reader().offsets();
+    assert_eq!(offsets().log_end_offset.0, 1);
+    let is_committed = async {
+        while offsets().high_watermark.0 < 1 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(TIMEOUT, is_committed).await.expect("it is never synced");
 }
 
 #[tokio::test]

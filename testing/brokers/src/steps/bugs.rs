@@ -47,7 +47,7 @@ pub const BUGS: &[StepBug] = &[
     bug(
         "marker-not-synced",
         Switch::Node(DurabilityBug::MarkerNotSynced),
-        "transactions-v1-restarts-1-node-unsynced/write-a-2.0/cut/1/keeps-nothing",
+        "transactions-v1-restarts-1-node-unsynced/write-a-2.*/cut/1/keeps-nothing",
         "aborted",
     ),
     bug(
