@@ -1,4 +1,4 @@
-//! Power cuts that leave a partition and `__transaction_state` at different points. Each test
+//! Power cuts that leave a partition and a coordinator's log at different points. Each test
 //! copies a node's directory, and adds some logs as they were later.
 
 use std::fs;
@@ -14,8 +14,12 @@ use milena_harness::process::Process;
 use milena_protocol::ids::PartitionIndex;
 use tempfile::TempDir;
 
-const SETTINGS: &[&str] =
-    &["transaction.state.log.num.partitions=1", "milena.log.fast.writes.enable=false"];
+const SETTINGS: &[&str] = &[
+    "transaction.state.log.num.partitions=1",
+    "offsets.topic.num.partitions=1",
+    "group.initial.rebalance.delay.ms=0",
+    "milena.log.fast.writes.enable=false",
+];
 
 /// A node with the topic `t`, and a producer that has committed `first`.
 async fn start() -> (TempDir, Process, Producer) {
@@ -110,4 +114,24 @@ async fn the_next_commit_does_not_publish_a_transaction_that_its_coordinator_has
     begin(&producer, "second").await;
     producer.commit_transaction().await.unwrap();
     assert_eq!(read_through(&client, "second").await, ["first", "second"]);
+}
+
+#[tokio::test]
+async fn a_group_that_is_ahead_of_its_partition_skips_no_new_record() {
+    let (directory, node, producer) = start().await;
+    node.run("topic consume t --group readers --offset beginning --count 1");
+    let copy = snapshot(&node, directory.path());
+    begin(&producer, "lost").await;
+    producer.commit_transaction().await.unwrap();
+    node.run("topic consume t --group readers --count 1");
+    node.kill();
+    // As after a reboot, the partition gets a new leader epoch.
+    fs::remove_file(copy.path().join("loss-witness")).unwrap();
+    let node = start_mixed(copy.path(), directory.path(), "__consumer_offsets-0");
+    let producer = transactional_producer(&connect(&node.address).await, "id").await;
+    for value in ["second", "third", "fourth"] {
+        begin(&producer, value).await;
+        producer.commit_transaction().await.unwrap();
+    }
+    assert_eq!(node.run("topic consume t --group readers --count 1"), "second\n");
 }

@@ -26,6 +26,8 @@ pub struct FetchTarget {
     pub topic_id: Uuid,
     pub offset: Offset,
     pub epoch: LeaderEpoch,
+    /// The epoch of the batch before `offset`, for the leader to compare; −1 if there is no need.
+    pub last_epoch: LeaderEpoch,
     /// The assignment that this fetch belongs to. Responses for an older one are dropped.
     pub generation: u64,
 }
@@ -83,6 +85,7 @@ fn request(options: &ConsumerOptions, wanted: &[FetchTarget]) -> FetchRequest {
             partition: one.key.1,
             current_leader_epoch: one.epoch,
             fetch_offset: one.offset,
+            last_fetched_epoch: one.last_epoch,
             partition_max_bytes: options.max_partition_bytes,
             ..Default::default()
         };

@@ -4,7 +4,8 @@
 //! while the caller processes the last ones. A position advances when its records are returned.
 //! With [`Isolation::ReadCommitted`], records of aborted transactions are skipped (KIP-98); control
 //! records always are. A partition that cannot be read is retried later and does not hold up the
-//! others.
+//! others. If a new leader lacks records that were read, reading resumes at the first of their
+//! offsets (KIP-320).
 
 mod fetch;
 mod options;

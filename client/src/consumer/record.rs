@@ -63,6 +63,10 @@ pub(super) struct FetchedPartition {
     pub records: Vec<ConsumedRecord>,
     /// The offset to fetch next.
     pub next: Offset,
+    /// The leader epoch of the last batch, if there is one.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// The offset from which the leader has other records than those that were read (KIP-320).
+    pub diverges_at: Option<Offset>,
     pub ends: Ends,
     /// The offsets of the batches among `records` that were written in transactions.
     pub transactional: Vec<Range<Offset>>,
@@ -95,7 +99,7 @@ pub(super) fn read(
     let bytes = response.records.as_ref().map(|records| records.0.clone()).unwrap_or_default();
     let mut aborted = AbortedProducers::new(response, options.isolation);
     let mut reading = RecordCollector { key, from, options, records: Vec::new() };
-    let (mut next, mut transactional) = (from, Vec::new());
+    let (mut next, mut last_epoch, mut transactional) = (from, None, Vec::new());
     let mut batches = Batches::new(&bytes);
     for batch in batches.by_ref() {
         let records = reading.records.len();
@@ -110,6 +114,7 @@ pub(super) fn read(
             transactional.push(batch.base_offset()..batch.next_offset());
         }
         next = next.max(batch.next_offset());
+        last_epoch = Some(batch.leader_epoch());
     }
     if next == from
         && let Some(why) = no_batch(batches.tail())
@@ -121,7 +126,9 @@ pub(super) fn read(
         high_watermark: response.high_watermark,
         last_stable_offset: response.last_stable_offset,
     };
-    Ok(FetchedPartition { records: reading.records, next, ends, transactional })
+    let diverges_at = Some(response.diverging_epoch.end_offset).filter(|end| *end >= Offset::ZERO);
+    let records = reading.records;
+    Ok(FetchedPartition { records, next, last_epoch, diverges_at, ends, transactional })
 }
 
 /// Describes what is wrong with the bytes after the last complete batch; `None` if there are none.

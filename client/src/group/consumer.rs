@@ -344,7 +344,7 @@ impl GroupConsumer {
 
     fn position_of(&self, key: &Key) -> Option<(Key, CommittedOffset)> {
         let offset = self.consumer.position(&key.0, key.1)?;
-        let leader_epoch = self.consumer.read_epoch(&key.0, key.1);
+        let leader_epoch = self.consumer.position_epoch(key);
         Some((key.clone(), CommittedOffset { leader_epoch, ..CommittedOffset::at(offset) }))
     }
 
@@ -508,14 +508,14 @@ impl GroupConsumer {
             if self.owned.get(&key) != Some(&number) {
                 continue;
             }
-            let start = match (found.remove(&key), self.reset) {
+            let topic = Arc::clone(&key.0);
+            match (found.remove(&key), self.reset) {
                 (Some(committed), _) => {
-                    let start = Start::Offset(committed.offset);
+                    self.consumer.resume_at(&key, committed.offset, committed.leader_epoch);
                     self.committed.insert(key.clone(), committed);
-                    start
                 }
-                (None, Reset::Beginning) => Start::Beginning,
-                (None, Reset::End) => Start::End,
+                (None, Reset::Beginning) => self.consumer.assign(topic, key.1, Start::Beginning),
+                (None, Reset::End) => self.consumer.assign(topic, key.1, Start::End),
                 (None, Reset::Fail) => {
                     self.events.push_back(Err(ClientError::NoOffset {
                         group: self.options.group.clone(),
@@ -524,8 +524,7 @@ impl GroupConsumer {
                     }));
                     continue;
                 }
-            };
-            self.consumer.assign(Arc::clone(&key.0), key.1, start);
+            }
             self.placed.insert(key.clone());
             reported.insert(key);
         }

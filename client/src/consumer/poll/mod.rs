@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use super::fetch::{self, FetchOutcome, FetchTarget};
 use super::options::{ConsumerOptions, Reset, Start};
 use super::place::{Ends, Key};
-use super::record::ConsumedRecord;
+use super::record::{ConsumedRecord, FetchedPartition};
 use super::start::{self, ResolvedStarts, StartLookup};
 use crate::backoff::Backoff;
 use crate::client::{Client, Topics};
@@ -72,10 +72,14 @@ struct AssignedPartition {
     start: Start,
     /// Returns the offset after the last returned record; `None` until the start is looked up.
     position: Option<Offset>,
+    /// The leader epoch of the batch before the position; −1 if it is unknown.
+    position_epoch: LeaderEpoch,
     /// The leader epoch of the last returned record; −1 before the first.
     read_epoch: LeaderEpoch,
     /// The offset to fetch next.
     fetched: Option<Offset>,
+    /// The leader epoch of the batch before that offset; −1 if it is unknown.
+    fetched_epoch: LeaderEpoch,
     /// The id of the topic that the offsets belong to; zero until a fetch has succeeded. Fetches
     /// keep using it, so that they fail once the topic has been recreated.
     topic_id: Uuid,
@@ -112,6 +116,7 @@ impl AssignedPartition {
     /// Restarts the partition at another position.
     fn reset_to(&mut self, start: Start) {
         (self.start, self.position, self.fetched) = (start, None, None);
+        (self.position_epoch, self.fetched_epoch) = (LeaderEpoch::NONE, LeaderEpoch::NONE);
         self.unplaced_at = Instant::now();
         self.transactional.clear();
     }
@@ -119,7 +124,7 @@ impl AssignedPartition {
     /// Advances the position past skipped records, if no fetched record is waiting to be returned.
     fn catch_up(&mut self) {
         if self.waiting == 0 {
-            self.position = self.fetched;
+            (self.position, self.position_epoch) = (self.fetched, self.fetched_epoch);
         }
     }
 }
@@ -154,8 +159,10 @@ impl Consumer {
         let assigned = AssignedPartition {
             start,
             position,
+            position_epoch: LeaderEpoch::NONE,
             read_epoch: LeaderEpoch::NONE,
             fetched: position,
+            fetched_epoch: LeaderEpoch::NONE,
             topic_id: Uuid::ZERO,
             waiting: 0,
             transactional: Vec::new(),
@@ -169,6 +176,19 @@ impl Consumer {
             failing_since: Instant::now(),
         };
         self.partitions.insert(key, assigned);
+    }
+
+    /// Assigns a partition at a committed offset, which was read in a leader epoch.
+    pub(crate) fn resume_at(&mut self, key: &Key, offset: Offset, epoch: LeaderEpoch) {
+        self.assign(Arc::clone(&key.0), key.1, Start::Offset(offset));
+        if let Some(assigned) = self.partitions.get_mut(key) {
+            (assigned.position_epoch, assigned.fetched_epoch) = (epoch, epoch);
+        }
+    }
+
+    /// Returns the leader epoch of the batch before the position; −1 if it is unknown.
+    pub(crate) fn position_epoch(&self, key: &Key) -> LeaderEpoch {
+        self.partitions.get(key).map_or(LeaderEpoch::NONE, |assigned| assigned.position_epoch)
     }
 
     /// Stops reading a partition.
@@ -302,6 +322,7 @@ impl Consumer {
             if let Some(assigned) = self.partitions.get_mut(&key) {
                 assigned.waiting = assigned.waiting.saturating_sub(run.len());
                 assigned.position = Some(last.offset.plus(1));
+                assigned.position_epoch = last.leader_epoch;
                 assigned.read_epoch = last.leader_epoch;
                 assigned.catch_up();
             }
@@ -337,7 +358,10 @@ impl Consumer {
                         Some(topic) if assigned.topic_id == Uuid::ZERO => topic.id,
                         _ => assigned.topic_id,
                     };
-                    let one = FetchTarget { key, topic_id, offset, epoch, generation };
+                    // A leader loses no record within its own epoch.
+                    let last_epoch = Some(assigned.fetched_epoch).filter(|last| *last < epoch);
+                    let last_epoch = last_epoch.unwrap_or(LeaderEpoch::NONE);
+                    let one = FetchTarget { key, topic_id, offset, epoch, last_epoch, generation };
                     wanted.entry(node_id).or_default().push(one);
                 }
                 None => {
@@ -490,8 +514,12 @@ impl Consumer {
                 continue;
             }
             match partition {
+                Ok(FetchedPartition { diverges_at: Some(end), .. }) => {
+                    trouble = self.rewind(&wanted, end).or(trouble);
+                }
                 Ok(partition) => {
                     assigned.trouble = None;
+                    assigned.fetched_epoch = partition.last_epoch.unwrap_or(assigned.fetched_epoch);
                     assigned.topic_id = wanted.topic_id;
                     assigned.ends = Some(partition.ends);
                     assigned.fetched = Some(partition.next);
@@ -507,6 +535,25 @@ impl Consumer {
         }
         self.reset_backoff();
         trouble.map_or(Ok(()), Err)
+    }
+
+    /// Goes back to where the leader's log differs from what was read, as after a power cut, so
+    /// that the records which have taken the lost offsets are not skipped. Returns an error if
+    /// there is no reset policy.
+    fn rewind(&mut self, wanted: &FetchTarget, end: Offset) -> Option<ClientError> {
+        let key = &wanted.key;
+        let assigned = self.partitions.get_mut(key)?;
+        let is_past_end = assigned.position > Some(end);
+        self.ready.retain(|record| !record.is_of(key) || record.offset < end);
+        assigned.waiting = self.ready.iter().filter(|record| record.is_of(key)).count();
+        assigned.transactional.retain(|batch| batch.start < end);
+        assigned.fetched = Some(end.min(wanted.offset));
+        assigned.fetched_epoch = LeaderEpoch::NONE;
+        assigned.catch_up();
+        let message = Some(format!("the log was truncated at offset {end}, where reading resumes"));
+        let rejected = Refused { code: ErrorCode::OFFSET_OUT_OF_RANGE, message };
+        (is_past_end && self.reset_start().is_none())
+            .then(|| rejected.of(format!("reading {} {}", key.0, key.1)))
     }
 
     /// Handles a leader that did not respond.
@@ -528,6 +575,11 @@ impl Consumer {
         match error.code() {
             Some(ErrorCode::UNKNOWN_TOPIC_ID) if self.is_recreated(&wanted.key) => {
                 self.restart_in_recreated_topic(wanted)
+            }
+            // The leader may only lack that epoch.
+            Some(ErrorCode::OFFSET_OUT_OF_RANGE) if wanted.last_epoch != LeaderEpoch::NONE => {
+                self.partitions.get_mut(&wanted.key)?.fetched_epoch = LeaderEpoch::NONE;
+                None
             }
             Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                 let Some(start) = self.reset_start() else { return Some(error) };

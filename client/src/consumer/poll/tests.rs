@@ -8,7 +8,6 @@ use milena_protocol::ids::Uuid;
 use super::*;
 use crate::client::ClientOptions;
 use crate::consumer::TimestampKind;
-use crate::consumer::record::FetchedPartition;
 
 const P0: PartitionIndex = PartitionIndex(0);
 
@@ -25,6 +24,7 @@ fn wanted(consumer: &Consumer) -> FetchTarget {
         topic_id: Uuid::ZERO,
         offset: assigned.fetched.unwrap(),
         epoch: LeaderEpoch::NONE,
+        last_epoch: LeaderEpoch::NONE,
         generation: assigned.generation,
     }
 }
@@ -50,6 +50,8 @@ fn respond(node_id: i32, wanted: &FetchTarget) -> FetchOutcome {
     let partition = FetchedPartition {
         records: vec![record],
         next: wanted.offset.plus(1),
+        last_epoch: None,
+        diverges_at: None,
         ends,
         transactional: Vec::new(),
     };
@@ -134,6 +136,7 @@ async fn a_partition_without_leader_holds_up_no_other() {
         topic_id: Uuid::ZERO,
         offset: Offset(0),
         epoch: LeaderEpoch::NONE,
+        last_epoch: LeaderEpoch::NONE,
         generation: assigned(&consumer, 0).generation,
     };
     consumer.handle_fetch(respond(1, &requested)).unwrap();
@@ -195,4 +198,39 @@ async fn a_partition_that_stays_unreadable_is_reported_as_a_stall() {
     let reported = consumer.take_stall().unwrap().to_string();
     assert!(reported.contains("offset 7 of t-0"), "{reported}");
     assert!(consumer.take_stall().is_none(), "it is reported once per period");
+}
+
+/// Returns a consumer that has returned offsets 5 and 6 and fetched 7, and the result of a response
+/// that says that the leader's log diverges at `end`.
+fn diverge(reset: Reset, end: i64) -> (Consumer, Result<(), ClientError>) {
+    let mut consumer = consumer();
+    consumer.options.reset = reset;
+    consumer.assign("t", P0, Start::Offset(Offset(5)));
+    for offset in 5..8 {
+        consumer.handle_fetch(respond(1, &wanted(&consumer))).unwrap();
+        if offset == 6 {
+            consumer.drain_ready();
+        }
+    }
+    let mut response = respond(1, &wanted(&consumer));
+    let partition = response.outcome.as_mut().unwrap()[0].1.as_mut().unwrap();
+    partition.diverges_at = Some(Offset(end));
+    let result = consumer.handle_fetch(response);
+    (consumer, result)
+}
+
+#[test]
+fn reading_resumes_where_the_leaders_log_diverges() {
+    for (end, position, ready) in [(6, 6, vec![]), (7, 7, vec![]), (9, 7, vec![7])] {
+        let (consumer, result) = diverge(Reset::End, end);
+        result.unwrap();
+        assert_eq!(consumer.position("t", P0), Some(Offset(position)), "at {end}");
+        assert_eq!((wanted(&consumer).offset.0, offsets(&consumer)), (end.min(8), ready));
+    }
+}
+
+#[test]
+fn the_loss_of_returned_records_is_an_error_without_a_reset_policy() {
+    let code = |end| diverge(Reset::Fail, end).1.err().and_then(|error| error.code());
+    assert_eq!([6, 7].map(code), [Some(ErrorCode::OFFSET_OUT_OF_RANGE), None]);
 }
