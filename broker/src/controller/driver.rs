@@ -93,6 +93,11 @@ impl ControllerDriver {
         self.initial_records = records;
     }
 
+    /// Whether the metadata log has all records that it has had.
+    pub fn has_whole_log(&self) -> bool {
+        self.quorum.repair.is_none() && self.quorum.store.log.incomplete().is_none()
+    }
+
     /// Runs `check` on the records up to this broker's registration.
     pub fn check_for_lost_partitions(&mut self, check: LostPartitionCheck) {
         self.quorum.store.loss_check = Some(check);

@@ -38,6 +38,8 @@ use super::txn_markers::append_marker_with;
 /// The pause after a change of leadership, in which most inherited transactions end by themselves.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// The query after which a missing response is logged, about a minute after the first.
+const WARNING_ROUND: u64 = 15;
 /// The most transactions in one request.
 const MAX_TRANSACTIONS: usize = 1_000;
 
@@ -57,6 +59,7 @@ impl LostMarkers {
     pub(super) async fn run(self: Arc<Self>) {
         let mut leadership = self.replicas.shared().leadership();
         let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
+        let mut unresolved_rounds = 0_u64;
         loop {
             sleep(FIRST_PAUSE).await;
             leadership.mark_unchanged();
@@ -68,8 +71,17 @@ impl LostMarkers {
                 let open = partition.inherited_transactions().into_iter();
                 inherited.extend(open.map(|it| (Arc::clone(&partition), it)));
             }
+            let mut unresolved = None;
             for inherited in inherited.chunks(MAX_TRANSACTIONS) {
-                self.end_orphans(inherited).await;
+                unresolved = self.end_orphans(inherited).await.or(unresolved);
+            }
+            unresolved_rounds = if unresolved.is_some() { unresolved_rounds + 1 } else { 0 };
+            if let Some(partition) = unresolved.filter(|_| unresolved_rounds == WARNING_ROUND) {
+                warn!(
+                    %partition,
+                    "an open transaction may have lost its marker, and not all transaction \
+                     coordinators respond. Start or upgrade their brokers"
+                );
             }
             drop(inherited);
             let changed = match is_idle {
@@ -84,12 +96,17 @@ impl LostMarkers {
         }
     }
 
-    /// Ends those transactions that no coordinator will end.
-    async fn end_orphans(&self, inherited: &[Inherited]) {
+    /// Ends those transactions that no coordinator will end. Returns a partition with one that
+    /// waits for the response of a coordinator.
+    async fn end_orphans<'a>(&self, inherited: &'a [Inherited]) -> Option<&'a Arc<Partition>> {
         let (fates, is_complete) = self.query_all(inherited).await;
+        let mut unresolved = None;
         for ((partition, transaction), fate) in inherited.iter().zip(fates) {
             // A coordinator that has not responded may have the transaction.
-            if fate == TransactionFate::Open || fate == TransactionFate::Unknown && !is_complete {
+            if fate == TransactionFate::Unknown && !is_complete {
+                unresolved.get_or_insert(partition);
+                continue;
+            } else if fate == TransactionFate::Open {
                 continue;
             }
             let append = |partition: &Partition| {
@@ -102,6 +119,7 @@ impl LostMarkers {
                 Err(code) => debug!(%partition, %code, "cannot restore a transaction marker yet"),
             }
         }
+        unresolved
     }
 
     /// Returns the fate of each transaction, and whether all coordinators have responded.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_admin::health::SetAsideReport;
-use milena_cluster::metadata::batch::decode_records;
+use milena_cluster::metadata::batch::{decode_control_records, decode_records};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::removals::RemovalSearch;
 use milena_protocol::collect::CollectBTree;
@@ -52,7 +52,7 @@ impl Removal {
 
 struct SetAsideReview {
     broker: Arc<Broker>,
-    last_known: Offset,
+    last_known: Option<Offset>,
     /// What the metadata log was searched for in vain.
     unproven: BTreeSet<(PathBuf, Removal)>,
     /// What this process has failed to delete. It is reported, and tried again at the next start.
@@ -60,8 +60,8 @@ struct SetAsideReview {
 }
 
 /// Runs until the runtime shuts down. `last_known` is the last offset that the metadata log had
-/// when this process started.
-pub(super) async fn review_set_aside(broker: Arc<Broker>, last_known: Offset) {
+/// when this process started, unless it had lost records.
+pub(super) async fn review_set_aside(broker: Arc<Broker>, last_known: Option<Offset>) {
     let (unproven, undeletable) = Default::default();
     let mut review = SetAsideReview { broker, last_known, unproven, undeletable };
     let mut pause = FIRST_PAUSE;
@@ -89,7 +89,14 @@ impl SetAsideReview {
         found.stable_sort_by(|(_, a), (_, b)| {
             (Reverse(a.bytes), &a.path).cmp(&(Reverse(b.bytes), &b.path))
         });
-        let proven = self.find_proven(found.iter().map(|(_, kept)| kept));
+        // Quarantined metadata may have brought a topic or a replica back.
+        let is_metadata = |kept: &SetAside| {
+            kept.partition.as_ref().is_some_and(|it| it.topic == "__cluster_metadata")
+        };
+        let proven = match found.iter().any(|(_, kept)| is_metadata(kept)) {
+            true => BTreeSet::new(),
+            false => self.find_proven(found.iter().map(|(_, kept)| kept)),
+        };
         let mut reports = Vec::new();
         for (directory, kept) in found {
             let (path, bytes) = (kept.path.display(), kept.bytes);
@@ -132,7 +139,9 @@ impl SetAsideReview {
         }
         let is_proven = |removal: Removal| match removal {
             Removal::OfTopic(topic_id) => search.is_deleted(topic_id),
-            Removal::OfReplica(replica) => search.is_reassigned(replica, self.last_known),
+            Removal::OfReplica(replica) => {
+                self.last_known.is_some_and(|known| search.is_reassigned(replica, known))
+            }
         };
         let (proven, unproven): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|(_, removal)| is_proven(*removal));
@@ -160,6 +169,9 @@ impl SetAsideReview {
             let (from, read) = (next, log.read(next, ReadLimit::new(end, READ_BYTES))?);
             let records = Bytes::copy_from_slice(&read.records);
             for batch in Batches::new(&records) {
+                for (_, record) in decode_control_records(&batch)? {
+                    search.replay_control(&record);
+                }
                 for (index, record) in (0..).zip(decode_records(&batch)?) {
                     search.replay(batch.base_offset().plus(index), &record);
                 }

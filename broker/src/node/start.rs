@@ -65,8 +65,8 @@ pub struct Node {
     pub(super) served_registry: Vec<HttpListener>,
     /// Whether the node had no metadata when it started.
     pub(super) is_new: bool,
-    /// The last offset of the metadata log before this process added to it.
-    pub(super) metadata_offset_at_start: Offset,
+    /// The last offset of the metadata log before this process added to it, unless records are lost.
+    pub(super) metadata_offset_at_start: Option<Offset>,
     /// When the process started.
     pub(super) began: Instant,
     pub(super) deleted_topics: UnboundedReceiver<Vec<Text>>,
@@ -130,8 +130,9 @@ impl Node {
         let mut driver = restore(&config, &resources, environment)?;
         resources.note_metadata()?;
         warn_of_open_metadata(&resources, driver.controller().image());
-        let metadata_offset_at_start = driver.controller().image().offset();
-        let is_new = metadata_offset_at_start == Offset::NONE;
+        let last_offset = driver.controller().image().offset();
+        let is_new = last_offset == Offset::NONE;
+        let metadata_offset_at_start = (!is_new && driver.has_whole_log()).then_some(last_offset);
         if is_new && driver.quorum().members.iter().any(|it| it.key.id == resources.node_id) {
             let levels = initial_levels(&config, resources.is_id_given);
             driver.begin_cluster_with(initial_users(&config)?.into_iter().chain(levels).collect());
@@ -284,7 +285,7 @@ fn broker_lifecycle(
         channel,
         metadata: targets.metadata.clone(),
         directories: resources.directories.clone(),
-        space_changed: targets.replicas.space_changed(),
+        replicas: targets.replicas.clone(),
         metadata_directory: config.metadata_log_dir.clone(),
         static_values: config.static_values().clone(),
         heartbeat_interval: config.get(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS),

@@ -32,6 +32,8 @@ pub struct BrokerHeartbeat {
     /// The ids of its cordoned log directories; none if it does not report them (KIP-1066).
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
     pub short_log_dirs: ShortDirectories,
+    /// Whether an in-sync replica that replaces another in a reassignment is not synced yet.
+    pub has_unsynced_replacement: bool,
 }
 
 impl BrokerHeartbeat {
@@ -46,6 +48,7 @@ impl BrokerHeartbeat {
             offline_log_dirs: Vec::new(),
             cordoned_log_dirs: None,
             short_log_dirs: ShortDirectories::default(),
+            has_unsynced_replacement: false,
         }
     }
 }

@@ -7,8 +7,8 @@
 //! removing: it stays until the new target has its acknowledged records.
 //!
 //! The reassignment completes with the change that brings the whole target into the ISR: a replica
-//! syncs before it joins. If the target is in the ISR from the start, it completes once those
-//! brokers have applied its record, which makes them sync. Every change that removes a replica
+//! syncs before it joins. If it adds none that has to join, it completes once the target's
+//! brokers have applied its record and synced. Every change that removes a replica
 //! starts a new leader epoch, so that the leader stops counting that replica.
 
 use std::collections::BTreeMap;
@@ -86,6 +86,10 @@ fn without(nodes: &[NodeId], gone: &[NodeId]) -> Vec<NodeId> {
 
 fn is_target_in_sync(partition: &PartitionImage) -> bool {
     partition.target_replicas().all(|id| partition.isr.contains(&id))
+}
+
+fn adds_replica(partition: &PartitionImage) -> bool {
+    partition.target_replicas().any(|id| partition.adding_replicas.contains(&id))
 }
 
 fn invalid(message: String) -> ControllerError {
@@ -269,19 +273,19 @@ impl Controller {
     pub(super) fn completed(&self, record: MetadataRecord) -> MetadataRecord {
         let MetadataRecord::PartitionChange(change) = record else { return record };
         match self.image.partition(change.topic_id, change.partition_id) {
-            Some(partition) if !is_target_in_sync(partition) => {
+            Some(partition) if !is_target_in_sync(partition) && adds_replica(partition) => {
                 self.complete(partition, change).into()
             }
             _ => change.into(),
         }
     }
 
-    /// Completes the reassignments whose target is in sync, and has applied their records.
+    /// Completes the reassignments whose target is in sync, and has synced for them.
     pub(super) fn complete_applied(&self, sessions: &BrokerSessions) -> Vec<MetadataRecord> {
         let completed = self.removals.iter().filter_map(|(key, began_at)| {
             let partition = self.image.partition(key.topic_id, key.partition)?;
             let is_due = is_target_in_sync(partition)
-                && partition.target_replicas().all(|id| sessions.has_applied(id, *began_at));
+                && partition.target_replicas().all(|id| sessions.has_synced_for(id, *began_at));
             let (topic_id, partition_id) = (key.topic_id, key.partition);
             let record = PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
             is_due.then(|| self.complete(partition, record).into())

@@ -38,6 +38,7 @@ struct BrokerSession {
     excused: Duration,
     /// The offset of the last metadata record that the broker has read.
     metadata_offset: Offset,
+    has_unsynced_replacement: bool,
     /// The offset that all other brokers must have read before this one may stop.
     stops_after: Option<Offset>,
     /// Whether the broker registered with an earlier controller.
@@ -53,6 +54,7 @@ impl BrokerSession {
             last_contact_at,
             excused: Duration::ZERO,
             metadata_offset: Offset::NONE,
+            has_unsynced_replacement: false,
             stops_after: None,
             is_inherited: false,
         }
@@ -122,6 +124,13 @@ impl BrokerSessions {
         }
     }
 
+    /// Records whether a heartbeat reports an unsynced replica that replaces another.
+    pub fn record_replacements(&mut self, id: NodeId, epoch: BrokerEpoch, has_unsynced: bool) {
+        if let Some(known) = self.brokers.get_mut(&id).filter(|known| known.epoch == epoch) {
+            known.has_unsynced_replacement = has_unsynced;
+        }
+    }
+
     pub fn space(&self) -> &SpaceReports {
         &self.space
     }
@@ -187,9 +196,10 @@ impl BrokerSessions {
         self.unfenced().map(|(_, known)| lapses(known)).min()
     }
 
-    /// Whether a broker has applied the metadata record at an offset.
-    pub fn has_applied(&self, id: NodeId, offset: Offset) -> bool {
-        self.brokers.get(&id).is_some_and(|known| known.metadata_offset >= offset)
+    /// Whether a broker has synced the replicas on which the reassignments up to an offset rely.
+    pub fn has_synced_for(&self, id: NodeId, offset: Offset) -> bool {
+        let known = self.brokers.get(&id);
+        known.is_some_and(|it| it.metadata_offset >= offset && !it.has_unsynced_replacement)
     }
 
     /// Whether all other unfenced brokers have read that this one is shutting down.

@@ -9,6 +9,8 @@ use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::partition::TopicIdPartition;
 
+use crate::quorum::MembershipRecord;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReplicaHistory {
     Hosted,
@@ -48,6 +50,15 @@ impl RemovalSearch {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Reads the next committed control record. A recovery of the quorum writes its version again,
+    /// and may have lost the records that undid earlier removals.
+    pub fn replay_control(&mut self, record: &MembershipRecord) {
+        if matches!(record, MembershipRecord::KraftVersion(_)) {
+            self.deleted.clear();
+            self.replicas.retain(|_, history| *history == ReplicaHistory::Hosted);
         }
     }
 
@@ -102,6 +113,13 @@ mod tests {
         assert!(!search([]).is_deleted(TOPIC));
         assert!(search([removal()]).is_deleted(TOPIC));
         assert!(!search([removal(), restore]).is_deleted(TOPIC));
+    }
+
+    #[test]
+    fn a_removal_before_a_recovery_of_the_quorum_proves_nothing() {
+        let mut search = search([RemoveTopicRecord { topic_id: TOPIC }.into()]);
+        search.replay_control(&MembershipRecord::KraftVersion(1));
+        assert!(!search.is_deleted(TOPIC));
     }
 
     #[test]

@@ -128,6 +128,7 @@ impl BrokerHeartbeat {
                 low: request.low_log_dirs.clone(),
                 full: request.full_log_dirs.clone(),
             },
+            has_unsynced_replacement: request.has_unsynced_replacement,
         }
     }
 
@@ -142,6 +143,7 @@ impl BrokerHeartbeat {
             cordoned_log_dirs: self.cordoned_log_dirs.clone(),
             low_log_dirs: self.short_log_dirs.low.clone(),
             full_log_dirs: self.short_log_dirs.full.clone(),
+            has_unsynced_replacement: self.has_unsynced_replacement,
         }
     }
 }
@@ -171,6 +173,7 @@ impl ControllerApi for BrokerHeartbeatRequest {
         let beat = BrokerHeartbeat::in_request(self);
         sessions.record_heartbeat(now.instant, beat.id, beat.epoch, beat.metadata_offset);
         sessions.record_space(beat.id, beat.epoch, &beat.short_log_dirs);
+        sessions.record_replacements(beat.id, beat.epoch, beat.has_unsynced_replacement);
         controller.heartbeat(&beat, sessions)
     }
 

@@ -266,6 +266,7 @@ impl ScenarioRunner {
             ..BrokerHeartbeat::of(id, epoch)
         };
         self.sessions.record_heartbeat(self.now, beat.id, beat.epoch, beat.metadata_offset);
+        self.sessions.record_replacements(beat.id, beat.epoch, words.contains(&"unsynced"));
         let sessions = self.sessions.clone();
         let decision = self.decide(|controller| controller.heartbeat(&beat, &sessions));
         finish(decision, out);

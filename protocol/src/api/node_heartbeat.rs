@@ -13,6 +13,8 @@ heartbeat_request! {
     low_log_dirs: Vec<Uuid> [1.., tag 10000],
     /// Directories that reject records for lack of space.
     full_log_dirs: Vec<Uuid> [1.., tag 10001],
+    /// Whether an in-sync replica that replaces another in a reassignment is not synced yet.
+    has_unsynced_replacement: bool [1.., tag 10002],
 }
 
 request!(BrokerHeartbeat, BrokerHeartbeatRequest => BrokerHeartbeatResponse);

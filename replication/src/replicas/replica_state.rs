@@ -12,7 +12,7 @@ use milena_cluster::replica::{
 };
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, ProducerId};
+use milena_protocol::ids::{NodeId, Offset, ProducerId};
 use milena_storage::Log;
 
 use super::context::{PartitionProposal, ReplicaContext};
@@ -41,8 +41,8 @@ pub(super) struct ReplicaState {
     /// As of the latest metadata, whose leader epoch may not have begun yet.
     pub(super) mirror: MirrorRole,
     pub(super) follower_sync: FollowerSync,
-    /// Whether a reassignment relies on this replica to replace another.
-    pub(super) is_replacement: bool,
+    /// The log end offset at which a reassignment began to rely on this replica to replace another.
+    pub(super) replacement_from: Option<Offset>,
 }
 
 impl ReplicaState {
@@ -52,7 +52,7 @@ impl ReplicaState {
         stable.publish(log.high_watermark());
         Self {
             follower_sync: FollowerSync::new(log.log_end_offset()),
-            is_replacement: false,
+            replacement_from: None,
             log,
             role: ReplicaRole::Following(FollowerState::default()),
             transactions: TransactionGate::default(),

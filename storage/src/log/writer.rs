@@ -223,6 +223,11 @@ impl Log {
         self.state.tail.lock().producers.has_open_transaction(id, epoch)
     }
 
+    /// Returns the epoch of a producer's open transaction, if it has one.
+    pub fn open_transaction_epoch(&self, id: ProducerId) -> Option<ProducerEpoch> {
+        self.state.tail.lock().producers.open_transaction_epoch(id)
+    }
+
     /// Returns whether the log has state for a producer.
     pub fn knows_producer(&self, id: ProducerId) -> bool {
         self.state.tail.lock().producers.knows(id)

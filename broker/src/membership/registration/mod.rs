@@ -21,10 +21,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_replication::config::{is_cordoned, unknown_cordoned_dirs};
 use milena_replication::metadata::MetadataCache;
+use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::planted::DurabilityBug;
 use milena_replication::telemetry::names::TruncatedList;
 use milena_storage::{LogDirectory, SpaceState, StorageError};
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::controller::active_controller::ActiveController;
@@ -61,8 +61,7 @@ pub struct BrokerLifecycle {
     pub metadata: Arc<MetadataCache>,
     /// The data directories, which keep the broker's epoch for the next run.
     pub directories: Vec<Arc<LogDirectory>>,
-    /// Notified when one of them gets low or full, or has space again.
-    pub space_changed: Arc<Notify>,
+    pub replicas: Arc<ReplicaManager>,
     pub metadata_directory: PathBuf,
     /// The configuration of the node, which the metadata may override.
     pub static_values: StaticValues,
@@ -310,7 +309,7 @@ impl BrokerLifecycle {
                         self.log_cordon();
                         Ok(None)
                     }
-                    () = self.space_changed.notified() => Ok(None),
+                    () = self.replicas.space_changed() => Ok(None),
                 }
             };
             // Another controller, or a change of the directories, ends the pause early.
@@ -422,6 +421,8 @@ impl BrokerLifecycle {
             offline_log_dirs: self.failed_directories(),
             cordoned_log_dirs: self.cordoned(),
             short_log_dirs: self.short_directories(),
+            // After the offset, so that it covers the reassignments up to there.
+            has_unsynced_replacement: self.replicas.has_unsynced_replacement(),
             ..BrokerHeartbeat::of(self.registration.id, epoch)
         };
         HeartbeatAnswer::in_response(&self.channel.decided(beat.to_request()).await?)

@@ -159,12 +159,14 @@ fn a_heartbeat_and_its_response_arrive() {
         wants_shut_down: true,
         offline_log_dirs: directories.clone(),
         cordoned_log_dirs: Some(directories),
+        has_unsynced_replacement: true,
         ..BrokerHeartbeat::of(NodeId(1), BrokerEpoch(2))
     };
     for version in 0..=2 {
         let mut expected = sent.clone();
         if version < 1 {
             expected.offline_log_dirs.clear();
+            expected.has_unsynced_replacement = false;
         }
         if version < 2 {
             expected.cordoned_log_dirs = None;

@@ -55,7 +55,7 @@ impl Partition {
     fn sync_end(&self, state: &ReplicaState, end: Offset) -> Offset {
         // One sync at the end of a copy is enough.
         let is_copying = || {
-            state.is_replacement
+            state.replacement_from.is_some()
                 && state.following().and_then(|it| it.lag(end)).is_some_and(|lag| lag > 0)
         };
         if self.is_durable() && !is_copying() { end } else { state.follower_sync.end(end) }

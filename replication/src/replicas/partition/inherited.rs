@@ -3,6 +3,9 @@
 //! Most of them continue. But a power cut may have taken the marker of one, which no coordinator
 //! writes again. The broker finds out how such a transaction has ended, and appends its marker
 //! here. Until then, the producer's later transactions wait, or their marker would decide it too.
+//! An open transaction that a later epoch of its producer meets is treated the same way.
+
+use std::sync::atomic::Ordering;
 
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_coordinators::key_migration::is_copy;
@@ -32,9 +35,11 @@ impl Partition {
     /// Whether this broker leads, and may have inherited a transaction that is still open. Takes no
     /// lock. A mirror gets its markers from its source.
     pub fn may_have_inherited_transactions(&self) -> bool {
-        self.is_leading()
-            && self.last_stable_offset() < self.leadership.epoch_start()
-            && !self.is_mirror()
+        self.is_leading() && self.last_stable_offset() < self.inherited_end() && !self.is_mirror()
+    }
+
+    fn inherited_end(&self) -> Offset {
+        self.leadership.epoch_start().max(Offset(self.orphans_end.load(Ordering::Acquire)))
     }
 
     /// Returns the inherited transactions that are open; none while damage may hide their markers.
@@ -44,8 +49,8 @@ impl Partition {
     }
 
     fn inherited_in(&self, log: &Log) -> Vec<InheritedTransaction> {
-        let epoch_start = self.leadership.epoch_start();
-        if log.first_open_transaction_offset().is_none_or(|first| first >= epoch_start)
+        let end = self.inherited_end();
+        if log.first_open_transaction_offset().is_none_or(|first| first >= end)
             || log.are_producers_in_doubt()
             || DurabilityBug::OrphanNotEnded.is_planted()
             || MirrorBug::NoAbort.is_planted()
@@ -53,29 +58,30 @@ impl Partition {
             return Vec::new();
         }
         let inherited = log.producers().into_iter().filter_map(|state| {
-            let first_offset = state.transaction_start_offset.filter(|it| *it < epoch_start)?;
+            let first_offset = state.transaction_start_offset.filter(|it| *it < end)?;
             Some(InheritedTransaction { state, first_offset })
         });
         // The key migration ends its copies itself.
         inherited.filter(|it| !is_copy(it.producer())).collect()
     }
 
-    /// Returns a retriable error while an inherited transaction of an earlier epoch is open.
+    /// Returns a retriable error while a transaction of an earlier epoch is open. Its coordinator
+    /// has ended or forgotten it.
     pub(super) fn check_no_lost_marker(
         &self,
         log: &Log,
         producer: ProducerIdentity,
     ) -> Result<(), ErrorCode> {
-        if self.last_stable_offset() >= self.leadership.epoch_start() {
+        if log.open_transaction_epoch(producer.id).is_none_or(|open| open >= producer.epoch) {
             return Ok(());
         }
-        let is_earlier = |it: &InheritedTransaction| {
-            it.state.producer_id == producer.id && it.state.producer_epoch < producer.epoch
-        };
-        match self.inherited_in(log).iter().any(is_earlier) {
-            true => Err(ErrorCode::NOT_ENOUGH_REPLICAS),
-            false => Ok(()),
+        let is_inherited =
+            || self.inherited_in(log).iter().any(|it| it.state.producer_id == producer.id);
+        if !is_inherited() {
+            self.orphans_end.store(log.log_end_offset().0, Ordering::Release);
+            self.context.leadership_changed();
         }
+        if is_inherited() { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) }
     }
 
     /// Appends the marker of a transaction that its coordinator has ended, or does not know. It
@@ -116,39 +122,69 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
     use std::sync::Arc;
 
-    use milena_protocol::ids::{NodeId, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
+    use milena_protocol::ids::{NodeId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
+    use milena_protocol::record::batch::patch;
     use milena_protocol::record::{BatchBuilder, BatchOptions};
-    use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
+    use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk, single_batch};
 
     use super::*;
+    use crate::replicas::error_codes::produce_code;
+
+    fn open_log(root: &Path) -> (LogDirectory, Log) {
+        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+        let directory = LogDirectory::open(root, options, Arc::new(RealDisk)).unwrap();
+        let (id, index) = (Uuid::from_u128(9 << 64), PartitionIndex(0));
+        let log = directory.open_log("t", id, index, LogConfig::default()).unwrap();
+        (directory, log)
+    }
+
+    fn transactional_batch(producer: i64, epoch: i16) -> Vec<u8> {
+        let mut batch = BatchBuilder::new(BatchOptions {
+            producer_id: ProducerId(producer),
+            producer_epoch: ProducerEpoch(epoch),
+            base_sequence: Sequence(0),
+            is_transactional: true,
+            ..Default::default()
+        });
+        batch.append(Timestamp(1), None, Some(b"v"), &[]);
+        batch.build().unwrap().to_vec()
+    }
+
+    fn inherited_ids(partition: &Partition) -> Vec<i64> {
+        partition.inherited_transactions().iter().map(|it| it.producer().id.0).collect()
+    }
 
     /// No transaction coordinator knows its producer, so it would be aborted.
     #[test]
     fn a_copy_of_the_key_migration_does_not_count_as_inherited() {
         let root = tempfile::tempdir().unwrap();
-        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
-        let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
-        let (id, index) = (Uuid::from_u128(9 << 64), PartitionIndex(0));
-        let mut log = directory.open_log("t", id, index, LogConfig::default()).unwrap();
+        let (directory, mut log) = open_log(root.path());
         for (offset, producer) in [(0, 1 << 62), (1, 7)] {
-            let mut batch = BatchBuilder::new(BatchOptions {
-                producer_id: ProducerId(producer),
-                producer_epoch: ProducerEpoch(0),
-                is_transactional: true,
-                ..Default::default()
-            });
-            batch.append(Timestamp(1), None, Some(b"v"), &[]);
-            let mut batch = batch.build().unwrap().to_vec();
-            milena_protocol::record::batch::patch::place(
-                &mut batch,
-                Offset(offset),
-                LeaderEpoch(0),
-            );
+            let mut batch = transactional_batch(producer, 0);
+            patch::place(&mut batch, Offset(offset), LeaderEpoch(0));
             log.append_as_follower(&batch, Timestamp(1)).unwrap();
         }
-        let inherited = Partition::led_alone(directory.id(), log).inherited_transactions();
-        assert_eq!(inherited.iter().map(|it| it.producer().id.0).collect::<Vec<_>>(), [7]);
+        assert_eq!(inherited_ids(&Partition::led_alone(directory.id(), log)), [7]);
+    }
+
+    /// Its coordinator has forgotten it, as after an unclean election on another broker.
+    #[test]
+    fn a_later_epoch_waits_for_a_transaction_that_began_under_this_leader() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, log) = open_log(root.path());
+        let partition = Partition::led_alone(directory.id(), log);
+        let append = |epoch| {
+            let batch = transactional_batch(7, epoch);
+            let appended = partition.append_as_leader(single_batch(&batch)?, 1, Timestamp(1), None);
+            appended.map(drop)
+        };
+        append(0).unwrap();
+        assert!(!partition.may_have_inherited_transactions());
+        assert_eq!(produce_code(&append(1).unwrap_err()), ErrorCode::NOT_ENOUGH_REPLICAS);
+        assert!(partition.may_have_inherited_transactions());
+        assert_eq!(inherited_ids(&partition), [7]);
     }
 }

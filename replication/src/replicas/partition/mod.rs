@@ -20,7 +20,7 @@
 //! | `mirror` | appends the batches of another cluster, and cuts a diverged tail |
 //! | `relocation` | switches to a log in another directory |
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use milena_protocol::codec::Text;
@@ -96,6 +96,8 @@ pub struct Partition {
     validates_schemas: AtomicBool,
     is_mirror: AtomicBool,
     undecided: UndecidedFrom,
+    /// Transactions that began below this offset count as inherited, because one lacks its marker.
+    orphans_end: AtomicI64,
     /// Requests that wait for the high watermark, the log's start or another leader.
     progress: PartitionWaiters,
     /// Fetches of followers, which wait for the log's end.
@@ -140,6 +142,7 @@ impl Partition {
             validates_schemas,
             is_mirror: AtomicBool::new(false),
             undecided: state.stable().published(),
+            orphans_end: AtomicI64::new(0),
             progress: PartitionWaiters::default(),
             log_end_waiters: PartitionWaiters::default(),
             counters: OnceLock::new(),

@@ -9,7 +9,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_storage::{AppendError, LogConfig, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
-use super::super::planted::{DurabilityBug, MirrorBug};
+use super::super::planted::MirrorBug;
 use super::super::promotion::finish_promotion;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole};
@@ -78,6 +78,7 @@ impl Partition {
         }
         let log_end_offset = state.log.log_end_offset();
         self.leadership.begin_epoch(log_end_offset);
+        self.orphans_end.store(0, Ordering::Release);
         let high_watermark = state.log.high_watermark();
         let start = LeadershipStart { node, standing, log_end_offset, high_watermark, settings };
         state.begin_to_lead(&self.context, start);
@@ -169,26 +170,33 @@ impl Partition {
     }
 
     /// Sets whether a reassignment relies on this replica to replace another. If so, it syncs every
-    /// record from now on. Blocks until the earlier ones are synced, because the broker's next
-    /// heartbeat lets the controller remove the other replica.
-    pub fn set_replacement(&self, is_replacement: bool) -> Result<(), StorageError> {
+    /// record from now on, and begins to sync the earlier ones.
+    pub fn set_replacement(&self, is_replacement: bool) {
         let mut state = self.state.lock(Work::ChangeRole);
-        let is_replacement = is_replacement && !DurabilityBug::ReplacementNotSynced.is_planted();
-        if std::mem::replace(&mut state.is_replacement, is_replacement) == is_replacement {
-            return Ok(());
+        if state.replacement_from.is_some() == is_replacement {
+            return;
         }
+        let from = is_replacement.then(|| state.log.log_end_offset());
+        state.replacement_from = from;
         let has_moved = self.update_durability(&mut state);
-        let (log, end) = (state.log.flush_handle(), state.log.log_end_offset());
         drop(state);
         if has_moved {
             self.progress.wake();
         }
-        if is_replacement { log.flush(end) } else { Ok(()) }
+        // If this fails, the periodic sync tries again.
+        from.inspect(|end| self.syncs.request(*end, None));
+    }
+
+    /// Whether it replaces another replica, and has synced the records from before that.
+    pub(crate) fn is_synced_replacement(&self) -> bool {
+        let Some(state) = self.state.lock_unless_stuck(Work::Describe) else { return false };
+        let end = state.replacement_from.map(|from| from.min(state.log.log_end_offset()));
+        end.is_some_and(|end| self.syncs.flushed_offset() >= end)
     }
 
     /// Returns whether the high watermark has moved.
     fn update_durability(&self, state: &mut ReplicaState) -> bool {
-        let is_durable = state.log.config().flush_messages == 1 || state.is_replacement;
+        let is_durable = state.log.config().flush_messages == 1 || state.replacement_from.is_some();
         let was_durable = self.is_durable.swap(is_durable, Ordering::AcqRel);
         // Records that were waiting for a sync can be acknowledged immediately.
         let end = state.log.log_end_offset();

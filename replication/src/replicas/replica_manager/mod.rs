@@ -19,8 +19,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{LogDirectory, RecordValidation, StorageError};
-use parking_lot::RwLock;
-use tokio::sync::Notify;
+use parking_lot::{Mutex, RwLock};
 
 use super::context::ReplicaContext;
 use super::data_directories::DataDirectories;
@@ -75,6 +74,8 @@ pub struct ReplicaManager {
     /// Partitions whose logs could not be opened, led or followed, for any reason.
     failed: RwLock<BTreeSet<TopicIdPartition>>,
     incomplete: IncompleteReplicas,
+    /// The replicas that replace others in reassignments, until they are known to be synced.
+    replacements: Mutex<BTreeSet<TopicIdPartition>>,
     /// Whether the cluster had a bucket when the topics were last configured.
     has_bucket: AtomicBool,
 }
@@ -128,6 +129,7 @@ impl ReplicaManager {
             removed: RemovedLogs::default(),
             failed: RwLock::default(),
             incomplete: IncompleteReplicas::default(),
+            replacements: Mutex::default(),
         }
     }
 
@@ -140,9 +142,9 @@ impl ReplicaManager {
         self.directories.share_descriptors(files);
     }
 
-    /// Notifies one waiter when a data directory gets low or full, or has space again.
-    pub fn space_changed(&self) -> Arc<Notify> {
-        Arc::clone(&self.directories.space_changed)
+    /// Wakes one waiter when a data directory gets low or full, or has space again.
+    pub async fn space_changed(&self) {
+        self.directories.space_changed.notified().await;
     }
 
     /// The error with which records were just rejected for lack of descriptors, maps or memory.

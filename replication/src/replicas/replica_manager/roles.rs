@@ -26,6 +26,7 @@ use super::super::log_config::TopicConfig;
 use super::super::opening_queue::UnopenedLogs;
 use super::super::partition::{Partition, PartitionIdentity};
 use super::super::partition_throttle::ThrottledRoles;
+use super::super::planted::DurabilityBug;
 use super::ReplicaManager;
 use crate::system::blocking;
 
@@ -85,7 +86,7 @@ impl ReplicaManager {
                 configs.insert(*topic_id, self.configs.topic(image, topic.name()));
             }
         }
-        let (mut to_open, mut to_remove) = (Vec::new(), Vec::new());
+        let (mut to_open, mut to_remove, mut replacements) = (Vec::new(), Vec::new(), Vec::new());
         for (topic_id, indexes) in partitions {
             let (Some(topic), Some(config)) = (image.topic_by_id(*topic_id), configs.get(topic_id))
             else {
@@ -96,6 +97,9 @@ impl ReplicaManager {
                 let Some(partition) = topic.partition(index) else { continue };
                 let is_kept = partition.replicas.contains(&self.node);
                 let key = TopicIdPartition::new(*topic_id, index);
+                if self.is_replacement(partition) {
+                    replacements.push(key);
+                }
                 let is_new = unopened.is_new(&key);
                 let was_unopened = unopened.remove(&key);
                 let is_expected = !is_new && (are_expected || was_unopened);
@@ -154,6 +158,24 @@ impl ReplicaManager {
         let new: BTreeSet<TopicIdPartition> = new.collect_btree();
         unopened.mark_new(deferred.iter().copied().filter(|key| new.contains(key)));
         unopened.defer(deferred);
+        self.replacements.lock().extend(replacements);
+    }
+
+    fn is_replacement(&self, partition: &PartitionImage) -> bool {
+        replaces_replica(partition, self.node) && !DurabilityBug::ReplacementNotSynced.is_planted()
+    }
+
+    /// Whether an in-sync replica replaces another in a reassignment, and has not synced its
+    /// records yet. It covers the images that were published before the call.
+    pub fn has_unsynced_replacement(&self) -> bool {
+        let mut replacements = self.replacements.lock();
+        let image = self.image();
+        replacements.retain(|key| {
+            let partition = image.partition(key.topic_id, key.partition);
+            partition.is_some_and(|it| self.is_replacement(it) && it.isr.contains(&self.node))
+                && self.find(*key).is_none_or(|hosted| !hosted.is_synced_replacement())
+        });
+        !replacements.is_empty()
     }
 
     /// Leads or follows a partition according to the image. Returns false if that must be retried.
@@ -184,13 +206,9 @@ impl ReplicaManager {
         let (leader, epoch) = (partition.leader, partition.leader_epoch);
         hosted.set_mirror_role(assignment.mirror)?;
         let was_durable = hosted.is_durable();
-        let synced = hosted.set_replacement(replaces_replica(partition, self.node));
+        hosted.set_replacement(self.is_replacement(partition));
         if was_durable != hosted.is_durable() {
             self.lanes.reassign_lane(hosted);
-        }
-        // Its role must change all the same, or it could stay a leader that is none.
-        if let Err(error) = synced {
-            warn!(partition = %hosted, %error, "cannot sync a replica that replaces another");
         }
         hosted.update_synced_mark(partition.replicas.len());
         self.throttle(hosted, config);

@@ -331,8 +331,11 @@ impl ProducerStateManager {
     }
 
     pub(crate) fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
-        let known = self.by_id.get(&id);
-        known.is_some_and(|known| known.epoch == epoch && known.transaction_start.is_some())
+        self.open_transaction_epoch(id) == Some(epoch)
+    }
+
+    pub(crate) fn open_transaction_epoch(&self, id: ProducerId) -> Option<ProducerEpoch> {
+        self.by_id.get(&id).filter(|known| known.transaction_start.is_some()).map(|it| it.epoch)
     }
 
     /// Checks a marker before it is appended. If ending a transaction bumps the epoch, a marker
