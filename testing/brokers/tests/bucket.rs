@@ -55,7 +55,7 @@ fn a_seed_replays_exactly() {
 /// The same seed must pass without the bug, so that the violation is the bug's.
 #[test]
 fn each_known_loss_is_found_as_a_planted_bug() {
-    for bug in BucketBug::ALL {
+    for bug in BucketBug::ALL.into_iter().take(quick_or_long(1, usize::MAX)) {
         let (actions, nodes) = bug.example();
         let example = |seed| {
             let mut command = simulation(seed);

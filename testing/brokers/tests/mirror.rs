@@ -89,7 +89,7 @@ fn a_reversal_leaves_no_group_ahead_of_the_output_that_it_has_removed() {
 /// The same seed must pass without the bug, so that the violation is the bug's.
 #[test]
 fn each_planted_bug_violates_its_invariant() {
-    for bug in BUGS {
+    for bug in BUGS.iter().take(quick_or_long(1, usize::MAX)) {
         let run = |seed| violation(example(seed, bug.example).arg(bug.name));
         let is_found = |seed: &u64| run(*seed).is_some_and(|it| it.starts_with(bug.violates));
         let seed = (0..EXAMPLE_SEEDS).map(|round| round * SIZE_PERIOD).find(is_found);
