@@ -118,6 +118,7 @@ pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
     let mut at = FIRST_AT;
     while at < FAULT_PERIOD {
         planner.add(at);
+        at = at.max(planner.recovered_at());
         at += Duration::from_millis(planner.rng.within(200, 4_000));
     }
     planner.plan.sort_by_key(|(at, _)| *at);
@@ -180,6 +181,17 @@ impl FaultPlanner {
             13 => self.add_cluster_outage(at, until, node),
             16 => self.add_failed_sync(at, until, node),
             _ => self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), start),
+        }
+    }
+
+    /// When the node whose drive has just lost synced writes has fetched them again. It stays
+    /// eligible for a topic with `flush.messages=1`, so another fault could make it lead before.
+    fn recovered_at(&self) -> Duration {
+        match self.plan[..] {
+            [.., (_, Fault::CutPower(_, PowerCut::LosesDriveCache)), (started_at, _)] => {
+                started_at + 2 * SETTLED_AFTER
+            }
+            _ => Duration::ZERO,
         }
     }
 
