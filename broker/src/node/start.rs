@@ -65,7 +65,7 @@ pub struct Node {
     pub(super) served_registry: Vec<HttpListener>,
     /// Whether the node had no metadata when it started.
     pub(super) is_new: bool,
-    /// The last offset of the metadata log before this process added to it, unless records are lost.
+    /// The last offset of the metadata log at the start, unless that log had lost records.
     pub(super) metadata_offset_at_start: Option<Offset>,
     /// When the process started.
     pub(super) began: Instant,

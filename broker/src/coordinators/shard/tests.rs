@@ -19,6 +19,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::*;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_PAUSE: Duration = Duration::from_millis(5);
 
 /// Blocks syncs until it is opened.
 #[derive(Debug, Default)]
@@ -198,7 +199,7 @@ async fn a_record_that_nothing_waits_for_is_committed_too() {
     assert_eq!(offsets().log_end_offset.0, 1);
     let is_committed = async {
         while offsets().high_watermark.0 < 1 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(POLL_PAUSE).await;
         }
     };
     timeout(TIMEOUT, is_committed).await.expect("it is never synced");

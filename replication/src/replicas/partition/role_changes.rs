@@ -170,21 +170,18 @@ impl Partition {
     }
 
     /// Sets whether a reassignment relies on this replica to replace another. If so, it syncs every
-    /// record from now on, and begins to sync the earlier ones.
+    /// record from now on. The periodic sync covers the earlier ones.
     pub fn set_replacement(&self, is_replacement: bool) {
         let mut state = self.state.lock(Work::ChangeRole);
         if state.replacement_from.is_some() == is_replacement {
             return;
         }
-        let from = is_replacement.then(|| state.log.log_end_offset());
-        state.replacement_from = from;
+        state.replacement_from = is_replacement.then(|| state.log.log_end_offset());
         let has_moved = self.update_durability(&mut state);
         drop(state);
         if has_moved {
             self.progress.wake();
         }
-        // If this fails, the periodic sync tries again.
-        from.inspect(|end| self.syncs.request(*end, None));
     }
 
     /// Whether it replaces another replica, and has synced the records from before that.
