@@ -5,12 +5,16 @@ use std::time::{Duration, Instant};
 /// The pause between two checks of a condition, which leaves the CPU to the brokers.
 pub const POLL_PAUSE: Duration = Duration::from_millis(5);
 
+/// The pause of [`until`] grows up to this, because many checks start a process.
+const MAX_POLL_PAUSE: Duration = Duration::from_millis(100);
+
 /// Polls until a condition holds. Panics with `what` on timeout.
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let began = Instant::now();
     while !holds() {
-        assert!(Instant::now() < deadline, "never came: {what}");
-        std::thread::sleep(POLL_PAUSE);
+        let waited = began.elapsed();
+        assert!(waited < Duration::from_secs(20), "never came: {what}");
+        std::thread::sleep((waited / 10).clamp(POLL_PAUSE, MAX_POLL_PAUSE));
     }
 }
 
