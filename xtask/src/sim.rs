@@ -248,7 +248,7 @@ fn cargo_test_command(root: &Path, is_release: bool) -> Command {
     let mut command = Command::new(env!("CARGO"));
     command.current_dir(root).args(["test", "--workspace"]);
     if is_release {
-        command.arg("--release");
+        command.args(["--profile", "simulation"]);
     }
     command
 }
