@@ -35,8 +35,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("tier", &["auth", "cluster"]),
     ("client", &["auth", "protocol"]),
     ("admin", &["storage", "coordinators", "client"]),
-    ("replication", &["admin", "zookeeper", "tier"]),
-    ("broker", &["replication", "schemas"]),
+    ("replication", &["admin", "zookeeper"]),
+    ("broker", &["replication", "schemas", "tier"]),
     ("http", &["broker"]),
     ("cli", &["http"]),
 ];
