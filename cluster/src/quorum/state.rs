@@ -44,7 +44,7 @@ impl Default for QuorumState {
 }
 
 /// The quorum state file is unreadable. Without its recorded vote a member could vote twice, so it
-/// fails to start.
+/// catches up like a voter that has lost records. The only voter of a cluster fails to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the quorum state file is damaged")]
 pub struct BadQuorumState;
