@@ -279,6 +279,7 @@ impl Node {
             serves_clients: broker.config.process_roles.broker,
             login: secure::login_options(&broker.config),
             program: std::env::args().next().unwrap_or_else(|| "milena".to_owned()),
+            is_optimized: !cfg!(debug_assertions),
         }
     }
 }

@@ -55,6 +55,8 @@ pub struct StartupBanner {
     pub login: Option<LoginOptions>,
     /// The name by which the binary was invoked, for the suggested commands.
     pub program: String,
+    /// Whether the compiler has optimized this binary.
+    pub is_optimized: bool,
 }
 
 impl fmt::Display for StartupBanner {
@@ -93,6 +95,9 @@ impl fmt::Display for StartupBanner {
                 }
                 writeln!(f)?;
             }
+        }
+        if !self.is_optimized {
+            writeln!(f, "  build    unoptimized; use `cargo run --release` for real loads")?;
         }
         self.next_steps(f)?;
         writeln!(f, "  stop     Ctrl-C; kill -9 is safe too")
@@ -191,6 +196,7 @@ mod tests {
             serves_clients: true,
             login: None,
             program: "milena".to_owned(),
+            is_optimized: true,
         }
     }
 
@@ -212,6 +218,12 @@ Milena {}
             release::VERSION
         );
         assert_eq!(banner().to_string(), expected);
+    }
+
+    #[test]
+    fn the_banner_names_an_unoptimized_build() {
+        let text = StartupBanner { is_optimized: false, ..banner() }.to_string();
+        assert!(text.contains("\n  build    unoptimized; use `cargo run --release`"), "{text}");
     }
 
     /// The suggested command must include credentials, or it would be rejected.

@@ -22,7 +22,7 @@ use std::mem::ManuallyDrop;
 
 use clap::Subcommand;
 
-use super::output::CliResult;
+use super::output::{CliResult, print_stderr};
 
 /// The benchmark subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -46,6 +46,12 @@ pub enum BenchCommand {
 
 /// Runs a benchmark.
 pub fn run(command: BenchCommand, out: &mut impl Write) -> CliResult {
+    if cfg!(debug_assertions) {
+        print_stderr(
+            "warning: this build is unoptimized, so it understates every result; use `cargo build \
+             --release`",
+        );
+    }
     // Several threads, so that the load generator is not the bottleneck.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     // After an error, a shutdown would wait for threads whose tasks it has cancelled.
