@@ -17,7 +17,7 @@ mod report;
 mod target;
 mod usage;
 
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 use std::mem::ManuallyDrop;
 
 use clap::Subcommand;
@@ -46,7 +46,7 @@ pub enum BenchCommand {
 
 /// Runs a benchmark.
 pub fn run(command: BenchCommand, out: &mut impl Write) -> CliResult {
-    if cfg!(debug_assertions) {
+    if cfg!(debug_assertions) && std::io::stderr().is_terminal() {
         print_stderr(
             "warning: this build is unoptimized, so it understates every result; use `cargo build \
              --release`",
