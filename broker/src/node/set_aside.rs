@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_admin::health::SetAsideReport;
+use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::batch::{decode_control_records, decode_records};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::removals::RemovalSearch;
 use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, Uuid};
+use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
 use milena_protocol::sort::StableSort;
@@ -133,7 +135,7 @@ impl SetAsideReview {
         }
         let topics = candidates.iter().map(|(_, removal)| removal.topic_id()).collect_btree();
         let mut search = RemovalSearch::new(self.broker.node_id, topics);
-        if let Err(error) = self.read_log(&mut search, image.offset().plus(1)) {
+        if let Err(error) = self.read_log(&mut search, &image) {
             debug!(%error, "cannot search the metadata log for removed topics");
             return BTreeSet::new();
         }
@@ -161,8 +163,18 @@ impl SetAsideReview {
         (!is_hosted).then_some(Removal::OfReplica(TopicIdPartition::new(topic_id, index)))
     }
 
-    /// Replays what is retained of the metadata log up to `end`, which is committed.
-    fn read_log(&self, search: &mut RemovalSearch, end: Offset) -> Result<(), Box<dyn Error>> {
+    /// Replays what is retained of the metadata log up to a committed image.
+    fn read_log(
+        &self,
+        search: &mut RemovalSearch,
+        image: &MetadataImage,
+    ) -> Result<(), Box<dyn Error>> {
+        let end = image.offset().plus(1);
+        // A topic returns from the bucket with its id, and the metadata may have lost that. So a
+        // deletion that this node knew of may be older than its log.
+        let may_be_undone = |offset| {
+            TopicTiering::has_bucket(image) && self.last_known.is_none_or(|known| offset <= known)
+        };
         let log = self.broker.controllers.local.metadata_log().ok_or("there is no log")?;
         let mut next = log.offsets().log_start_offset;
         while next < end {
@@ -173,7 +185,11 @@ impl SetAsideReview {
                     search.replay_control(&record);
                 }
                 for (index, record) in (0..).zip(decode_records(&batch)?) {
-                    search.replay(batch.base_offset().plus(index), &record);
+                    let offset = batch.base_offset().plus(index);
+                    if !(matches!(record, MetadataRecord::RemoveTopic(_)) && may_be_undone(offset))
+                    {
+                        search.replay(offset, &record);
+                    }
                 }
                 next = batch.next_offset();
             }

@@ -61,3 +61,27 @@ fn what_no_record_has_removed_is_listed_with_its_size_or_expires() {
     assert_contains(&health(), &[&format!("{} of node 1 (", stray.display()), &quarantined]);
     assert!(committed.exists() && !expired.exists());
 }
+
+/// The log is that of a topic that was restored from the bucket, in records that are lost.
+#[test]
+fn with_a_bucket_a_log_is_kept_if_its_node_knew_of_the_deletion() {
+    let (bucket, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let url = format!("milena.tier.url=file://{}", bucket.path().display());
+    let mut broker = Broker::start(&[&url]);
+    until("the topic is tiered", || {
+        let line = "topic create restored --if-not-exists -c remote.storage.enable=true";
+        broker.process.output(line).status.success()
+            && broker.process.output("tier flush").status.success()
+    });
+    broker.produce("restored", batch(&[1]));
+    let log = broker.directory.path().join("restored-0");
+    copy_directory(&log, copy.path());
+    assert!(broker.delete_topic("restored").is_none());
+    until("the log is deleted", || {
+        !log.exists() && !broker.directory.path().join("removed-logs").exists()
+    });
+    copy_directory(copy.path(), &log);
+    let broker = broker.restart(&[&url]);
+    let health = || stdout(&broker.process.output("cluster health --json"));
+    until("the stray log is listed", || health().contains("1 stray log takes disk space"));
+}
