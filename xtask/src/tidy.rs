@@ -101,7 +101,8 @@ pub fn report(root: &Path) -> io::Result<String> {
 fn dependency_violations(root: &Path) -> io::Result<Vec<String>> {
     let mut faults = Vec::new();
     for (folder, _) in ALLOWED_DEPENDENCIES {
-        let manifest = fs::read_to_string(root.join(folder).join("Cargo.toml"))?;
+        let manifest = fs::read_to_string(root.join(folder).join("Cargo.toml"))
+            .or_else(|_| fs::read_to_string(root.join("crates").join(folder).join("Cargo.toml")))?;
         let dependencies = manifest
             .split("[dev-dependencies]")
             .next()
@@ -127,7 +128,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         || source.name.contains("/examples/")
         || source.name.starts_with("testing/");
     let is_example = source.name.contains("/examples/");
-    let folder = source.name.split('/').next().unwrap_or_default();
+    let folder = source.name.trim_start_matches("crates/").split('/').next().unwrap_or_default();
     let uses_protocol = may_depend(folder, "protocol");
     let mut tests = TestRegion::Outside;
     let mut is_clock_paused = false;
@@ -235,7 +236,7 @@ impl TestRegion {
 fn sources(root: &Path) -> io::Result<Vec<SourceFile>> {
     let crates = ALLOWED_DEPENDENCIES.iter().map(|(folder, _)| *folder);
     let mut found = Vec::new();
-    for folder in crates.chain(["benches", "testing", "xtask"]) {
+    for folder in crates.chain(["crates", "benches", "testing", "xtask"]) {
         collect_rust_files(&root.join(folder), &mut found)?;
     }
     found.sort();

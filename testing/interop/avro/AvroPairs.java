@@ -17,7 +17,7 @@ import org.apache.avro.Schema;
  * Compares Milena with Avro's library on random pairs of schemas: which are valid, how they are
  * printed, and why they are incompatible in each direction.
  *
- * <p>The argument is the program `schemas/examples/avro_pairs.rs`. AVRO_SEED selects the pairs, and
+ * <p>The argument is `crates/schemas/examples/avro_pairs.rs`. AVRO_SEED selects the pairs, and
  * AVRO_PAIRS is the number of pairs in which both schemas are valid.
  */
 public final class AvroPairs {

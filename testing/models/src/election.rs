@@ -1,6 +1,6 @@
 //! Models the metadata quorum: elections, replication by fetching, and commits.
 //!
-//! | Model | Code (`cluster/src/quorum`) |
+//! | Model | Code (`crates/cluster/src/quorum`) |
 //! | --- | --- |
 //! | [`ElectionDesign`] | `rules::Rules`, and the driver, which persists before it sends |
 //! | `ElectionAction::Stand`, `Vote`, `Lead` | `election` |

@@ -18,9 +18,14 @@ const LIMIT: Duration = Duration::from_secs(300);
 const NAMES: [&str; 4] = ["LICENSE", "LICENCE", "COPYING", "NOTICE"];
 /// The name, version, licence and licence file of each work that is copied into the sources.
 const VENDORED: [[&str; 4]; 3] = [
-    ["uplot", "1.6.32", "MIT", "http/src/console/assets/vendor/uplot.LICENSE"],
-    ["protobuf-well-known-types", "", "BSD-3-Clause", "schemas/proto/google/protobuf/LICENSE"],
-    ["googleapis-common-types", "", "Apache-2.0", "schemas/proto/google/type/LICENSE"],
+    ["uplot", "1.6.32", "MIT", "crates/http/src/console/assets/vendor/uplot.LICENSE"],
+    [
+        "protobuf-well-known-types",
+        "",
+        "BSD-3-Clause",
+        "crates/schemas/proto/google/protobuf/LICENSE",
+    ],
+    ["googleapis-common-types", "", "Apache-2.0", "crates/schemas/proto/google/type/LICENSE"],
 ];
 /// Licence files of C libraries and of data, below the crates that contain them.
 const NESTED_LICENCES: [&str; 3] =

@@ -30,10 +30,10 @@ fn product_source() -> String {
         }
     }
     let mut source = String::new();
-    let crates =
-        "admin auth broker cli client cluster coordinators http protocol replication storage";
-    for name in crates.split(' ') {
-        append(&root().join(name).join("src"), &mut source);
+    let crates = std::fs::read_dir(root().join("crates")).unwrap().map(|it| it.unwrap().path());
+    let others = ["broker", "cli", "client", "protocol", "storage"].map(|it| root().join(it));
+    for folder in crates.chain(others) {
+        append(&folder.join("src"), &mut source);
     }
     source
 }

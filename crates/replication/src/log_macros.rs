@@ -181,7 +181,7 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         for (module, _) in MOVED {
             let paths =
-                ["src", "../broker/src"].map(|it| root.join(it).join(module.replace("::", "/")));
+                ["src", "../../broker/src"].map(|it| root.join(it).join(module.replace("::", "/")));
             let exists = paths.iter().any(|it| it.is_dir() || it.with_extension("rs").exists());
             assert!(exists, "{module} has moved");
         }

@@ -411,7 +411,7 @@ mod tests {
     /// The documented versions match those that the broker serves.
     #[test]
     fn protocol_support_is_written_down() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/protocol-support.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/protocol-support.md");
         let mut page = HEAD.to_owned();
         for api in served() {
             page.push_str(&format!("| {} | {} | {} |\n", api.number, api.name(), row(api)));

@@ -604,7 +604,7 @@ fn https_has_the_settings_of_a_listener() {
 /// The configuration reference matches the code.
 #[test]
 fn configuration_page_is_fresh() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/configuration.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
     let page = markdown();
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path, &page).unwrap();

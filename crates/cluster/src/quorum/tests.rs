@@ -1,4 +1,4 @@
-//! A quorum of one voter, step by step. Tests of several members are in `cluster/tests`.
+//! A quorum of one voter, step by step. Tests of several members are in `crates/cluster/tests`.
 
 use bytes::Bytes;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
