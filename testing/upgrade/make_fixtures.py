@@ -1,8 +1,8 @@
 """Has the releases fill clusters of five brokers, kills them, and packs their directories.
 
-    make_fixtures.py MILENA_132BC03 MILENA_48073FED cli/tests/fixtures
+    make_fixtures.py MILENA_132BC03 MILENA_48073FED testing/nodes/fixtures
 
-`cli/tests/durability/upgrade.rs` opens the archives and expects what is written here.
+`testing/nodes/durability/upgrade.rs` opens the archives and expects what is written here.
 `cargo xtask upgrade` leaves the binaries in `target/upgrade`. Needs confluent-kafka and tar.
 """
 

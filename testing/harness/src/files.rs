@@ -38,10 +38,10 @@ pub fn copy_directory(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
 }
 
-/// Unpacks `cli/tests/fixtures/NAME.tar.gz` into a new directory.
+/// Unpacks `testing/nodes/fixtures/NAME.tar.gz` into a new directory.
 pub fn unpack(name: &str) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
-    let archive = format!("{}/../../cli/tests/fixtures/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = format!("{}/../nodes/fixtures/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let status = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(directory.path()).status();
     assert!(status.unwrap().success());
     directory

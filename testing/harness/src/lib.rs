@@ -1,4 +1,4 @@
-//! Starts real `milena` processes and talks to them, for the whole-node tests in `cli/tests`.
+//! Starts real `milena` processes and talks to them, for the whole-node tests in `testing/nodes`.
 //!
 //! Every function panics on failure, with a message for the test's output.
 

@@ -1,0 +1,152 @@
+//! Data directories left behind by killed brokers of earlier releases.
+//!
+//! The scripts in `fixtures` made the archives, each with the release that first had its format.
+
+use milena_harness::command::{CommandLine, assert_exit, milena_line, stdout_of};
+use milena_harness::files::unpack;
+use milena_harness::process::Process;
+use milena_harness::process::broker::until;
+use milena_harness::registry_client::REGISTRY;
+use milena_harness::zookeeper_client::{self, LISTENER};
+use serde_json::{Value, json};
+
+use crate::durability::bucket_restore::Site;
+
+const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+const GROUPS: [&str; 6] =
+    ["audit", "billing", "reporting", "shipping", "warehouse", "notifications"];
+/// The archives keep ageing, and nothing in them may expire.
+const SETTINGS: [&str; 2] =
+    ["offsets.retention.minutes=2000000000", "transaction.state.log.replication.factor=1"];
+const SERVICES: [&str; 4] = [SETTINGS[0], LISTENER, REGISTRY, "http.allow.unauthenticated=true"];
+
+/// An upgrade from 0.1.0 keeps all records, settings, offsets and transactions.
+#[test]
+fn format_1_opens_whole() {
+    let directory = unpack("format-1");
+    // The second start opens the directory as the first one left it.
+    for _ in 0..2 {
+        let broker = Process::start(directory.path(), &SETTINGS);
+        check_topics(&broker);
+        check_groups(&broker);
+        check_transactions(&broker);
+        broker.kill();
+    }
+}
+
+#[test]
+fn format_3_opens_whole() {
+    check_fast_writes("format-3");
+}
+
+#[test]
+fn fast_writes_of_format_4_open_whole() {
+    check_fast_writes("format-4-fast-writes");
+}
+
+#[test]
+fn format_4_opens_whole() {
+    let site = Site::in_directory(unpack("format-4"));
+    for _ in 0..2 {
+        let broker = site.start("data", &SERVICES);
+        check_backed_up_state(&broker);
+        assert_eq!(records(&broker, "mirrored"), numbers(10));
+        assert_eq!(records(&broker, "promoted"), numbers(11));
+        assert_eq!(records(&broker, "prices"), "0=1,2=3,");
+        assert_eq!(committed_offset(&broker, "billing"), 4);
+        broker.kill();
+    }
+}
+
+#[test]
+fn a_bucket_of_format_4_is_restored_whole() {
+    let site = Site::in_directory(unpack("format-4"));
+    site.restore("restored");
+    check_backed_up_state(&site.start("restored", &SERVICES));
+}
+
+/// Checks what both the data directory and the bucket of format 4 have.
+fn check_backed_up_state(broker: &Process) {
+    assert_eq!(records(broker, "jobs"), numbers(10));
+    assert_eq!(committed_offset(broker, "workers"), 4);
+    assert_eq!(broker.json("mirror list")["links"][0]["name"], "east");
+    let written = broker.output_with_input("topic produce mirrored", "10\n");
+    assert_exit(&written, 1, &["read-only mirror of link east"]);
+    for (version, schema) in [(1, "\"int\""), (2, "\"long\"")] {
+        let line = format!("schema get counts-value --version {version}");
+        assert_eq!(broker.run(&line).trim(), schema);
+    }
+    let line = format!("zk get /config --server {}", zookeeper_client::address(broker));
+    assert_eq!(stdout_of(&mut milena_line(&line)).trim(), "kept");
+}
+
+fn records(broker: &Process, topic: &str) -> String {
+    broker.run(&format!("topic consume {topic} -e -f %o=%s,"))
+}
+
+/// The [`records`] of a topic whose values are their offsets.
+fn numbers(count: usize) -> String {
+    (0..count).map(|number| format!("{number}={number},")).collect()
+}
+
+fn committed_offset(broker: &Process, group: &str) -> Value {
+    broker.json(&format!("group describe {group}"))["partitions"][0]["committed"].clone()
+}
+
+/// The newest records of `busy` are only in the write buffer. Those of `durable` are in the sync
+/// journal too, which alone has them after a power cut.
+fn check_fast_writes(archive: &str) {
+    let lines = |count: usize, bytes: usize| -> String {
+        (0..count).map(|number| format!("{number:v<bytes$}\n")).collect()
+    };
+    for is_power_cut in [false, true] {
+        let directory = unpack(archive);
+        if is_power_cut {
+            let path = directory.path().join("durable-0/00000000000000000000.log");
+            let mut bytes = std::fs::read(&path).unwrap();
+            let newest = bytes.windows(4).position(|it| it == b"590v").unwrap();
+            bytes[newest..].fill(0);
+            std::fs::write(path, bytes).unwrap();
+        }
+        for _ in 0..2 {
+            let broker = Process::start(directory.path(), &[]);
+            assert!(broker.run("topic consume busy -e") == lines(150, 50_000));
+            assert_eq!(broker.run("topic consume durable -e"), lines(600, 20));
+            broker.run("cluster health");
+            broker.kill();
+        }
+    }
+}
+
+fn check_topics(broker: &Process) {
+    let topics = broker.json("topic list");
+    let names: Vec<&Value> = topics.as_array().unwrap().iter().map(|it| &it["name"]).collect();
+    assert_eq!(json!(names), json!(["orders", "payments", "prices", "trimmed"]));
+    let records = CODECS.iter().flat_map(|codec| (0..20).map(move |number| (codec, number)));
+    let expected: String = records
+        .enumerate()
+        .map(|(offset, (codec, number))| format!("{offset},{number},{codec} {number},by=shop\n"))
+        .collect();
+    for partition in 0..2 {
+        let line = format!("topic consume orders -e -p {partition} -f %o,%k,%s,%h\\n");
+        assert_eq!(broker.run(&line), expected);
+    }
+    assert_eq!(broker.run("topic consume trimmed -e -f %o,%s\\n"), "7,7\n8,8\n9,9\n");
+    let prices = broker.run("topic consume prices -e -f %o,%k,%s\\n");
+    assert_eq!(prices, "2,tea,3\n3,cake,4\n4,milk,5\n");
+    assert!(broker.run("topic describe prices").contains("cleanup.policy = compact"));
+}
+
+fn check_groups(broker: &Process) {
+    for (offset, group) in (1..).zip(GROUPS) {
+        let described = broker.json(&format!("group describe {group}"));
+        assert_eq!(described["partitions"][0]["committed"], offset, "{described}");
+    }
+}
+
+/// The transaction that was open has timed out, and is aborted by its coordinator.
+fn check_transactions(broker: &Process) {
+    let read = || broker.run("topic consume payments -e --committed");
+    until("the open transaction has ended", || read() != "committed\n");
+    assert_eq!(read(), "committed\nbehind\n");
+}

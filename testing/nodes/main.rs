@@ -1,0 +1,10 @@
+//! Tests of real `milena` processes.
+//!
+//! They are a target of the package in `cli`, so that Cargo builds the binary before they run.
+
+mod cluster;
+mod commands;
+mod durability;
+mod protocol;
+mod rest;
+mod security;

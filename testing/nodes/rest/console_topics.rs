@@ -1,0 +1,183 @@
+//! The console's topic pages, and how its forms and tables behave.
+
+use milena_harness::group_client::commit_without_membership;
+use milena_harness::process::broker::{batch, now_ms, produce, until};
+use milena_harness::rest_client::Rest;
+use serde_json::Value;
+
+use crate::rest::fixture::{assert_response, start};
+
+fn setting(rest: &Rest, topic: &str, name: &str) -> Value {
+    rest.get(&rest.at(&format!("/topics/{topic}/configs/{name}"))).1["value"].clone()
+}
+
+/// Returns the text between the first `start` and the next `end`.
+fn between<'a>(page: &'a str, start: &str, end: &str) -> &'a str {
+    let found = page.split_once(start).and_then(|(_, rest)| rest.split_once(end));
+    found.unwrap_or_else(|| panic!("no {start} in {page}")).0
+}
+
+#[test]
+fn a_topic_is_created_with_settings_that_have_units() {
+    let rest = Rest::start();
+    let fields = "name=orders&retention.ms=7d&settings=segment.bytes%3D512MiB%0D%0Aflush.ms%3D2s";
+    assert_response(&rest.submit("/console/topics", fields), 303, "");
+    assert_eq!(setting(&rest, "orders", "retention.ms"), "604800000");
+    assert_eq!(setting(&rest, "orders", "segment.bytes"), "536870912");
+    assert_eq!(setting(&rest, "orders", "flush.ms"), "2000");
+}
+
+#[test]
+fn a_retention_of_seven_milliseconds_must_be_confirmed() {
+    let rest = start("orders", 1);
+    let (path, fields) = ("/console/topics/orders/settings", "name=retention.ms&value=7");
+    assert_response(&rest.submit(path, fields), 400, "means 7 milliseconds");
+    assert_ne!(setting(&rest, "orders", "retention.ms"), "7");
+    assert_response(&rest.submit(path, &format!("{fields}&confirm.value=7")), 303, "");
+    assert_eq!(setting(&rest, "orders", "retention.ms"), "7");
+}
+
+#[test]
+fn a_setting_that_can_delete_records_must_be_confirmed() {
+    let rest = start("orders", 1);
+    let path = "/console/topics/orders/settings";
+    for (name, value) in
+        [("retention.ms", "1h"), ("retention.bytes", "1GB"), ("cleanup.policy", "compact")]
+    {
+        let (before, fields) =
+            (setting(&rest, "orders", name), format!("name={name}&value={value}"));
+        assert_response(&rest.submit(path, &fields), 400, "can delete records");
+        assert_eq!(setting(&rest, "orders", name), before);
+        assert_response(&rest.submit(path, &format!("{fields}&confirm.value={value}")), 303, "");
+        assert_ne!(setting(&rest, "orders", name), before);
+    }
+    for fields in ["name=retention.ms&value=-1", "name=segment.ms&value=1d"] {
+        assert_response(&rest.submit(path, fields), 303, "");
+    }
+    let settings = rest.page(path);
+    for (name, can_delete) in [("retention.ms", true), ("segment.ms", false)] {
+        let dialog = between(&settings, &format!(r#" id="reset-{name}""#), "</form>");
+        assert_eq!(dialog.contains("can delete records"), can_delete, "{dialog}");
+    }
+}
+
+#[test]
+fn a_rejected_form_keeps_its_input_and_marks_the_field() {
+    let rest = start("taken", 1);
+    for (fields, field) in [
+        ("name=orders&partitions=many", "partitions"),
+        ("name=orders&replicas=9", "replicas"),
+        ("name=orders&retention.ms=7GB", "retention.ms"),
+        ("name=orders&settings=no.such.setting%3D1", "settings"),
+        ("name=taken", "name"),
+    ] {
+        let response = rest.submit("/console/topics", &format!("{fields}&retention.bytes=5GB"));
+        assert_response(&response, 400, r#"value="5GB""#);
+        let control = between(&response.body, &format!(r#" id="create-topic-{field}""#), ">");
+        assert!(control.contains("aria-invalid"), "{fields}: {}", response.body);
+    }
+}
+
+#[test]
+fn a_trim_deletes_only_what_was_previewed() {
+    let rest = start("orders", 1);
+    produce(&mut rest.process.connect(), "orders", batch(&[now_ms(); 10]), -1);
+    let offsets = rest.at("/topics/orders/partitions/0/offset");
+    let earliest = || rest.get(&offsets).1["earliest_offset"].clone();
+    let path = "/console/topics/orders/trim";
+    let preview = rest.submit(path, "offset=4");
+    assert_response(&preview, 200, "4 records in 1 partition will be deleted");
+    let token = between(&preview.body, r#"name="previewed" value=""#, "\"").replace('=', "%3D");
+    let changed = rest.submit(path, &format!("offset=9&previewed={token}"));
+    assert_response(&changed, 200, "9 records in 1 partition will be deleted");
+    assert_eq!(earliest(), 0);
+    assert_response(&rest.submit(path, &format!("offset=4&previewed={token}")), 303, "");
+    assert_eq!(earliest(), 4);
+}
+
+#[test]
+fn the_preview_of_a_trim_does_not_apply_to_a_recreated_topic() {
+    let rest = Rest::start();
+    let create = |count| {
+        rest.create("orders", 1);
+        produce(&mut rest.process.connect(), "orders", batch(&vec![now_ms(); count]), -1);
+    };
+    create(2);
+    let path = "/console/topics/orders/trim";
+    let preview = rest.submit(path, "all=yes");
+    let token = between(&preview.body, r#"name="previewed" value=""#, "\"");
+    assert_eq!(rest.call("DELETE", &rest.at("/topics/orders"), "").status, 204);
+    create(9);
+    let again = rest.submit(path, &format!("all=yes&previewed={token}"));
+    assert_response(&again, 200, "9 records in 1 partition will be deleted");
+    assert_response(&again, 200, "records that arrive until you confirm");
+}
+
+#[test]
+fn a_trim_rejects_an_offset_together_with_all_records() {
+    let rest = start("orders", 1);
+    let response = rest.submit("/console/topics/orders/trim", "offset=4&all=yes");
+    assert_response(&response, 400, "exactly one");
+}
+
+#[test]
+fn a_topic_lists_only_its_own_groups_with_their_lag() {
+    let rest = start("orders", 1);
+    rest.create("other", 1);
+    let mut connection = rest.process.connect();
+    produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
+    commit_without_membership(&mut connection, "billing", ("orders", 0, 3));
+    commit_without_membership(&mut connection, "unrelated", ("other", 0, 0));
+    let mut groups = String::new();
+    until("all coordinators respond in time", || {
+        groups = rest.page("/console/topics/orders/groups");
+        groups.contains("billing") && !groups.contains("may be incomplete")
+    });
+    assert_eq!(between(&groups, r#"data-label="Lag">"#, "<"), "7");
+    assert!(!groups.contains("unrelated"), "{groups}");
+}
+
+#[test]
+fn a_direction_override_in_a_name_is_spelled_out() {
+    let rest = start("orders", 1);
+    commit_without_membership(&mut rest.process.connect(), "a\u{202e}b", ("orders", 0, 0));
+    let mut groups = String::new();
+    until("the group is listed", || {
+        groups = rest.page("/console/topics/orders/groups");
+        groups.contains(r"a\u{202e}b")
+    });
+    assert!(!groups.contains('\u{202e}'), "{groups}");
+}
+
+#[test]
+fn tables_are_sorted_filtered_and_paged_on_the_server() {
+    let rest = start("small", 1);
+    rest.create("wide", 60);
+    let sorted = rest.page("/console/topics?sort=partitions");
+    assert!(between(&sorted, "<tbody>", "</tr>").contains("wide"), "{sorted}");
+    assert!(!rest.page("/console/topics?search=SMA").contains("topics/wide"));
+    let second = rest.page("/console/topics/wide/partitions?page=1");
+    assert_eq!(between(&second, "<tbody>", "</tbody>").matches("<tr>").count(), 10);
+}
+
+#[test]
+fn the_node_page_offers_no_command_that_changes_the_cluster() {
+    let rest = start("orders", 1);
+    let link = between(&rest.page("/console/nodes"), r#"href="/console/nodes/"#, "\"").to_owned();
+    let node = rest.page(&format!("/console/nodes/{link}"));
+    assert!(!node.contains("milena cluster drain") && !node.contains("cluster remove"), "{node}");
+}
+
+#[test]
+fn pages_load_only_files_from_the_binary() {
+    let rest = Rest::start();
+    let overview = rest.page("/console");
+    let head = between(&overview, "<head>", "</head>");
+    let urls = head.split(['"']).filter(|part| part.contains('/') && !part.contains('<'));
+    let urls: Vec<&str> = urls.collect();
+    assert!(urls.iter().any(|url| url.contains("uplot.js")), "{head}");
+    for url in urls {
+        assert!(url.starts_with("/console/assets/"), "{url}");
+        assert_eq!(rest.call("GET", url, "").status, 200, "{url}");
+    }
+}

@@ -1,0 +1,180 @@
+//! Links between two single nodes, through the REST API, the health check, metrics and the console.
+
+use milena_harness::process::broker::until;
+use milena_harness::rest_client::{Rest, metric, schema};
+use serde_json::{Value, json};
+
+use crate::rest::fixture::{
+    add_acl, assert_contains, assert_response, each, post, produce_json, resource, run_command,
+    start, start_with_authorizer, text,
+};
+
+const LINK: &str = "/links/east";
+const PAGE: &str = "/console/cluster/mirroring/east";
+
+fn produce(rest: &Rest, topic: &str) {
+    produce_json(rest, topic, &json!({"value": text("tea"), "partition_id": 0}));
+}
+
+fn new_link(source: &Rest) -> Value {
+    json!({"link_name": "east", "settings": {"bootstrap": source.process.address}})
+}
+
+/// Returns a source with one record in `orders`, once the destination has copied that.
+fn linked_source(destination: &Rest) -> Rest {
+    let source = start("orders", 1);
+    produce(&source, "orders");
+    change(destination, "/links", &new_link(&source), 201);
+    until_end_offset(destination, LINK, 1);
+    source
+}
+
+/// Posts a change, and compares the response with the OpenAPI document.
+#[track_caller]
+fn change(rest: &Rest, path: &str, body: &Value, expected: u16) -> Value {
+    let (status, response) = post(rest, path, body);
+    assert_eq!(status, expected, "{path}: {response}");
+    assert_documented(rest, ("post", path), status, &response);
+    response
+}
+
+#[track_caller]
+fn assert_documented(rest: &Rest, (method, path): (&str, &str), status: u16, body: &Value) {
+    let (_, document) = rest.get("/openapi.json");
+    let path = path.replace("east", "{link_name}").replace("west", "{link_name}");
+    let operation = &document["paths"][format!("/v3/clusters/{{cluster_id}}{path}")][method];
+    let content = &operation["responses"][status.to_string()]["content"]["application/json"];
+    assert_eq!(schema::faults(&document, &content["schema"], body), [""; 0], "{path}: {body}");
+}
+
+fn until_end_offset(rest: &Rest, link: &str, end: i64) {
+    until("the mirror has caught up", || {
+        let mirrors = resource(rest, &format!("{link}/mirrors"));
+        let partition = &mirrors["data"][0]["partitions"][0];
+        partition["end_offset"] == end && partition["state"] == "mirroring"
+    });
+}
+
+fn until_state(rest: &Rest, state: &str) {
+    until(&format!("the link is {state}"), || resource(rest, LINK)["state"] == state);
+}
+
+/// Waits for a finding in one of the lists of the health check.
+fn finding(rest: &Rest, list: &str, kind: &str) -> Value {
+    let mut found = None;
+    until(kind, || {
+        let health = resource(rest, "/health");
+        found = health[list].as_array().unwrap().iter().find(|it| it["kind"] == kind).cloned();
+        found.is_some()
+    });
+    found.unwrap()
+}
+
+#[test]
+fn a_link_is_paused_promoted_and_deleted() {
+    let west = Rest::start();
+    assert!(!west.page("/metrics").contains("milena_mirror"));
+    assert_contains(&west.page("/console/cluster/mirroring"), &["No links"]);
+    let east = linked_source(&west);
+    change(&west, "/links", &new_link(&east), 200);
+    for path in ["/links", LINK, "/links/east/mirrors"] {
+        assert_documented(&west, ("get", path), 200, &resource(&west, path));
+    }
+    assert_eq!(metric(&west.process, r#"milena_mirror_copied_records_total{link="east"}"#), 1.0);
+    assert_eq!(metric(&west.process, r#"milena_mirror_source_up{link="east"}"#), 1.0);
+    let lag = r#"milena_mirror_lag_records{link="east",topic="orders"} 0"#;
+    assert_contains(&west.page("/metrics"), &[lag]);
+    assert_contains(&west.page("/console/cluster/mirroring"), &[PAGE]);
+    assert_contains(&west.page(PAGE), &["A failover would lose", "/console/topics/orders"]);
+    assert_contains(&west.page("/console/topics/orders"), &["read-only mirror of link east"]);
+
+    let altered = west.json("PATCH", &west.at(LINK), r#"{"settings": {"connections": 2}}"#);
+    assert_eq!(altered.0, 200, "{altered:?}");
+    assert_eq!(resource(&west, LINK)["settings"]["connections"], 2);
+    assert_eq!(
+        post(&west, "/links/east/mirrors:failover", &json!({"mirror_topic_names": []})).0,
+        400
+    );
+    assert_eq!(west.call("DELETE", &west.at(LINK), "").status, 400);
+    change(&west, "/links/east/mirrors:pause", &json!({}), 200);
+    assert_eq!(finding(&west, "hints", "paused mirrors")["which"], json!(["link east"]));
+    produce(&east, "orders");
+    assert_response(&west.submit(PAGE, "command=resume"), 303, "");
+    until_end_offset(&west, LINK, 2);
+
+    change(&west, "/links/east/mirrors:promote", &json!({}), 202);
+    until_state(&west, "promoted");
+    assert_eq!(each(&resource(&east, "/links")["fences"], "topic"), ["orders"]);
+    assert_contains(&east.page("/console/topics/orders"), &["has taken this topic over"]);
+    assert_eq!(change(&east, "/fences:release", &json!({}), 200)["topics"], json!(["orders"]));
+    assert_eq!(west.call("DELETE", &west.at(LINK), "").status, 200);
+    assert_eq!(west.call("DELETE", &west.at(LINK), "").status, 404);
+    assert_eq!(west.get(&west.at("/topics/orders")).0, 200);
+}
+
+#[test]
+fn late_writes_after_a_failover_are_reported_and_kept_by_a_reversal() {
+    let west = Rest::start();
+    let east = linked_source(&west);
+    assert_response(&west.submit(PAGE, "command=failover&name=west"), 400, "to switch this link");
+    assert_response(&west.submit(PAGE, "command=failover&name=east"), 303, "");
+    until_state(&west, "failed_over");
+    change(&west, "/links/east/mirrors:failover", &json!({}), 200);
+    produce(&east, "orders");
+    let late = finding(&west, "warnings", "promoted topics with records at the former source");
+    assert_eq!(late["which"], json!(["orders of link east: 1 offset"]));
+
+    let reversal = json!({"settings": {"bootstrap": west.process.address}});
+    change(&east, "/links/west/mirrors:reverse", &reversal, 200);
+    until("the tail is listed", || {
+        let page = east.page("/console/cluster/mirroring/west");
+        page.contains("milena mirror export --from-offset=1 ") && page.contains(".quarantined")
+    });
+}
+
+#[test]
+fn a_stopped_mirror_and_a_lost_source_are_reported() {
+    let west = Rest::start();
+    let east = linked_source(&west);
+    assert_eq!(east.call("DELETE", &east.at("/topics/orders"), "").status, 204);
+    let stopped = finding(&west, "findings", "mirrors with stopped partitions");
+    let remedy = "milena mirror failover east --topic orders";
+    assert_contains(&stopped["which"].to_string(), &[remedy]);
+    assert_contains(&west.page(PAGE), &["Stopped partitions", remedy]);
+    let series = r#"milena_mirror_stopped_partitions{link="east",reason="source_deleted"}"#;
+    assert_eq!(metric(&west.process, series), 1.0);
+    drop(east);
+    finding(&west, "warnings", "links that cannot read their source");
+    assert_contains(&west.page("/metrics"), &[r#"milena_mirror_source_up{link="east"} 0"#]);
+}
+
+/// `audit::http_routes` checks that every change is denied without Alter on the cluster.
+#[test]
+fn a_user_sees_and_deletes_only_the_topics_that_it_may() {
+    let west = start_with_authorizer();
+    west.create("orders-here", 1);
+    let east = linked_source(&west);
+    east.create("orders-here", 1);
+    assert_eq!(east.call("DELETE", &east.at("/topics/orders"), "").status, 204);
+    let kinds = ["mirrors with stopped partitions", "topics that a link skips"];
+    finding(&west, "findings", kinds[0]);
+    finding(&west, "warnings", kinds[1]);
+    add_acl(&west, "User:* ALLOW ALTER CLUSTER kafka-cluster");
+    add_acl(&west, "User:* DENY ALL TOPIC *");
+    until("the topics are hidden", || west.get(&west.at("/topics/orders")).0 == 403);
+    let deleted = west.call("DELETE", &west.at("/links/east?delete_mirrors=true"), "");
+    assert!(deleted.status == 403 && !deleted.body.contains("orders"), "{deleted:?}");
+
+    add_acl(&west, "User:* DENY ALTER CLUSTER kafka-cluster");
+    until("changes are denied", || post(&west, "/fences:release", &json!({})).0 == 403);
+    assert_eq!(post(&west, "/links", &new_link(&east)).0, 403);
+    let routes = ["/health", "/links", LINK, "/links/east/mirrors"].map(|path| west.at(path));
+    for path in routes.iter().map(String::as_str).chain(["/metrics", "/console", PAGE]) {
+        let page = west.page(path);
+        assert!(!page.contains("orders"), "{path}: {page}");
+    }
+    let health = run_command(&west.process.address, "cluster health --json").stdout;
+    let health = String::from_utf8(health).unwrap();
+    assert_contains(&health, &kinds);
+    assert!(!health.contains("orders"), "{health}");
+}

@@ -1,0 +1,157 @@
+//! Health, history and storage of a cluster, requested from any node.
+
+use std::time::{Duration, Instant};
+
+use milena_harness::process::broker::{large, produce, until};
+use milena_harness::process::cluster::{Cluster, FindBy, Node};
+use milena_harness::rest_client::{call, cluster_path};
+use milena_protocol::api::write_txn_markers::{
+    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{PartitionIndex, ProducerId};
+use serde_json::{Value, json};
+
+use crate::rest::fixture::{HTTP, create_topic, get, leader, run_command, three_nodes};
+
+/// Longer than two samples of a group take.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_PAUSE: Duration = Duration::from_millis(500);
+
+/// Starts three nodes with the topic `orders`, which has one batch in its one partition.
+fn cluster_with_topic(replicas: i16) -> Cluster {
+    let cluster = three_nodes();
+    create_topic(&cluster, "orders", (1, replicas), &[]);
+    let mut connection = leader(&cluster, "orders").connect();
+    until("a write", || produce(&mut connection, "orders", large(50_000), -1).error_code.is_none());
+    cluster
+}
+
+/// Waits until a series has a value of at least `least`, and returns that value.
+fn await_value(node: &Node, path: &str, name: &str, least: f64) -> f64 {
+    await_matching(node, path, name, |value| value >= least)
+}
+
+/// Waits until a series has a value that matches, and returns that value.
+fn await_matching(node: &Node, path: &str, name: &str, matches: impl Fn(f64) -> bool) -> f64 {
+    let deadline = Instant::now() + SAMPLE_TIMEOUT;
+    loop {
+        let history = get(node, path);
+        let mut all = history["series"].as_array().expect("a list").iter();
+        let values = &all.find(|series| series["name"] == name).expect("a series")["values"];
+        let values = values.as_array().expect("a list");
+        assert_eq!(Some(values.len()), history["timestamps_ms"].as_array().map(Vec::len));
+        if let Some(value) = values.iter().filter_map(Value::as_f64).find(|it| matches(*it)) {
+            return value;
+        }
+        assert!(Instant::now() < deadline, "no {name} on node {}: {history}", node.id);
+        std::thread::sleep(POLL_PAUSE);
+    }
+}
+
+#[test]
+fn every_node_serves_the_history_of_the_cluster_its_topics_and_its_groups() {
+    let cluster = cluster_with_topic(1);
+    let reset = json!({ "topic_name": "orders", "to": { "type": "EARLIEST" } }).to_string();
+    for group in ["consumer-groups/readers", "share-groups/workers"] {
+        let path = format!("{}/{group}/offsets:alter", cluster_path(&cluster.nodes[0]));
+        until(group, || call(&cluster.nodes[0], "POST", &path, &reset).status == 200);
+    }
+    for node in &cluster.nodes {
+        await_value(node, "/history", "bytes_in", 1_000.0);
+        await_value(node, "/topics/orders/history", "bytes_in", 1_000.0);
+        assert!(await_value(node, "/topics/orders/history", "size", 50_000.0) < 51_000.0);
+        assert_eq!(await_value(node, "/consumer-groups/readers/history", "lag", 1.0), 1.0);
+        assert_eq!(await_value(node, "/consumer-groups/workers/history", "lag", 1.0), 1.0);
+        let storage = get(node, "/storage");
+        let brokers = storage["brokers"].as_array().expect("a list");
+        let has_disk = |broker: &Value| broker["directories"][0]["free_bytes"].is_u64();
+        assert!(brokers.len() == 3 && brokers.iter().all(has_disk), "{storage}");
+    }
+}
+
+#[test]
+fn a_killed_node_is_one_cause_everywhere_and_never_healthy() {
+    let mut cluster = cluster_with_topic(3);
+    until("a healthy cluster", || get(&cluster.nodes[0], "/health")["healthy"] == true);
+    cluster.node(3).kill();
+    let node = &cluster.nodes[0];
+    let mut health = Value::Null;
+    until("all consequences", || {
+        health = get(node, "/health");
+        assert_eq!(health["healthy"], false, "{health}");
+        let findings = health["findings"].to_string();
+        ["fenced brokers", "under-replicated", "voters behind"]
+            .iter()
+            .all(|it| findings.contains(it))
+    });
+    let causes = health["causes"].as_array().expect("a list");
+    assert_eq!(causes.len(), 1, "{health}");
+    assert_eq!(causes[0]["node_ids"], json!([3]));
+    assert_eq!(get(node, "/history")["missing_broker_ids"], json!([3]));
+
+    let printed = run_command(&node.process().address, "cluster health").stdout;
+    let printed = String::from_utf8(printed).expect("text");
+    let page = call(node, "GET", "/console", "").body;
+    for text in [&printed, &page] {
+        assert!(text.contains("Node 3 is down or unreachable"), "{text}");
+        assert!(text.contains("fewer in-sync replicas than its replication factor"), "{text}");
+        assert_eq!(text.matches("Next step").count(), 1, "{text}");
+    }
+    assert!(!printed.contains('`'), "{printed}");
+}
+
+/// Appends a transaction marker to `orders`.
+fn write_marker(cluster: &Cluster, producer: i64) {
+    let partition_indexes = vec![PartitionIndex(0)];
+    let topics = vec![WriteTxnMarkersTopic { name: "orders".into(), partition_indexes }];
+    let marker =
+        WriteTxnMarkersMarker { producer_id: ProducerId(producer), topics, ..Default::default() };
+    let markers = WriteTxnMarkersRequest { markers: vec![marker] };
+    let response = leader(cluster, "orders").connect().ask(&markers, 1);
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
+}
+
+/// Most of the groups have a coordinator without a replica of the partition.
+#[test]
+fn transaction_markers_are_no_lag_in_metrics_and_charts() {
+    let cluster = cluster_with_topic(1);
+    write_marker(&cluster, 7);
+    write_marker(&cluster, 8);
+    let node = &cluster.nodes[0];
+    let reset = |group: &str, offset: i64| {
+        let path = format!("{}/{group}/offsets:alter", cluster_path(node));
+        let body = json!({ "topic_name": "orders", "to": { "type": "OFFSET", "offset": offset } });
+        until(group, || call(node, "POST", &path, &body.to_string()).status == 200);
+    };
+    // The offset of each group, and its lag.
+    let groups = (b'a'..=b'l').map(char::from).zip([(0, 3), (1, 0), (1, 0), (2, 0)].iter().cycle());
+    for (group, (offset, _)) in groups.clone() {
+        reset(&format!("consumer-groups/{group}"), *offset);
+    }
+    reset("share-groups/workers", 1);
+    until("the metrics have each lag", || {
+        let pages = cluster.nodes.iter().map(|node| call(node, "GET", "/metrics", "").body);
+        let pages: String = pages.collect();
+        groups.clone().all(|(group, (_, lag))| {
+            let labels = format!(r#"consumergroup="{group}",topic="orders",partition="0""#);
+            pages.contains(&format!("kafka_consumergroup_lag{{{labels}}} {lag}\n"))
+        })
+    });
+    let lags = groups.map(|(group, (_, lag))| (group.to_string(), f64::from(*lag)));
+    for (group, lag) in lags.chain([("workers".to_owned(), 0.0)]) {
+        await_matching(node, &format!("/consumer-groups/{group}/history"), "lag", |it| it == lag);
+    }
+}
+
+#[test]
+fn a_dedicated_controller_serves_the_console_metrics_probes_and_history() {
+    let cluster = Cluster::split(1, 1, FindBy::Voters, &[HTTP]);
+    cluster.until_live(&[2]);
+    for node in &cluster.nodes {
+        let history = format!("{}/history", cluster_path(node));
+        for path in ["/readyz", "/healthz", "/metrics", "/console", &history] {
+            until(path, || call(node, "GET", path, "").status == 200);
+        }
+    }
+}
