@@ -13,8 +13,8 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use milena_auth::{properties, text};
+use milena_base::collect::CollectBTree;
 use milena_broker::settings::{Config, ConfigSources, SecureFiles};
-use milena_protocol::collect::CollectBTree;
 
 use crate::output::print_stderr;
 

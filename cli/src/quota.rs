@@ -5,8 +5,8 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::format::setting::parse_quota;
+use milena_base::collect::CollectBTree;
 use milena_client::admin::{QuotaEntity, QuotaSubject};
-use milena_protocol::collect::CollectBTree;
 use serde_json::{Value, json};
 
 use crate::confirmation::Confirmation;

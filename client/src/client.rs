@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use milena_base::sort::StableSort;
 use milena_protocol::api::Request;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
-use milena_protocol::sort::StableSort;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

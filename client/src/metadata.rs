@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::sort::StableSort;
 use milena_protocol::api::metadata::{MetadataPartition, MetadataResponse, MetadataTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
-use milena_protocol::sort::StableSort;
 
 /// The metadata of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,8 +8,6 @@
 pub mod acl;
 pub mod api;
 pub mod codec;
-#[doc(hidden)]
-pub mod collect;
 pub mod consumer_protocol;
 pub mod control_record;
 pub mod coordinator_record;
@@ -23,6 +21,8 @@ pub mod partition;
 pub mod record;
 pub mod release;
 mod schema;
-#[doc(hidden)]
-pub mod sort;
 mod struct_codec;
+
+// Released paths.
+#[doc(hidden)]
+pub use milena_base::{collect, sort};

@@ -21,11 +21,12 @@ const UNSAFE_FILES: [&str; 7] = [
     "storage/src/disk/map/lines.rs",
     "storage/src/disk/map/sigbus.rs",
 ];
-/// The calls that `milena_protocol::sort` replaces.
+/// The calls that `milena_base::sort` replaces.
 const STABLE_SORTS: [&str; 3] = [".sort()", ".sort_by(", ".sort_by_key("];
 /// The directory of each crate, with those on which it may depend, besides their own dependencies.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("protocol", &[]),
+    ("base", &[]),
+    ("protocol", &["base"]),
     ("storage", &["protocol"]),
     ("cluster", &["protocol"]),
     ("coordinators", &["cluster"]),

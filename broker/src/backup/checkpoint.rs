@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedTopic, controller_failure, is_bucket_unused, settings_revision,
 };
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_replication::telemetry::backup::BackupTask;
 use milena_tier::TierError;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_admin::balance::BalanceAdvice;
+use milena_base::collect::CollectBTree;
 use milena_cluster::balance::BalanceWatch;
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use tokio::time::{Instant, sleep};

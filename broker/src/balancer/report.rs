@@ -6,12 +6,12 @@ use futures_util::future::join_all;
 use milena_admin::balance::BalanceReport;
 use milena_admin::health::RESPONSE_TIMEOUT;
 use milena_admin::status::{self, StatusKind, StatusQuery};
+use milena_base::collect::CollectBTree;
 use milena_cluster::balance::{
     BalanceInput, BalanceRound, BalanceWatch, BrokerLoad, ReplicaLoad, ledger,
 };
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::time::ClockReading;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_replication::security::{AclResource, Visibility};
 use milena_replication::system::blocking;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::broker_keys;
-use milena_protocol::collect::CollectBTree;
 use milena_replication::config::{Config, SecureFiles};
 use milena_replication::system::blocking::run_blocking_in_place;
 use milena_replication::system::log_suppressor::LogSuppressor;

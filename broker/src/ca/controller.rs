@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use milena_auth::authority::Authority;
+use milena_base::collect::CollectBTree;
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_cluster::quorum::{QuorumRequest, ResponseBody};
 use milena_cluster::trust::{CaState, ClusterNodes, NewCa, RotationStage, TrustRegistry};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_replication::config::SecureFiles;

@@ -10,10 +10,10 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{DetectorInput, DetectorOutput};
 use milena_cluster::metadata::image::MetadataImage;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_replication::config::Config;
 use milena_replication::metadata::MetadataCache;

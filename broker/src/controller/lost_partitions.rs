@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::controller::ledger::AppendedBatch;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_storage::{FoundPartition, Log, LogDirectory, StorageError};

@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_base::sort::StableSort;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::snapshot::{self, MetadataSnapshot};
 use milena_cluster::quorum::{QuorumMembership, QuorumState, SnapshotId, StoredSnapshot};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::record::batch::Batch;
-use milena_protocol::sort::StableSort;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
 use milena_storage::disk::{Disk, OpenMode};
 use milena_storage::{LogDirectory, MetadataReserve};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
     WriteTxnMarkersTopicResult,
 };
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::ProducerId;
 use milena_replication::peers::BatchedRequest;
 

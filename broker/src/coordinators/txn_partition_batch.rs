@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
     AddPartitionsToTxnTransaction,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_replication::peers::BatchedRequest;
 
 /// Partitions that are added to transactions, or checked to be in them.

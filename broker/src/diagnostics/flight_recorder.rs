@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::sort::StableSort;
 use milena_replication::request::RequestContext;
 use milena_replication::system::striped::Striped;
 use parking_lot::Mutex;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
+use milena_base::collect::CollectBTree;
 use milena_cluster::controller::ControllerError;
 use milena_cluster::controller::scram::CredentialChange;
 use milena_protocol::api::alter_user_scram_credentials::{
@@ -11,7 +12,6 @@ use milena_protocol::api::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, AlterUserScramCredentialsUpsertion,
 };
 use milena_protocol::codec::{SecretBytes, Text};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::{
     RemoveUserScramCredentialRecord, UserScramCredentialRecord,

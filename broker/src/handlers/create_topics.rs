@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_admin::command::legacy;
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::ConfigDescription;
 use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
 use milena_cluster::controller::{ControllerDecision, ControllerError};
@@ -19,7 +20,6 @@ use milena_protocol::api::create_topics::{
     CreateTopicsTopicResult,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::config::ConfigWarning;
 use milena_replication::request::RequestContext;

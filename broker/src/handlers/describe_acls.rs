@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::sort::StableSort;
 use milena_cluster::authorization::{Acl, AclFilter};
 use milena_protocol::api::describe_acls::{
     DescribeAclsAcl, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::sort::StableSort;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
 

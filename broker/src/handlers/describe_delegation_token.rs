@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_auth::sasl::token::TokenKey;
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::describe_delegation_token::{
     DescribeDelegationTokenRenewer, DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse, DescribeDelegationTokenToken,
 };
 use milena_protocol::codec::{SecretBytes, Text};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::DelegationTokenRecord;
 use milena_replication::request::RequestContext;

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::topics::is_valid_name;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
@@ -15,7 +16,6 @@ use milena_protocol::api::describe_topic_partitions::{
     DescribeTopicPartitionsResponseTopic,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_replication::request::RequestContext;

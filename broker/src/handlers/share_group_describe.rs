@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::share_group_describe::{
     ShareGroupDescribeGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_replication::request::RequestContext;
 
 use crate::broker::Broker;

@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
     StreamsGroupDescribeSubtopology, StreamsGroupDescribeTopologyDescription,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_replication::request::RequestContext;
 use milena_replication::security::AclOperation;
 

@@ -6,9 +6,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_replication::config::Config;
 use milena_replication::request::ListenerScope;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
+use milena_base::sort::StableSort;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::BrokerEpoch;
-use milena_protocol::sort::StableSort;
 use milena_replication::config::{ListenerSecurity, check_stored_settings};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::fetcher::{self, FetchRules};

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_admin::health::SetAsideReport;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::batch::{decode_control_records, decode_records};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::removals::RemovalSearch;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
-use milena_protocol::sort::StableSort;
 use milena_replication::replicas::planted::DurabilityBug;
 use milena_replication::system::blocking;
 use milena_storage::{LogDirectory, ReadLimit, SetAside};

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_coordinators::share::coordinator::ShareStateApi;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::ApiKey;
@@ -13,9 +15,7 @@ use milena_protocol::api::node_share::{
     ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
 };
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::sort::StableSort;
 use milena_replication::config::Config;
 use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::BatchedRequest;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_admin::groups::lag::PartitionLag;
+use milena_base::collect::CollectBTree;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
 use milena_coordinators::group::{
     CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, Reply,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_replication::system::{erased, tasks};

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use milena_admin::groups::lag::{MAX_MARKER_LAG, PartitionLag};
+use milena_base::collect::CollectBTree;
 use milena_client::admin::TopicPartition;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;

@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering;
 
 use milena_admin::health::PartitionHealth;
 use milena_auth::tls::LiveIdentity;
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::quorum::{QuorumRequest, QuorumResponse, ReplicaDescription, ResponseBody};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_replication::config::Config;
 use milena_replication::telemetry::state::{

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_admin::offsets::OffsetRange;
+use milena_base::collect::CollectBTree;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::time::timeout;
 

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use milena_admin::health::{NodeObservations, PartitionHealth};
 use milena_admin::history::Metric;
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::ApiKey;
-use milena_protocol::collect::CollectBTree;
 use milena_replication::telemetry::history::{GROUP_INTERVAL, INTERVAL};
 use milena_replication::telemetry::logging::problems_logged;
 use milena_replication::telemetry::metrics::DURATION_BOUNDS_US;

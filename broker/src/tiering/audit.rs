@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_base::sort::StableSort;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Change, ObjectId, TierObject};
 use milena_protocol::ids::Offset;
-use milena_protocol::sort::StableSort;
 use milena_tier::backup::check_owner;
 use milena_tier::{FolderCheck, TierError, TierWriter};
 use tokio::time::Instant;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use milena_admin::format::duration::format_seconds;
 use milena_admin::tier::{RestorableTopic, StoreRequests, TierProblems, TierReport, TieredTopic};
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::{ConfigResolver, StaticValues, TopicTiering, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{DeletedTopic, controller_failure};
-use milena_protocol::collect::CollectBTree;
 use milena_replication::metadata::MetadataCache;
 use milena_replication::system::clock::WallClock;
 use milena_replication::telemetry::backup::{BackupBoard, BackupTask};

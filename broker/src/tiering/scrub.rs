@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use milena_base::sort::StableSort;
 use milena_cluster::configs::broker_keys;
-use milena_protocol::sort::StableSort;
 use milena_replication::system::entropy;
 use milena_tier::TierReader;
 

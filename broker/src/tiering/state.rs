@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 
+use milena_base::sort::StableSort;
 use milena_cluster::configs::{
     ConfigKey, ConfigResolver, ConfigValue, HIDDEN, StaticValues, TopicTiering, broker_keys,
     topic_keys,
@@ -10,7 +11,6 @@ use milena_cluster::configs::{
 use milena_cluster::tier::{BucketOwner, Checkpoint};
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
-use milena_protocol::sort::StableSort;
 use milena_replication::config::Config;
 use milena_replication::peers::BrokerConnectionPool;
 use milena_replication::replicas::ReplicaManager;

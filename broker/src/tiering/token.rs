@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use milena_base::sort::StableSort;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken, settings_revision};
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
-use milena_protocol::sort::StableSort;
 use milena_replication::system::{entropy, erased};
 use milena_tier::TierError;
 use milena_tier::backup::{StoredToken, check_owner};

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::take;
 
 use milena_admin::tier::{FlushReport, TierProblems, TierReport};
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_replication::security::{AclResource, Visibility, rename_keys};
 
 /// Removes the hidden topics, and hides their names in the problems.

@@ -8,9 +8,9 @@ use clap::Args;
 use milena_admin::acls::{
     AccessRules, Explanation, Reason, check_operations, operations_of, parse_principal,
 };
+use milena_base::collect::CollectBTree as _;
 use milena_client::admin::{AclOperation, AclResourceType, Admin, Resource};
 use milena_cluster::authorization::StandardAuthorizer;
-use milena_protocol::collect::CollectBTree as _;
 use serde_json::json;
 
 use super::arguments::{Resources, acl_json, operation};

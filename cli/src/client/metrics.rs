@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use milena_base::collect::CollectBTree as _;
 use milena_client::admin::{Admin, ConfigChange};
-use milena_protocol::collect::CollectBTree as _;
 use serde_json::json;
 
 use crate::confirmation::Confirmation;

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 use milena_admin::format::names::{Name, NameKind};
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs;
-use milena_protocol::collect::CollectBTree;
 use milena_storage::disk::{Disk, RealDisk};
 
 /// The state of a listening socket in `/proc/net/tcp`.

@@ -9,10 +9,10 @@ use milena_admin::format::duration::format_duration;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_admin::groups::{self, SHARE, STREAMS, waiting};
 use milena_admin::health::{HeldLetters, observations};
+use milena_base::collect::CollectBTree;
 use milena_broker::os::WallClock;
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
-use milena_protocol::collect::CollectBTree;
 use serde_json::json;
 
 use super::tasks;

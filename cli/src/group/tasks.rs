@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use milena_base::collect::CollectBTree;
 use milena_client::admin::{StreamsGroup, StreamsTask, Subtopology, TopologyNode};
-use milena_protocol::collect::CollectBTree;
 use serde_json::{Map, Value, json};
 
 use crate::output::json_object;

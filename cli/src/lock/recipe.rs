@@ -6,7 +6,7 @@
 
 use std::io;
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 use milena_zookeeper::wire::{Create, CreateMode, ErrorCode, Request};
 use ring::rand::SystemRandom;
 

@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use clap::ValueEnum;
 use milena_admin::record_loss::can_delete_records;
+use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::{Acl, AclFilter, Admin, ConfigEntry, NewTopic, QuotaEntity, Quotas};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 
 use super::change::{Change, ValueChange};

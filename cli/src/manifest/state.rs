@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::metadata::{Partition, Topic};
-use milena_protocol::collect::CollectBTree;
 
 use crate::outage::await_controller;
 use crate::output::CliError;

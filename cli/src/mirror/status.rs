@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use milena_admin::mirror::status::{KeptTail, LinkStatus, MirrorState, MirrorTopicStatus};
 use milena_admin::mirror::{catch_up, read};
+use milena_base::sort::StableSort;
 use milena_client::admin::Admin;
-use milena_protocol::sort::StableSort;
 use tokio::time::timeout;
 
 use super::arguments::{LinkTarget, TopicSelection};

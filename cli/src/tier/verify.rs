@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_cluster::tier::{Checkpoints, TierPartition};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::sort::StableSort;
 use milena_tier::TierError;
 use milena_tier::backup::{
     PartitionCheck, TreeCheck, VerifyDepth, check_tree, load_checkpoints, load_cluster,

@@ -9,12 +9,12 @@ use std::time::Duration;
 use clap::Args;
 use milena_admin::command::{self, Command};
 use milena_admin::health::{DamageReport, UndecidedTransaction, observations};
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_protocol::sort::StableSort;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

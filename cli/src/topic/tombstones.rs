@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use milena_admin::key_hash::KeyHash;
 use milena_admin::offsets::offset_ranges;
+use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
 use milena_client::client::Client;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Reset, Start};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::time::timeout;
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::describe_groups::DescribeGroupsRequest;
 use milena_protocol::api::list_groups::ListGroupsRequest;
 use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::codec::Reader;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::consumer_protocol::ConsumerProtocolAssignment;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};

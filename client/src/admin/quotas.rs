@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use milena_base::sort::StableSort;
 use milena_protocol::api::alter_client_quotas::{
     AlterClientQuotasEntity, AlterClientQuotasEntry, AlterClientQuotasOp, AlterClientQuotasRequest,
 };
 use milena_protocol::api::describe_client_quotas::{
     DescribeClientQuotasComponent, DescribeClientQuotasEntry, DescribeClientQuotasRequest,
 };
-use milena_protocol::sort::StableSort;
 
 use super::ask::Admin;
 use crate::error::{ClientError, Refused};

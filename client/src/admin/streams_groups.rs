@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeGroup, StreamsGroupDescribeMember, StreamsGroupDescribeNode,
     StreamsGroupDescribeRequest, StreamsGroupDescribeTaskIds,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::ask::Admin;

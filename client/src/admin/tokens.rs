@@ -4,6 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use milena_base::sort::StableSort;
 use milena_protocol::api::create_delegation_token::{
     CreateDelegationTokenRenewer, CreateDelegationTokenRequest,
 };
@@ -14,7 +15,6 @@ use milena_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use milena_protocol::api::renew_delegation_token::RenewDelegationTokenRequest;
 use milena_protocol::codec::SecretBytes;
 use milena_protocol::ids::Timestamp;
-use milena_protocol::sort::StableSort;
 
 use super::ask::Admin;
 use crate::error::{ClientError, Refused};

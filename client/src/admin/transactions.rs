@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::describe_producers::{
     DescribeProducersProducer, DescribeProducersRequest, DescribeProducersTopicRequest,
 };
@@ -15,7 +16,6 @@ use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
 };
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{
     NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,

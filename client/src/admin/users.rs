@@ -3,6 +3,7 @@
 use std::fmt;
 
 pub use milena_auth::sasl::scram::{MIN_ITERATIONS, ScramMechanism};
+use milena_base::sort::StableSort;
 use milena_protocol::api::alter_user_scram_credentials::{
     AlterUserScramCredentialsDeletion, AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResult, AlterUserScramCredentialsUpsertion,
@@ -11,7 +12,6 @@ use milena_protocol::api::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsUser,
 };
 use milena_protocol::codec::SecretBytes;
-use milena_protocol::sort::StableSort;
 
 use super::ask::{Admin, Each};
 use crate::error::{ClientError, Refused};

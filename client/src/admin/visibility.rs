@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::api::describe_transactions::DescribeTransactionsRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 

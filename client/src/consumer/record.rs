@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_base::sort::StableSort;
 use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchPartitionResponse};
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use milena_protocol::record::batch::{BatchError, TimestampType};
@@ -13,7 +14,6 @@ use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::{Batches, Tail};
 use milena_protocol::record::{Batch, Compression};
-use milena_protocol::sort::StableSort;
 
 use super::options::ConsumerOptions;
 use super::place::{Ends, Key};

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{Offset, Uuid};
 use tokio::time::timeout;
 

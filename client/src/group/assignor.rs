@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_protocol::ids::PartitionIndex;
-use milena_protocol::sort::StableSort;
 
 use super::options::ClassicAssignor;
 use crate::consumer::Key;

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::api::join_group::JoinGroupRequest;
 use milena_protocol::api::sync_group::SyncGroupRequest;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use tokio::sync::{mpsc, watch};

@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use super::environment::Environment;
 use super::error::SettingsError;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::share_acknowledge::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use milena_protocol::api::share_fetch::{
     ShareFetchPartitionResponse, ShareFetchRequest, ShareFetchResponse,
 };
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::partition::TopicIdPartition;

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::api::share_fetch::ShareFetchPartitionResponse;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 

@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::share_acknowledge::ShareAcknowledgeRequest;
 use milena_protocol::api::share_fetch::{
     ShareFetchAcknowledgementBatch, ShareFetchForgottenTopic, ShareFetchPartition,
     ShareFetchRequest, ShareFetchTopic,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use tokio::time::Instant;

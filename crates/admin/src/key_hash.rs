@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_client::producer::partition_of_key;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::PartitionIndex;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! Transactions: those of a coordinator, and aborting one.
 
+use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedTransaction, TransactionFilter};
 use milena_coordinators::transaction::TransactionState;
 use milena_protocol::ids::{NodeId, ProducerEpoch};
-use milena_protocol::sort::StableSort;
 
 #[derive(Debug, Default)]
 pub struct CoordinatedTransactions {

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ClusterDescription, Listener, QuorumReplica, QuorumStatus};
 use milena_cluster::controller::features::KRAFT_VERSION;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_protocol::sort::StableSort;
 use tokio::time::timeout;
 
 use crate::error::OperationError;

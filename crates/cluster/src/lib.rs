@@ -34,7 +34,6 @@ pub mod quota;
 pub mod reachability;
 pub mod replica;
 pub mod request_limits;
-pub mod sorted_map;
 pub mod tier;
 pub mod time;
 pub mod trust;

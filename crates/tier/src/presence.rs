@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::tier::{ObjectId, TierObject, TierPartition};
-use milena_protocol::collect::CollectBTree;
 
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::layout;

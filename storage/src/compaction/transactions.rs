@@ -6,11 +6,11 @@
 
 use std::collections::{HashMap, HashSet};
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerId};
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
-use milena_protocol::sort::StableSort;
 
 use crate::index::AbortedTransaction;
 

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::Path;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, Uuid};
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
 use rustix::io::Errno;

@@ -29,9 +29,9 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
-use milena_protocol::sort::StableSort;
 use parking_lot::Mutex;
 
 use crate::directory::identity::{MetaProperties, lock};

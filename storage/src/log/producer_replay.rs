@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
-use milena_protocol::sort::StableSort;
 
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;

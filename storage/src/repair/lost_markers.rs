@@ -6,10 +6,10 @@
 
 use std::ops::Range;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::batch::{ATTRIBUTES_POSITION, Batch, CRC_POSITION};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
-use milena_protocol::sort::StableSort;
 
 use super::fill::Markers;
 use super::outcomes::{OpenOutcome, find_outcomes, may_span_files};

@@ -1,9 +1,9 @@
 //! Keeps the offsets of lost records from being given to other records.
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, Timestamp};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
-use milena_protocol::sort::StableSort;
 
 use super::fill;
 use crate::error::AppendError;

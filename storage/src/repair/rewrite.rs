@@ -13,9 +13,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
-use milena_protocol::sort::StableSort;
 
 use super::error::RepairError;
 use crate::disk::OpenMode;

@@ -15,12 +15,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::{
     ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION,
 };
 use milena_protocol::record::run::Batches;
-use milena_protocol::sort::StableSort;
 
 use super::error::RepairError;
 use super::fill::{self, HeaderEvidence};

@@ -22,9 +22,9 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::Bytes;
+use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, CRC_POSITION, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
-use milena_protocol::sort::StableSort;
 
 use crate::disk::map::SegmentMap;
 use crate::environment::health;

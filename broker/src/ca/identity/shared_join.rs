@@ -12,8 +12,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use milena_auth::join_token::{InvalidSecret, JoinSecret};
 use milena_auth::text;
+use milena_base::collect::CollectBTree;
 use milena_cluster::trust::JoinRejection;
-use milena_protocol::collect::CollectBTree;
 use milena_replication::config::SecureFiles;
 use milena_replication::system::private_file;
 use parking_lot::Mutex;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use milena_admin::format::counts::counted;
 use milena_admin::format::names::{Name, NameKind};
+use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
-use milena_protocol::sort::StableSort;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::telemetry::stalls::Stall;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use milena_admin::format::counts::counted;
 use milena_admin::format::names::{Name, NameKind};
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::system::thread_work::{self, ThreadWork, Work, WorkKind};
 use milena_replication::system::threads::waits_for_device;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::INTERNAL_TOPICS;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::message::Message;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};

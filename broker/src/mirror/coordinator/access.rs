@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_client::admin::{
     Acl, AclFilter, AclOperation, AclPatternType, AclResourceType, Admin, QuotaEntity, Quotas,
 };
 use milena_client::{ClientError, Refused};
 use milena_cluster::mirror::commands::LinkChange;
 use milena_cluster::mirror::ledger::{self, FenceMethod};
-use milena_protocol::collect::CollectBTree;
 
 use super::super::view::LinkView;
 use super::fence::fence_acl;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_client::client::Topics;
 use milena_cluster::mirror::commands::{LinkChange, StoppedPartition};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 

@@ -1,7 +1,7 @@
 //! The runs of one workload, and the statistics that reports derive from them.
 
 use hdrhistogram::Histogram;
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use super::load::{Load, LoadSource, LoadUnit};
 use super::stage::Outcome;

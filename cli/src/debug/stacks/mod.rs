@@ -8,8 +8,8 @@ mod program;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_broker::os::ThreadState;
-use milena_protocol::collect::CollectBTree;
 
 pub use self::capture::NoStacks;
 use self::program::Program;

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::heartbeat::HeartbeatRequest;
 use milena_protocol::api::join_group::{
@@ -24,7 +25,6 @@ use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest};
 use milena_protocol::api::sync_group::{
     SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse,
 };
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 

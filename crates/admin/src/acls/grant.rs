@@ -1,9 +1,9 @@
 //! Builds ACLs from what users specify, and rejects those that would have no effect.
 
+use milena_base::sort::StableSort;
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_cluster::authorization::StandardAuthorizer;
 use milena_protocol::acl::WILDCARD;
-use milena_protocol::sort::StableSort;
 
 /// Permissions of one principal on several resources.
 #[derive(Clone, Debug, Default)]

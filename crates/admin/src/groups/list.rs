@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::sort::StableSort;
 use milena_client::admin::{Admin, ListedGroup};
 use milena_client::{ClientError, Refused};
 use milena_protocol::ids::NodeId;
-use milena_protocol::sort::StableSort;
 
 use crate::brokers::{BrokerResponses, gather, query_all_brokers};
 

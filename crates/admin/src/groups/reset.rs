@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_client::admin::{Admin, DescribedGroup, TopicPartition};
 use milena_client::{ClientError, Refused};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::time::{Instant, sleep};

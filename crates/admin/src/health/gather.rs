@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ClusterDescription, QuorumStatus, Reassignment};
 use milena_client::metadata::Topic;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde::Serialize;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::mirror::ledger::{MirrorPhase, Promotion};
-use milena_protocol::collect::CollectBTree;
 use serde::{Deserialize, Serialize};
 
 use crate::format::counts::{counted, format_count};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_client::admin::{Listener, QuorumStatus};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{LAGGING_VOTERS, LOOPBACK_VOTERS, QUORUM};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use milena_base::collect::CollectBTree;
 use milena_client::admin::DescribedBroker;
 use milena_client::tcp::TcpStream;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use tokio::time::timeout;
 

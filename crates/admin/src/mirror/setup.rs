@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_client::admin::Admin;
 use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
 use milena_cluster::mirror::commands::{MirrorCommand, ReversedTopic};
 use milena_cluster::mirror::settings::{LinkSettings, validate_link_name};
-use milena_protocol::collect::CollectBTree;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use futures_util::{StreamExt as _, stream};
+use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::consumer::Isolation;
 use milena_cluster::mirror::ledger::SourceTopic;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};

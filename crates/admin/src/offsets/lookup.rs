@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use milena_base::collect::CollectBTree;
 use milena_client::admin::{Admin, OffsetSpec, TopicPartition};
 use milena_client::client::Topics;
 use milena_client::consumer::Isolation;
 use milena_client::metadata::Metadata;
 use milena_client::{ClientError, Refused};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 use tokio::time::{Instant, sleep};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_client::admin::{DescribedBroker, Reassignment};
 use milena_client::metadata::Topic;
 use milena_cluster::metadata::image::PartitionImage;
@@ -10,7 +11,6 @@ use milena_cluster::placement::{
     BrokerState, ClusterSnapshot, MoveError, OngoingReassignment, PartitionPlacement, PlacementGoal,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
 

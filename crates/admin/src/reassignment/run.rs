@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Move, Reassignment};
 use milena_cluster::placement::{
     ClusterSnapshot, PartitionPlacement, PlacementGoal, PlannedMove, ReassignmentPlan,
 };
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 

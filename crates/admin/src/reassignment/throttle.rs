@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::placement::{ClusterSnapshot, PlannedMove};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
@@ -265,8 +265,9 @@ fn merge_replicas(before: Option<&str>, more: &ThrottledReplicas) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use milena_protocol::partition::TopicPartition;
+
+    use super::*;
 
     #[test]
     fn senders_and_receivers_are_throttled() {

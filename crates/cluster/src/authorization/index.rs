@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::sorted_map::SortedMap;
 use milena_protocol::acl::{AclOperation, AclResourceType};
 use milena_protocol::ids::Uuid;
 
@@ -12,7 +13,6 @@ use super::acl::Acl;
 use super::filter::{AclFilter, PatternFilter};
 use super::patterns::PatternTree;
 use super::rules::{AclSubject, PatternRules};
-use crate::sorted_map::SortedMap;
 
 #[derive(Clone, Debug, Default)]
 pub struct AclIndex {

@@ -7,12 +7,12 @@ use std::cmp::Ordering;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use milena_base::sorted_map::SortedMap;
 use milena_protocol::acl::EVERY_USER;
 use milena_protocol::ids::Uuid;
 
 use super::acl::Acl;
 use super::host::AclHost;
-use crate::sorted_map::SortedMap;
 
 /// The maximum number of entries in a flat array, which every update copies. It is lower in tests
 /// to cover both representations.

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::sort::StableSort;
 use milena_protocol::otlp::{Attributes, MetricPoint, OtlpError, PointKind, read_points};
-use milena_protocol::sort::StableSort;
 
 const MAX_DATA_POINTS: usize = 500;
 const MAX_TEXT_BYTES: usize = 64 << 10;

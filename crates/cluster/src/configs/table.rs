@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use super::declaration::ConfigDeclaration;
 use super::{broker_keys, client_metrics_keys, group_keys, topic_keys};

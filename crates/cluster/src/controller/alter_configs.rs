@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{ClearElrRecord, ConfigRecord, MetadataRecord};

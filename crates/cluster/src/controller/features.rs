@@ -7,11 +7,11 @@
 
 use std::fmt;
 
+use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
-use milena_protocol::sort::StableSort;
 
 use super::coordinator_epochs;
 use super::machine::{Controller, ControllerDecision, ControllerError};

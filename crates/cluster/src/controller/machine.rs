@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
 use super::space_reports::{ShortDirectories, SpaceReports};

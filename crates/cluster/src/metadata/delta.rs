@@ -8,20 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
+use milena_base::sorted_map::SortedMap;
 use milena_protocol::codec::{SecretBytes, Text};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{
     BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, DelegationTokenRecord,
     MetadataRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
     UserScramCredentialRecord,
 };
-use milena_protocol::sort::StableSort;
 
 use super::image::{
     BrokerImage, ConfigResource, EndpointImage, MetadataImage, PartitionImage, TopicImage,
 };
-use crate::sorted_map::SortedMap;
 
 /// A record that contradicts earlier ones, which indicates a corrupt log or a bug.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::sorted_map::SortedMap;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Uuid,
@@ -16,7 +17,6 @@ use milena_protocol::metadata_record::{
 };
 
 use crate::authorization::AclIndex;
-use crate::sorted_map::SortedMap;
 
 /// The feature that enables Milena's own changes to the meaning of stored or exchanged data.
 pub const MILENA_VERSION: &str = "milena.version";

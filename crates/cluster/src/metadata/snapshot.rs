@@ -13,6 +13,7 @@
 //! Offsets start at 0 in each file and have no meaning.
 
 use bytes::Bytes;
+use milena_base::sort::StableSort;
 use milena_protocol::control_record::{SnapshotFooterRecord, SnapshotHeaderRecord};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, ProducerId, Timestamp};
 use milena_protocol::message::{EncodeError, Message};
@@ -24,7 +25,6 @@ use milena_protocol::metadata_record::{
 use milena_protocol::record::builder::BatchOptions;
 use milena_protocol::record::control::{ControlType, control_batch};
 use milena_protocol::record::run::{Batches, Tail};
-use milena_protocol::sort::StableSort;
 
 use super::batch::{self, BadBatch};
 use super::image::{BrokerImage, METADATA_VERSION, MetadataImage, TopicImage};

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use serde::de::DeserializeOwned;

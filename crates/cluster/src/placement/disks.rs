@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_protocol::partition::TopicPartition;
-use milena_protocol::sort::StableSort;
 
 /// Disks whose utilisation differs by less than this fraction count as balanced.
 const WORTH_MOVING: f64 = 0.02;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
 use super::machine::QuorumParticipant;

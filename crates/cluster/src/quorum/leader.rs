@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, Offset, Timestamp, Uuid};
-use milena_protocol::sort::StableSort;
 
 use super::input::QuorumEnvelope;
 use super::message::{CorrelationId, ReplicaDescription};

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
 use super::follower::{FollowedLeader, LeaderSearch, ObserverMode, QuorumFollower, QuorumObserver};

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 
 use super::voters::ReplicaKey;
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
 
 /// A replica of the metadata log: a node and its log directory.

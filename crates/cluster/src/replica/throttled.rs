@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
-use milena_protocol::sort::StableSort;
 
 use super::manifest::{Manifest, ObjectId};
 

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerId, Timestamp};
-use milena_protocol::sort::StableSort;
 
 use super::manifest::{AbortedRange, EpochStart, Manifest, ObjectId, TierObject};
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 

@@ -1,7 +1,7 @@
 //! What is needed to create a topic again around its records in the bucket.
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Uuid};
 use serde_json::{Value, json};
 

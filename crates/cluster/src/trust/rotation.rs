@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 
 use super::registry::{CaCertificate, CaState, NodeEntry, RotationStage, TrustRegistry};
 

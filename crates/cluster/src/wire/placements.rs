@@ -1,5 +1,6 @@
 //! AlterPartitionReassignments (45), ListPartitionReassignments (46) and AssignReplicasToDirs (73).
 
+use milena_base::sort::StableSort;
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsPartitionResponse,
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -18,7 +19,6 @@ use milena_protocol::api::list_partition_reassignments::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex};
-use milena_protocol::sort::StableSort;
 
 use super::controller_api::{ControllerApi, checked, outcome, sentence};
 use crate::controller::directories::{DirectoryAssignment, DirectoryAssignmentResults};

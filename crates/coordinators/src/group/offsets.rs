@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicPartition;

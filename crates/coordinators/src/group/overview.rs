@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::{CoordinatorOutput, CoordinatorRecord, OnFailure, RequestTicket};
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::delete_groups::DeleteGroupsResult;
 use milena_protocol::api::describe_groups::DescribeGroupsGroup;
 use milena_protocol::api::list_groups::ListGroupsGroup;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicPartition;

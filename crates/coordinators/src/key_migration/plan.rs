@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use bytes::Bytes;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord, record};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Timestamp;
-use milena_protocol::sort::StableSort;
 
 use super::entry::MigrationRecord;
 use super::progress::{compaction_guard, copy_producer, is_copy};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use milena_base::sort::StableSort;
 use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{ProducerIdentity, record};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
-use milena_protocol::sort::StableSort;
 
 use super::entry::LogEntry;
 use super::progress::{GUARD_KEY, is_copy};

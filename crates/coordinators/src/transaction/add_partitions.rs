@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::api::add_partitions_to_txn::{
@@ -14,7 +15,6 @@ use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTransaction,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::partition::TopicPartition;

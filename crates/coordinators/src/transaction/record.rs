@@ -3,10 +3,10 @@
 //! A record contains the whole state of one transactional id; a tombstone deletes it.
 
 use bytes::Bytes;
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::record::{self, read_key, read_value, split};
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::transaction::{
     TransactionLogKey, TransactionLogPartitions, TransactionLogValue,
 };

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 

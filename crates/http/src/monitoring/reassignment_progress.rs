@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use milena_admin::reassignment::reassignment;
+use milena_base::collect::CollectBTree;
 use milena_client::admin::Reassignment;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
 

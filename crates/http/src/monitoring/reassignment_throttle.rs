@@ -9,13 +9,13 @@ use milena_admin::reassignment::{
     ClusterSnapshot, PlannedMove, RATE_KEYS, REPLICA_LIST_KEYS, ReplicationThrottle, remove_limits,
     set_rates,
 };
+use milena_base::collect::CollectBTree;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::PeerPurpose;
 use milena_broker::os::{LogSuppressor, tasks};
 use milena_client::admin::{Admin, Resource};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_protocol::api::ApiKey;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 

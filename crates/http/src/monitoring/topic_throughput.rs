@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use milena_base::sort::StableSort;
 use milena_broker::access::AclResource;
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{TopicRate, TopicRatesQuery, TopicSizesQuery, query_status};
 use milena_protocol::ids::NodeId;
-use milena_protocol::sort::StableSort;
 
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::{CachedResponse, ResponseCache, TIMEOUT};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use milena_base::collect::CollectBTree;
 use milena_client::admin::{FoundOffset, OffsetSpec, TopicPartition};
 use milena_client::consumer::Isolation;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use tokio::time::timeout;
 

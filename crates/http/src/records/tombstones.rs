@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use milena_admin::key_hash::likely_partitions;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
-use milena_protocol::collect::CollectBTree;
-use milena_protocol::sort::StableSort;
 use tokio::time::timeout;
 
 use super::log_ranges::LogRanges;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::sort::StableSort;
 use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchPartitionResponse};
 use milena_protocol::ids::{Offset, ProducerId};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
-use milena_protocol::sort::StableSort;
 use serde::Serialize;
 use utoipa::ToSchema;
 

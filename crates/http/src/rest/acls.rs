@@ -9,10 +9,10 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use milena_admin::acls::check_denials;
+use milena_base::sort::StableSort;
 use milena_client::admin::{
     Acl, AclFilter, AclOperation, AclPatternFilter, AclPatternType, AclPermission, AclResourceType,
 };
-use milena_protocol::sort::StableSort;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

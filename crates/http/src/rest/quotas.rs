@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::http::StatusCode;
+use milena_base::collect::CollectBTree;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{QuotaEntity, QuotaSubject};
-use milena_protocol::collect::CollectBTree;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

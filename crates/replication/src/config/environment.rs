@@ -6,7 +6,7 @@
 //! overrides `KAFKA_…`, which overrides those two.
 
 use milena_auth::properties::key_of_variable;
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 /// The variables for the cluster's id.
 const CLUSTER_ID: &[&str] = &["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];

@@ -8,13 +8,13 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::sort::StableSort;
 use milena_cluster::controller::isr::{IsrChange, LeaderAndIsr};
 use milena_cluster::replica::CommittedIsr;
 use milena_cluster::wire::{alter_partition_request, altered};
 use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, PartitionIndex, Uuid};
-use milena_protocol::sort::StableSort;
 
 use super::ReplicaManager;
 use super::context::{PartitionProposal, ReplicaContext};

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
-use milena_protocol::collect::CollectBTree;
 
 use super::authorizer::{AclOperation, AclResource, Authorizer};
 use super::principal::Requester;

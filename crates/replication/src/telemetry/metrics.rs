@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
-use milena_protocol::sort::StableSort;
 use milena_storage::CompactionStats;
 use parking_lot::{Mutex, RwLock};
 

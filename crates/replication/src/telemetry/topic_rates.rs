@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use milena_admin::history::{Metric, Samples};
 use milena_admin::status::{StatusKind, StatusQuery};
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
-use milena_protocol::sort::StableSort;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::sort::StableSort;
 use milena_cluster::tier::{BucketOwner, Checkpoints, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
-use milena_protocol::sort::StableSort;
 
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::backup;

@@ -1,7 +1,7 @@
 //! Deletes the objects of a deleted topic.
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
-use milena_protocol::sort::StableSort;
 
 use crate::error::TierError;
 use crate::layout;

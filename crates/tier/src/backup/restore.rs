@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use milena_base::collect::CollectBTree;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::{
     BucketOwner, Checkpoints, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 

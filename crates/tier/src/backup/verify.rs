@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::tier::{Checkpoints, Manifest, ObjectId, TierObject, TierPartition};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 
 use crate::error::TierError;

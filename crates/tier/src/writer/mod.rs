@@ -8,10 +8,10 @@ pub(crate) mod audit;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::tier::{
     Change, Manifest, ManifestPage, ObjectId, TierObject, TierPartition, Writer,
 };
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{Offset, Timestamp};
 use tokio::time::Instant;
 

@@ -13,8 +13,8 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
-use milena_protocol::sort::StableSort;
 
 use self::damaged_chunks::deliver_damaged;
 use self::delivery::{Entry, Trust, deliver, segment_offsets};

@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::run::Batches;
-use milena_protocol::sort::StableSort;
 
 use super::delivery::{Entry, Trust};
 use super::undelivered::LogEntries;

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 /// The unit in which the kernel writes back, and marks as clean.
 const PAGE_BYTES: usize = 4096;

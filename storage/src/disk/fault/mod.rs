@@ -25,14 +25,14 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::sort::StableSort;
+use medium::{Medium, Survivors};
+use milena_base::sort::StableSort;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use super::mount_identity::MountIdentity;
 use super::operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
 use super::real::RealDisk;
-use medium::{Medium, Survivors};
 
 /// The fault to inject at a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, Uuid};
-use milena_protocol::sort::StableSort;
 
 use crate::disk::aligned::{BLOCK_BYTES, Block};
 use crate::disk::map::buffer::{self, ENTRY_BYTES, FREE_WORD, FreeSlot, MappedBuffer, WORD_BYTES};

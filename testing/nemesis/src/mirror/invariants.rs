@@ -15,8 +15,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::fetch::FetchPartitionResponse;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{self, LeaderEpoch};
 use milena_protocol::record::Batch;
 use milena_protocol::record::record::Records;

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use milena_base::collect::CollectBTree as _;
 use milena_client::ClientError;
 use milena_client::client::{Client, Topics};
 use milena_client::consumer::{ConsumerOptions, Key};
 use milena_client::group::{CommittedOffset, GroupConsumer, GroupOptions, Subscription};
-use milena_protocol::collect::CollectBTree as _;
 use milena_protocol::ids::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

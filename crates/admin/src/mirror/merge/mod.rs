@@ -7,9 +7,9 @@ mod tails;
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::mirror::ledger::{MirrorPhase, MirroredTopic, Promotion, ReadOnlyFence};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
 use self::tails::note_tail;

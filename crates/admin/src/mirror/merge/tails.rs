@@ -1,8 +1,8 @@
 //! What the last truncation of a partition has removed, and has not been copied again.
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::mirror::ledger::MirroredTopic;
 use milena_cluster::mirror::progress::PartitionProgress;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 
 use super::super::report::NodeTopic;

@@ -3,7 +3,7 @@
 //! It picks partitions whose sizes even out the disks at the same time, so that few swaps have to
 //! follow, and prefers topics of which the source has more than the target.
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use super::layout::{Layout, Metric, Tolerance};
 use crate::balance::model::MoveReason;

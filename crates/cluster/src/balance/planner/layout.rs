@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use crate::balance::model::{
     BalanceMove, BalancePlan, BalanceRule, BrokerRole, BrokerTotals, ClusterModel, Mobility,

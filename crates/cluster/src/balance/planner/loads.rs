@@ -4,7 +4,7 @@
 //! must matter, and the exchange must even out a good part of what it copies. The thresholds that
 //! start a run are stricter than those that end it.
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use super::layout::{Layout, Metric, Tolerance};
 use crate::balance::model::MoveReason;

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use super::layout::{Layout, Metric};
 use crate::balance::model::{BalanceRule, BrokerRole, MoveReason};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, ProducerId, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};

@@ -4,13 +4,13 @@ mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{
     ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
-use milena_protocol::sort::StableSort;
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::mutation_quota::MutationQuota;

@@ -3,10 +3,10 @@
 //! Such a topic keeps its id, which names its objects. Its logs start empty, in a leader epoch
 //! above all that it has had, and each leader continues at the end of its manifest.
 
+use milena_base::sort::StableSort;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord, TopicRecord};
-use milena_protocol::sort::StableSort;
 
 use crate::configs;
 use crate::controller::machine::{Controller, ControllerDecision, ControllerError};

@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
-use milena_protocol::sort::StableSort;
 
 use super::goal::PlacementGoal;
 use super::selection::{PreferredLeaders, Rackless, ReplicaCounts, next_replica};

@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::sort::StableSort;
 
 use super::spec::{GroupAssignment, GroupSpec, PartitionsByTopic};
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 
 use super::group::{

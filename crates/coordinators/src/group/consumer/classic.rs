@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
@@ -17,7 +18,6 @@ use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupMemberResponse};
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::consumer_protocol::ConsumerProtocolSubscription;
 use milena_protocol::error_code::ErrorCode;
 

@@ -1,5 +1,6 @@
 //! ConsumerGroupHeartbeat, with which members join, report their partitions, and leave.
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::PatternError;
@@ -10,7 +11,6 @@ use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatResponse, ConsumerGroupHeartbeatResponseTopicPartitions,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 

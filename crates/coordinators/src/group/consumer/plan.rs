@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::PatternError;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::consumer_group::{
     ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
 };

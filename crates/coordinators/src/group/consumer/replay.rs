@@ -1,8 +1,8 @@
 //! Applies records to a group. Its logged state changes nowhere else.
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Timestamp;
 
 use super::group::{ConsumerGroup, ResolvedExpression};

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 
 use super::member::ConsumerGroupMember;
 

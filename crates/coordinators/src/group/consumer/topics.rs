@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::{PatternError, StepBudget};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
 
 use super::expression;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 
 /// The backoff before retrying a member removal whose records could not be written.
 const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Offset;
 
 #[derive(Clone, Debug)]

@@ -7,11 +7,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
-use milena_protocol::sort::StableSort;
 
 use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
 

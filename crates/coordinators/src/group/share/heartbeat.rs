@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatAssignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     ShareGroupHeartbeatTopicPartitions,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 
 use super::group::ShareGroup;
 use super::member::ShareGroupMember;

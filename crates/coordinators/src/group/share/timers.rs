@@ -1,9 +1,9 @@
 //! Timeouts of sessions, due assignments, and members that wait.
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 
 use super::group::ShareGroup;
 use super::plan::GroupContext;

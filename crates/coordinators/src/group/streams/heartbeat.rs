@@ -1,5 +1,6 @@
 //! StreamsGroupHeartbeat, with which members join, report their tasks, and leave.
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::streams_group_heartbeat::{
@@ -7,7 +8,6 @@ use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatResponseTaskIds,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 
 use super::draft::{GroupContext, GroupDraft};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupCurrentMemberAssignmentTaskIds, StreamsGroupCurrentMemberAssignmentValue,
     StreamsGroupMemberMetadataEndpoint, StreamsGroupMemberMetadataKeyValue,

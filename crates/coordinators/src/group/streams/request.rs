@@ -1,9 +1,9 @@
 //! Validation and decoding of heartbeat requests.
 
+use milena_base::collect::CollectBTree;
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatTaskIds,
 };
-use milena_protocol::collect::CollectBTree;
 
 use super::task::{TargetTasks, TaskId, TaskRole};
 use crate::group::decision::GroupError;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::topic_names;
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatCopartitionGroup, StreamsGroupHeartbeatKeyValue,
@@ -9,7 +10,6 @@ use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatTopology,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupTopologyCopartitionGroup, StreamsGroupTopologySubtopology,
     StreamsGroupTopologyTopicConfig, StreamsGroupTopologyTopicInfo, StreamsGroupTopologyValue,

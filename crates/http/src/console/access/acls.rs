@@ -1,10 +1,10 @@
 //! The list of ACLs.
 
 use maud::{Markup, html};
+use milena_base::sort::StableSort;
 use milena_client::admin::{Acl, AclFilter, AclPatternType, AclPermission};
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::sort::StableSort;
 
 use super::acl_entry::{self, Change};
 use super::explain;

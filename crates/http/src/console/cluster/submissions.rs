@@ -13,11 +13,11 @@ use milena_admin::format::duration::format_duration;
 use milena_admin::reassignment::{
     ClusterSnapshot, MigrationError, PlacementGoal, PlannedMove, ReplicaMigration, start_moves,
 };
+use milena_base::collect::CollectBTree;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_broker::os::random_u64;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::ApiKey;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::NodeId;
 use parking_lot::Mutex;
 use tokio::time::timeout;

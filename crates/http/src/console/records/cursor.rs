@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 
 use crate::context::error::Failure;
 

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use maud::html;
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 use milena_schemas::decoder::{Decoded, Encoded};
 use milena_schemas::json_tokens::indent;
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER};

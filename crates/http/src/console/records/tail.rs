@@ -2,7 +2,7 @@
 //! partitions and holds no connection to their leaders.
 
 use maud::{Markup, html};
-use milena_protocol::collect::CollectBTree;
+use milena_base::collect::CollectBTree;
 
 use super::cursor::{self, Cursor};
 use super::list;

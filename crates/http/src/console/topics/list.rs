@@ -1,10 +1,10 @@
 //! The list of topics.
 
 use maud::{Markup, html};
+use milena_base::sort::StableSort;
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::TopicRate;
 use milena_cluster::metadata::image::TopicImage;
-use milena_protocol::sort::StableSort;
 
 use super::create;
 use super::header::topic_path;

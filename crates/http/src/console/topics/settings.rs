@@ -2,11 +2,11 @@
 
 use maud::{Markup, html};
 use milena_admin::record_loss::can_delete_records;
+use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs;
 use milena_protocol::api::ApiKey;
-use milena_protocol::sort::StableSort;
 
 use super::actions::page_with_actions;
 use super::header::{TopicTab, topic_page, topic_path};

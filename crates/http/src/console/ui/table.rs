@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 
 use maud::{Markup, html};
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use super::format::{count, number};
 use super::layout::empty_state;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_admin::groups::{self, GroupListing, SHARE, reads_topics};
+use milena_base::collect::CollectBTree;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{DescribedGroup, GroupDetails, GroupMember, TopicPartition};
 use milena_protocol::api::ApiKey;
-use milena_protocol::collect::CollectBTree;
 
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;

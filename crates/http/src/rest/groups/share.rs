@@ -7,10 +7,10 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use milena_admin::brokers::RESPONSE_TIMEOUT;
 use milena_admin::groups::SHARE;
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_client::admin::{DescribedGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
-use milena_protocol::collect::CollectBTree;
-use milena_protocol::sort::StableSort;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

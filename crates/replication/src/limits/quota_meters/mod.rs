@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use milena_base::sort::StableSort;
 use milena_cluster::configs::{ConfigResolver, broker_keys};
 use milena_cluster::controller::MutationQuota;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quota::{ClientQuotas, QuotaKind, QuotaRule, QuotaScope};
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_cluster::time::MonotonicTime;
-use milena_protocol::sort::StableSort;
 use parking_lot::RwLock;
 
 use super::address_quotas::{AddressQuotas, RejectedConnection};

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_cluster::balance::ledger;
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::delta::MetadataChanges;
@@ -13,10 +15,8 @@ use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_cluster::replica::incomplete::IncompleteAction;
 use milena_cluster::replica::sync_duty::{is_synced_topic, replaces_replica};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_protocol::sort::StableSort;
 use milena_storage::{OpenLogError, StorageError};
 
 use super::super::data_directories::OpenedLog;

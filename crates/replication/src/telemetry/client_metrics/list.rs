@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_protocol::sort::StableSort;
+use milena_base::sort::StableSort;
 
 use super::summary::{ClientDetails, ClientSummary};
 

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use milena_base::collect::CollectBTree;
+use milena_base::sort::StableSort;
 use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::otlp::PointKind;
-use milena_protocol::sort::StableSort;
 
 /// The prefix of Kafka's metric names.
 const KAFKA: &str = "org.apache.kafka.";

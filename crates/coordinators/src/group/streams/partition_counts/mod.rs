@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
-use milena_protocol::collect::CollectBTree;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupTopologySubtopology, StreamsGroupTopologyTopicInfo, StreamsGroupTopologyValue,
 };

@@ -8,12 +8,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_base::sort::StableSort;
 use milena_client::connection::Connection;
 use milena_protocol::api::fetch::FetchReplicaState;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
-use milena_protocol::sort::StableSort;
 use milena_storage::{DamagedRange, LogMerge, LogRepair, RepairError};
 
 use crate::peers::{BrokerConnector, PeerPurpose};

@@ -1,0 +1,7 @@
+//! Building blocks that know nothing about Kafka. This crate has no dependencies and no I/O.
+
+#![forbid(unsafe_code)]
+
+pub mod collect;
+pub mod sort;
+pub mod sorted_map;
