@@ -41,9 +41,7 @@ pub mod server {
         BoundHttpListener, Node, SecureError, ServeError, StartError, StartupBanner, check_secure,
         make_secure, make_secure_by_token, restore_secure_files,
     };
-    #[cfg(feature = "simulation")]
     pub use crate::tiering::TieringBug;
-    #[cfg(feature = "simulation")]
     pub use milena_replication::replicas::planted::{DurabilityBug, MirrorBug};
     pub use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
 }

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use milena_base::entropy::JitterSource;
 use milena_protocol::error_code::ErrorCode;
 
-use crate::entropy::JitterSource;
 use crate::error::ClientError;
 
 /// A client's first delay.

@@ -81,7 +81,7 @@ mod security_keys;
 mod server_trust;
 pub mod settings;
 pub mod share;
-#[cfg(feature = "simulation")]
+#[doc(hidden)]
 pub mod simulation;
 mod stream;
 pub mod tcp;

@@ -1,24 +1,58 @@
-//! Random numbers of a simulation: one sequence per thread, determined by a seed.
+//! What code needs to know about the simulated network that it may run in.
+//!
+//! Only a build with the feature `simulation` and with debug assertions can run in one. In any
+//! other, the compiler removes the code that depends on it.
 
-use std::cell::Cell;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+pub use milena_base::entropy::{draw, seed};
+
+/// Returns whether this runs in a simulation, where no thread may be started.
+#[inline]
+pub fn is_active() -> bool {
+    #[cfg(all(feature = "simulation", debug_assertions))]
+    if turmoil::in_simulation() {
+        return true;
+    }
+    false
+}
+
+/// Returns the simulated time since 1970; `None` outside of a simulation.
+#[inline]
+pub fn since_epoch() -> Option<Duration> {
+    #[cfg(all(feature = "simulation", debug_assertions))]
+    if let Some(since) = turmoil::since_epoch() {
+        return Some(since);
+    }
+    None
+}
 
 thread_local! {
-    static STATE: Cell<u64> = const { Cell::new(0) };
+    /// Hosts towards which messages are dropped, with the number of cuts that affect each.
+    static CUTS: RefCell<BTreeMap<IpAddr, usize>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Starts a sequence from a seed.
-pub fn seed(seed: u64) {
-    STATE.set(seed);
+/// Marks a host as one to which messages may be dropped from now on.
+pub fn cut(host: IpAddr) {
+    CUTS.with_borrow_mut(|cuts| *cuts.entry(host).or_default() += 1);
 }
 
-/// Returns the next number (SplitMix64); `None` outside of a simulation.
-pub fn draw() -> Option<u64> {
-    if !turmoil::in_simulation() {
-        return None;
-    }
-    let state = STATE.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
-    STATE.set(state);
-    let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    Some(mixed ^ (mixed >> 31))
+/// Undoes one [`cut`].
+pub fn reconnect(host: IpAddr) {
+    CUTS.with_borrow_mut(|cuts| {
+        if let Some(count) = cuts.get_mut(&host) {
+            *count -= 1;
+            if *count == 0 {
+                cuts.remove(&host);
+            }
+        }
+    });
+}
+
+/// Returns whether messages to a host may be dropped.
+pub fn is_cut(host: IpAddr) -> bool {
+    CUTS.with_borrow(|cuts| cuts.contains_key(&host))
 }

@@ -1,5 +1,5 @@
-//! Bugs that a simulation plants in storage, to show that its checks find them. Without the feature
-//! `simulation` none can be planted, and the compiler removes their code.
+//! Bugs that a simulation plants in storage, to show that its checks find them. Without debug
+//! assertions none can be planted, and the compiler removes their code.
 
 /// A rule about full disks that a simulation can break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,24 +14,18 @@ pub enum SpaceBug {
     StartNeedsSpace,
 }
 
-#[cfg(feature = "simulation")]
 thread_local! {
     static PLANTED: std::cell::Cell<Option<SpaceBug>> = const { std::cell::Cell::new(None) };
 }
 
 impl SpaceBug {
     /// Plants the bug in the simulated nodes of this thread.
-    #[cfg(feature = "simulation")]
     pub fn plant(self) {
         PLANTED.set(Some(self));
     }
 
     #[inline]
     pub(crate) fn is_planted(self) -> bool {
-        #[cfg(feature = "simulation")]
-        if PLANTED.get() == Some(self) {
-            return true;
-        }
-        false
+        cfg!(debug_assertions) && PLANTED.get() == Some(self)
     }
 }

@@ -88,7 +88,6 @@ pub fn bind(
     address: SocketAddr,
     backlog: i32,
 ) -> io::Result<BoundListener> {
-    #[cfg(feature = "simulation")]
     if let Some(listener) = tcp::listen(address)? {
         let address = listener.local_addr()?;
         return Ok(BoundListener {

@@ -307,8 +307,7 @@ fn removal(
 
 /// Opens the socket through which `milena debug` queries this node.
 fn open_debug_socket(broker: &Arc<Broker>) -> Option<DebugSocket> {
-    #[cfg(feature = "simulation")]
-    if turmoil::in_simulation() {
+    if milena_client::simulation::is_active() {
         return None;
     }
     let opened = debug::socket::open(&broker.config.metadata_log_dir, broker);

@@ -57,7 +57,6 @@ mod upload;
 mod visibility;
 
 pub use driver::drive_partitions;
-#[cfg(feature = "simulation")]
 pub use planted::TieringBug;
 pub use reader::{RemoteRead, TieredSlice};
 pub use report::{TierSources, tier_problems, tier_report};

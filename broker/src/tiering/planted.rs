@@ -1,5 +1,5 @@
-//! Bugs that a simulation plants in tiering, to show that its checks find them. Without the feature
-//! `simulation` none can be planted, and the compiler removes their code.
+//! Bugs that a simulation plants in tiering, to show that its checks find them. Without debug
+//! assertions none can be planted, and the compiler removes their code.
 
 /// A rule of tiering that a simulation can break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,23 +20,17 @@ pub enum TieringBug {
     CompactionHidesCopy,
 }
 
-#[cfg(feature = "simulation")]
 thread_local! {
     static PLANTED: std::cell::Cell<Option<TieringBug>> = const { std::cell::Cell::new(None) };
 }
 
 impl TieringBug {
     /// Plants the bug in the simulated nodes of this thread.
-    #[cfg(feature = "simulation")]
     pub fn plant(self) {
         PLANTED.set(Some(self));
     }
 
     pub(crate) fn is_planted(self) -> bool {
-        #[cfg(feature = "simulation")]
-        if PLANTED.get() == Some(self) {
-            return true;
-        }
-        false
+        cfg!(debug_assertions) && PLANTED.get() == Some(self)
     }
 }

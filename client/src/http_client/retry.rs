@@ -2,9 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
+use milena_base::entropy::JitterSource;
+
 use super::error::RequestError;
 use super::message::HttpResponse;
-use crate::entropy::JitterSource;
 
 /// Bounded retries after a connection failure, a timeout, or status 429, 502, 503 or 504.
 #[derive(Clone, Copy, Debug)]

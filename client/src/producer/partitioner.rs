@@ -5,10 +5,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use milena_base::entropy::JitterSource;
 use milena_protocol::ids::PartitionIndex;
 
 use super::options::ProducerOptions;
-use crate::entropy::JitterSource;
 use crate::metadata::Topic;
 
 /// Returns the partition of a key, out of `count`. Uses Kafka's murmur2 hash, so that all clients

@@ -1,15 +1,15 @@
-//! The sockets of clients and brokers, from tokio. With the feature `simulation`, which only tests
-//! enable, sockets opened inside a simulated network belong to that network; all others are the
-//! system's.
+//! The sockets of clients and brokers, from tokio. In a debug build with the feature `simulation`,
+//! sockets opened inside a simulated network belong to that network; all others are the system's.
 
-#[cfg(feature = "simulation")]
+#[cfg(all(feature = "simulation", debug_assertions))]
 mod simulated;
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(all(feature = "simulation", debug_assertions)))]
 mod system;
 
+#[cfg(all(feature = "simulation", debug_assertions))]
+pub use simulated::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, listen, of_system};
+#[cfg(not(all(feature = "simulation", debug_assertions)))]
+pub use system::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, listen, of_system};
+
 #[cfg(feature = "simulation")]
-pub use simulated::{
-    OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, cut, listen, of_system, reconnect,
-};
-#[cfg(not(feature = "simulation"))]
-pub use system::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, of_system};
+pub use crate::simulation::{cut, reconnect};

@@ -3,13 +3,11 @@
 //! Simulated connections have no retransmission: after a dropped segment, the bytes that follow
 //! never arrive, as in an outage that outlasts every timeout. If the first segment of a connection
 //! is dropped, `turmoil` reports that nothing listens there. Real hosts refuse connections only
-//! when the process has exited, so [`cut`] marks hosts as unreachable, and connection attempts to
+//! when the process has exited, so `cut` marks hosts as unreachable, and connection attempts to
 //! them hang instead of being refused.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 
@@ -19,31 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net as system;
 use turmoil::net as simulation;
 
-thread_local! {
-    /// Hosts towards which messages are dropped, with the number of cuts that affect each.
-    static CUTS: RefCell<BTreeMap<IpAddr, usize>> = const { RefCell::new(BTreeMap::new()) };
-}
-
-/// Marks a host as one to which messages may be dropped from now on.
-pub fn cut(host: IpAddr) {
-    CUTS.with_borrow_mut(|cuts| *cuts.entry(host).or_default() += 1);
-}
-
-/// Undoes one [`cut`].
-pub fn reconnect(host: IpAddr) {
-    CUTS.with_borrow_mut(|cuts| {
-        if let Some(count) = cuts.get_mut(&host) {
-            *count -= 1;
-            if *count == 0 {
-                cuts.remove(&host);
-            }
-        }
-    });
-}
-
-fn is_cut(host: IpAddr) -> bool {
-    CUTS.with_borrow(|cuts| cuts.contains_key(&host))
-}
+use crate::simulation::is_cut;
 
 /// Listens in the simulated network; `None` outside of one.
 ///

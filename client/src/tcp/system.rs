@@ -7,3 +7,9 @@ pub use tokio::net::{TcpListener, TcpStream};
 pub fn of_system(stream: &TcpStream) -> Option<&TcpStream> {
     Some(stream)
 }
+
+/// Returns `None`, because this build has no simulated network to listen in.
+#[doc(hidden)]
+pub fn listen(_: std::net::SocketAddr) -> std::io::Result<Option<TcpListener>> {
+    Ok(None)
+}

@@ -3,5 +3,6 @@
 #![forbid(unsafe_code)]
 
 pub mod collect;
+pub mod entropy;
 pub mod sort;
 pub mod sorted_map;

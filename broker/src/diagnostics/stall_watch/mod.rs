@@ -51,8 +51,7 @@ struct Beats {
 
 /// Starts stall detection for a node. It stops with the runtime.
 pub fn start(node: WatchedNode) {
-    #[cfg(feature = "simulation")]
-    if turmoil::in_simulation() {
+    if milena_client::simulation::is_active() {
         return;
     }
     let (node, beats) = (Arc::new(node), Arc::new(Beats::default()));

@@ -606,8 +606,7 @@ fn leaves_uncertain(error: &ClientError, before: bool) -> bool {
 }
 
 fn now() -> Timestamp {
-    #[cfg(feature = "simulation")]
-    if let Some(since) = turmoil::since_epoch() {
+    if let Some(since) = crate::simulation::since_epoch() {
         return Timestamp(since.as_millis() as i64);
     }
     let since = SystemTime::now().duration_since(UNIX_EPOCH);

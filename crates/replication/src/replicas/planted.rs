@@ -1,5 +1,5 @@
-//! Bugs that a simulation plants, to show that its checks find them. Without the feature
-//! `simulation` none can be planted, and the compiler removes their code.
+//! Bugs that a simulation plants, to show that its checks find them. Without debug
+//! assertions none can be planted, and the compiler removes their code.
 
 /// A rule of mirroring that a simulation can break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,6 @@ pub enum DurabilityBug {
     DeletedTopicIsKept,
 }
 
-#[cfg(feature = "simulation")]
 thread_local! {
     static PLANTED_DURABILITY: std::cell::Cell<Option<DurabilityBug>> =
         const { std::cell::Cell::new(None) };
@@ -56,32 +55,22 @@ thread_local! {
 
 impl MirrorBug {
     /// Plants the bug in the simulated nodes of this thread.
-    #[cfg(feature = "simulation")]
     pub fn plant(self) {
         PLANTED.set(Some(self));
     }
 
     pub fn is_planted(self) -> bool {
-        #[cfg(feature = "simulation")]
-        if PLANTED.get() == Some(self) {
-            return true;
-        }
-        false
+        cfg!(debug_assertions) && PLANTED.get() == Some(self)
     }
 }
 
 impl DurabilityBug {
     /// Plants the bug in the simulated nodes of this thread.
-    #[cfg(feature = "simulation")]
     pub fn plant(self) {
         PLANTED_DURABILITY.set(Some(self));
     }
 
     pub fn is_planted(self) -> bool {
-        #[cfg(feature = "simulation")]
-        if PLANTED_DURABILITY.get() == Some(self) {
-            return true;
-        }
-        false
+        cfg!(debug_assertions) && PLANTED_DURABILITY.get() == Some(self)
     }
 }

@@ -28,20 +28,10 @@ pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> Joi
 
 /// As [`spawn`], for work that is boxed already.
 pub(crate) fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
-    #[cfg(feature = "simulation")]
-    if turmoil::in_simulation() {
+    if milena_client::simulation::is_active() {
         return super::tasks::spawn(async move { run() });
     }
     tokio::task::spawn_blocking(run)
-}
-
-/// Returns whether this runs in a simulation, where no thread may be started.
-pub fn is_simulated() -> bool {
-    #[cfg(feature = "simulation")]
-    if turmoil::in_simulation() {
-        return true;
-    }
-    false
 }
 
 /// Runs work with [`run_blocking_in_place`] if it is costly, and directly otherwise.

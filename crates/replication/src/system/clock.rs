@@ -12,8 +12,7 @@ pub struct WallClock;
 impl WallClock {
     /// Returns the milliseconds since the Unix epoch.
     pub fn now(self) -> Timestamp {
-        #[cfg(feature = "simulation")]
-        if let Some(since) = turmoil::since_epoch() {
+        if let Some(since) = milena_client::simulation::since_epoch() {
             return Timestamp(since.as_millis() as i64);
         }
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -39,7 +39,6 @@ pub fn random_u64() -> u64 {
 
 /// Fills bytes with entropy, and returns how many were filled.
 fn fill(bytes: &mut [u8; 16]) -> usize {
-    #[cfg(feature = "simulation")]
     if let (Some(high), Some(low)) =
         (milena_client::simulation::draw(), milena_client::simulation::draw())
     {

@@ -32,8 +32,7 @@ pub async fn scrub_logs<F: Future<Output = ()>>(
     context: Arc<MaintenanceContext>,
     scrub_metadata: impl Fn() -> F,
 ) {
-    #[cfg(feature = "simulation")]
-    if turmoil::in_simulation() {
+    if milena_client::simulation::is_active() {
         return;
     }
     tokio::join!(adopt_logs(&context), run_passes(&context, scrub_metadata));

@@ -154,8 +154,7 @@ impl Partition {
         }
     }
 
-    /// Creates a partition that has no other replica.
-    #[cfg(any(test, feature = "test-util"))]
+    /// Creates a partition that has no other replica, for tests.
     pub fn led_alone(directory_id: Uuid, log: Log) -> Self {
         use milena_cluster::replica::{LeaderSettings, PartitionEpochState};
 
@@ -178,8 +177,7 @@ impl Partition {
         partition
     }
 
-    /// Holds the partition's lock while `hang` runs.
-    #[cfg(any(test, feature = "test-util"))]
+    /// Holds the partition's lock while `hang` runs, for tests.
     pub fn hold_lock(&self, hang: impl FnOnce()) {
         let _state = self.state.lock(Work::Append);
         hang();

@@ -350,7 +350,7 @@ impl ReplicaManager {
             self.removed.delete(&self.directories, &(topic.name().clone(), *index));
         }
         let mut opened = OpenedReplicas::default();
-        if assignments.len() < PARALLEL_FROM || blocking::is_simulated() {
+        if assignments.len() < PARALLEL_FROM || milena_client::simulation::is_active() {
             opened = self.open_each(assignments);
         } else {
             std::thread::scope(|scope| {
