@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::sort::StableSort;
 use milena_protocol::api::Request;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
@@ -20,7 +21,6 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::backoff::Backoff;
 use crate::connection::{Connection, ConnectionOptions, Transport};
 use crate::error::{BoxedResult, ClientError, Refused};
 use crate::interceptor::{RequestInterceptor, SharedInterceptor};

@@ -126,6 +126,13 @@ pub enum ClientError {
     Closed,
 }
 
+impl milena_base::backoff::RetryCause for ClientError {
+    fn speedup(&self) -> u32 {
+        // Transaction markers are written within milliseconds.
+        if self.code() == Some(ErrorCode::CONCURRENT_TRANSACTIONS) { 8 } else { 1 }
+    }
+}
+
 impl ClientError {
     /// Returns whether the same request may succeed later.
     pub fn is_retriable(&self) -> bool {

@@ -56,8 +56,6 @@ macro_rules! select {
 
 pub mod access_tokens;
 pub mod admin;
-#[doc(hidden)]
-pub mod backoff;
 pub mod client;
 pub mod connection;
 pub mod consumer;
@@ -89,3 +87,6 @@ mod throttle;
 mod wire;
 
 pub use error::{ClientError, Refused};
+// A released path.
+#[doc(hidden)]
+pub use milena_base::backoff;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
-use milena_client::backoff::Backoff;
+use milena_base::backoff::Backoff;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::trust::{CaState, NodeEntry, NodeReport, NodeStanding, RotationStage};
 use milena_replication::config::SecureFiles;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::backoff::Backoff;
+use milena_base::backoff::Backoff;
 use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::group::{GroupCoordinator, GroupRequest};
 use milena_protocol::codec::Text;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_client::backoff::Backoff;
+use milena_base::backoff::Backoff;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::metadata::image::TRANSACTIONS_TOPIC;
 use milena_coordinators::group::GroupCoordinator;

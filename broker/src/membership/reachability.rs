@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::backoff::Backoff;
+use milena_base::backoff::Backoff;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::reachability::brokers_to_check;
 use milena_protocol::ids::{BrokerEpoch, NodeId};

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_client::admin::QuorumStatus;
-use milena_client::backoff::Backoff;
 use milena_client::error::ClientError;
 use milena_cluster::controller::features::MILENA_VERSION;
 use milena_cluster::quorum::{

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::backoff::Backoff;
+use milena_base::backoff::Backoff;
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::peers::BrokerConnectionPool;
 use milena_replication::system::log_suppressor::LogSuppressor;

@@ -1,10 +1,10 @@
 //! The admin client, and retries of requests that only a coordinator or a leader can handle.
 
+use milena_base::backoff::Backoff;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use tokio::time::{Instant, sleep};
 
-use crate::backoff::Backoff;
 use crate::client::{Client, Leader};
 use crate::error::{ClientError, Refused};
 

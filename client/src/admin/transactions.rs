@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::collect::CollectBTree;
 use milena_protocol::api::describe_producers::{
     DescribeProducersProducer, DescribeProducersRequest, DescribeProducersTopicRequest,
@@ -24,7 +25,6 @@ use tokio::time::{Instant, sleep};
 
 use super::ask::{Admin, Each};
 use super::described_group::TopicPartition;
-use crate::backoff::Backoff;
 use crate::client::Topics;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Partition;

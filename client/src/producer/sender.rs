@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::produce::{
     ProducePartitionData, ProducePartitionResponse, ProduceRequest, ProduceResponse,
@@ -21,7 +22,6 @@ use super::delivery::Delivered;
 use super::lane::{self, ProducerBatch, ProducerIdentity};
 use super::options::Acks;
 use super::shared::ProducerShared;
-use crate::backoff::Backoff;
 use crate::client::Topics;
 use crate::connection::Connection;
 use crate::consumer::Key;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_protocol::api::Request;
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::add_partitions_to_txn::{
@@ -20,7 +21,6 @@ use tokio::time::{Instant, sleep};
 
 use super::lane::ProducerIdentity;
 use super::transaction::{TransactionResult, rejected};
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::consumer::Key;

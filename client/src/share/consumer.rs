@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::collect::CollectBTree;
 use milena_protocol::api::share_acknowledge::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use milena_protocol::api::share_fetch::{
@@ -20,7 +21,6 @@ use super::membership::Membership;
 use super::options::{Acknowledgement, ShareOptions};
 use super::records::{self, SharedRecord};
 use super::session::{LeaderSession, ShareMemberId};
-use crate::backoff::Backoff;
 use crate::client::{Client, Topics};
 use crate::consumer::Key;
 use crate::entropy::fresh_id;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::collect::CollectBTree;
 use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
@@ -17,7 +18,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::options::ShareOptions;
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::{ClientError, Refused};
 

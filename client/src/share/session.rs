@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::backoff::Backoff;
 use milena_base::collect::CollectBTree;
 use milena_protocol::api::share_acknowledge::ShareAcknowledgeRequest;
 use milena_protocol::api::share_fetch::{
@@ -19,7 +20,6 @@ use tokio::time::Instant;
 
 use super::acknowledgements::Acknowledgements;
 use super::options::ShareOptions;
-use crate::backoff::Backoff;
 
 /// The session epoch that closes a session.
 const END: i32 = -1;

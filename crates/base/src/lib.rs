@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod backoff;
 pub mod collect;
 pub mod entropy;
 pub mod sort;

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::collect::CollectBTree;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
@@ -16,7 +17,6 @@ use super::options::{ConsumerOptions, Reset, Start};
 use super::place::{Ends, Key};
 use super::record::{ConsumedRecord, FetchedPartition};
 use super::start::{self, ResolvedStarts, StartLookup};
-use crate::backoff::Backoff;
 use crate::client::{Client, Topics};
 use crate::error::{ClientError, Refused};
 use crate::metadata::Metadata;

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::collect::CollectBTree;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::heartbeat::HeartbeatRequest;
@@ -35,7 +36,6 @@ use super::step::{
     CoordinatorRequest, CoordinatorResponse, MemberAction, MemberIdentity, MemberInput,
     MembershipNotice,
 };
-use crate::backoff::Backoff;
 use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 

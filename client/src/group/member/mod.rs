@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_base::collect::CollectBTree;
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatAssignment, ConsumerGroupHeartbeatRequest,
@@ -31,7 +32,6 @@ use super::step::{
     CoordinatorRequest, CoordinatorResponse, MemberAction, MemberIdentity, MemberInput,
     MembershipNotice,
 };
-use crate::backoff::Backoff;
 use crate::consumer::Key;
 use crate::error::Refused;
 

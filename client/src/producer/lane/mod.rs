@@ -23,6 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use milena_base::backoff::Backoff;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::builder::NewHeader;
@@ -34,7 +35,6 @@ use tokio::time::Instant;
 use super::delivery::{BatchOutcome, Delivered, Delivery};
 use super::options::ProducerOptions;
 use super::record::NewRecord;
-use crate::backoff::Backoff;
 use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Topic;

@@ -3,17 +3,18 @@
 
 use std::time::Duration;
 
-use milena_base::entropy::JitterSource;
-use milena_protocol::error_code::ErrorCode;
-
-use crate::error::ClientError;
+use crate::entropy::JitterSource;
 
 /// A client's first delay.
 const INITIAL_DELAY: Duration = Duration::from_millis(20);
-/// How many times shorter the delays are while transaction markers are being written.
-const MARKER_SPEEDUP: u32 = 8;
 /// A client's longest delay.
 const MAX_DELAY: Duration = Duration::from_secs(1);
+
+/// An error that is followed by a retry.
+pub trait RetryCause {
+    /// How many times shorter than usual the delay is; at least 1.
+    fn speedup(&self) -> u32;
+}
 
 /// The delays between attempts of one operation.
 #[derive(Debug)]
@@ -44,14 +45,9 @@ impl Backoff {
         wait.mul_f64(0.8 + jitter)
     }
 
-    /// Returns the next delay after an error. Transaction markers are written within milliseconds,
-    /// so waiting for them uses shorter delays.
-    pub fn next_delay_after(&mut self, error: &ClientError) -> Duration {
-        let wait = self.next_delay();
-        match error.code() {
-            Some(ErrorCode::CONCURRENT_TRANSACTIONS) => wait / MARKER_SPEEDUP,
-            _ => wait,
-        }
+    /// Returns the next delay after an error.
+    pub fn next_delay_after(&mut self, error: &impl RetryCause) -> Duration {
+        self.next_delay() / error.speedup()
     }
 
     /// Returns to the initial delay, after a success.
