@@ -103,10 +103,6 @@ pub mod parsers {
     }
 }
 
-#[cfg(target_env = "musl")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// A Kafka-compatible event streaming broker. Without a command, runs a broker.
 #[derive(Debug, Parser)]
 #[command(
@@ -369,9 +365,6 @@ impl From<LogFormat> for logging::LogFormat {
 
 /// Runs the command line of this process. This is not a stable API.
 pub fn main() -> ExitCode {
-    // This allocator requests huge pages, which a small heap barely uses: 14 MB instead of 3.
-    #[cfg(target_env = "musl")]
-    let _ = nix::sys::prctl::set_thp_disable(true);
     let began = Instant::now();
     let line = Line::of_process();
     if let Some(profile) = &line.profile
