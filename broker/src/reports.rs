@@ -2,13 +2,6 @@
 //! leaves the process, and is filtered before it is serialized.
 
 use futures_util::future::BoxFuture;
-use milena_admin::balance::BalanceQuery;
-use milena_admin::health::{BrokerReport, HealthQuery, ObservationsQuery};
-use milena_admin::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
-use milena_admin::mirror::report::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery};
-use milena_admin::status::{StatusKind, StatusQuery, query_over};
-use milena_admin::tier::{FlushQuery, TierQuery};
-use milena_admin::zookeeper_status::ZooKeeperQuery;
 use milena_client::ClientError;
 use milena_protocol::ids::NodeId;
 use milena_replication::security::{AclResource, Requester, Visibility};
@@ -16,6 +9,13 @@ use milena_replication::telemetry::client_metrics::{ClientQuery, ClientsQuery};
 use milena_replication::telemetry::topic_rates::{
     RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery,
 };
+use milena_reports::balance::BalanceQuery;
+use milena_reports::health::{BrokerReport, HealthQuery, ObservationsQuery};
+use milena_reports::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
+use milena_reports::mirror::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery};
+use milena_reports::status::{StatusKind, StatusQuery, query_over};
+use milena_reports::tier::{FlushQuery, TierQuery};
+use milena_reports::zookeeper_status::ZooKeeperQuery;
 
 use crate::backup::flush_report;
 use crate::balancer::{self, LoadQuery};

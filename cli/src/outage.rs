@@ -1,12 +1,12 @@
 //! Waits for decisions of the active controller, and reports when no controller is active.
 
-use milena_admin::health::outage::{self, RequestFailure};
+use milena_admin::outage::{self, RequestFailure};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 
 use crate::output::{CliError, CliResult};
 
-pub use milena_admin::health::outage::{ControllerOutage, quorum};
+pub use milena_admin::outage::{ControllerOutage, quorum};
 
 /// Waits for a decision of the active controller. Fails with a diagnosis if no controller is
 /// active.

@@ -14,8 +14,8 @@ use serde_json::{Map, Value};
 
 use crate::denial;
 
-pub use milena_admin::format::counts::{counted, format_count};
-pub use milena_admin::format::size::format_bytes;
+pub use milena_reports::format::counts::{counted, format_count};
+pub use milena_reports::format::size::format_bytes;
 
 pub type CliResult<T = ()> = Result<T, CliError>;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use milena_admin::format::setting::parse_quota;
 use milena_base::collect::CollectBTree;
 use milena_client::admin::{QuotaEntity, QuotaSubject};
+use milena_reports::format::setting::parse_quota;
 use serde_json::{Value, json};
 
 use crate::confirmation::Confirmation;

@@ -1,8 +1,8 @@
 //! Settings and headers on the command line, and values of settings as text.
 
-use milena_admin::format::setting::{missing_unit_warning, remove_unit};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs::ConfigDeclaration;
+use milena_reports::format::setting::{missing_unit_warning, remove_unit};
 
 use crate::output::print_stderr;
 

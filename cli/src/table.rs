@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use milena_admin::format::controls::escape_controls;
+use milena_reports::format::controls::escape_controls;
 
 /// A text table for terminal output.
 #[derive(Debug)]

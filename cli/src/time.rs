@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use milena_admin::format::duration::parse_duration;
-use milena_admin::format::timestamp;
 use milena_protocol::ids::Timestamp;
+use milena_reports::format::duration::parse_duration;
+use milena_reports::format::timestamp;
 
 /// Returns the current time.
 pub fn now() -> Timestamp {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};
-use milena_admin::format::duration::format_duration;
-use milena_admin::format::timestamp;
 use milena_client::admin::{Admin, DelegationToken};
 use milena_protocol::ids::Timestamp;
+use milena_reports::format::duration::format_duration;
+use milena_reports::format::timestamp;
 use serde_json::{Value, json};
 
 use crate::confirmation::Confirmation;

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use milena_admin::tier::FlushReport;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::BucketOwner;
+use milena_reports::tier::FlushReport;
 use tokio::time::{sleep, timeout};
 
 use super::checkpoint::{are_topics_saved, note_state_saved, write_checkpoints};

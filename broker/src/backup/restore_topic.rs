@@ -1,10 +1,10 @@
 //! Restores a deleted topic from the bucket: `milena topic restore`.
 
-use milena_admin::command::RestoreTopic;
 use milena_cluster::controller::{ControllerDecision, ControllerError, MutationQuota};
 use milena_protocol::api::execute_command::ExecuteCommandResponse;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
+use milena_reports::command::RestoreTopic;
 
 use crate::broker::{Broker, client_change, throttle};
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_admin::balance::BalanceAdvice;
 use milena_base::collect::CollectBTree;
 use milena_cluster::balance::BalanceWatch;
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
+use milena_reports::balance::BalanceAdvice;
 use tokio::time::{Instant, sleep};
 
 use super::report::plan_round;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use milena_admin::health::LAGGING_VOTER_AFTER;
 use milena_cluster::quorum::{QuorumRequest, RemoveVoterRequest, ResponseBody};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_replication::system::clock::WallClock;
+use milena_reports::health::LAGGING_VOTER_AFTER;
 
 use super::state::Balancer;
 

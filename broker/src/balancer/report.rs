@@ -3,9 +3,6 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use milena_admin::balance::BalanceReport;
-use milena_admin::health::RESPONSE_TIMEOUT;
-use milena_admin::status::{self, StatusKind, StatusQuery};
 use milena_base::collect::CollectBTree;
 use milena_cluster::balance::{
     BalanceInput, BalanceRound, BalanceWatch, BrokerLoad, ReplicaLoad, ledger,
@@ -16,6 +13,9 @@ use milena_protocol::ids::NodeId;
 use milena_replication::security::{AclResource, Visibility};
 use milena_replication::system::blocking;
 use milena_replication::system::clock::WallClock;
+use milena_reports::balance::BalanceReport;
+use milena_reports::health::RESPONSE_TIMEOUT;
+use milena_reports::status::{self, StatusKind, StatusQuery};
 use milena_storage::SpaceState;
 use tokio::time::timeout;
 

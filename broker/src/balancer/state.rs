@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_admin::balance::BalanceAdvice;
 use milena_cluster::balance::BalanceWatch;
 use milena_cluster::configs::{BalanceMode, ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::image::MetadataImage;
@@ -14,6 +13,7 @@ use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::{BrokerConnectionPool, InterBrokerClients};
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::system::clock::SteadyClock;
+use milena_reports::balance::BalanceAdvice;
 use parking_lot::Mutex;
 
 use crate::controller::ControllerHandle;

@@ -2,7 +2,6 @@
 
 use std::time::SystemTime;
 
-use milena_admin::command::CaCommand;
 use milena_auth::authority::Authority;
 use milena_auth::join_token::MAX_LIFETIME;
 use milena_cluster::controller::{Controller, ControllerDecision, ControllerError};
@@ -15,6 +14,7 @@ use milena_replication::config::SecureFiles;
 use milena_replication::request::RequestContext;
 use milena_replication::security::audit::AuditedChange;
 use milena_replication::system::blocking::run_blocking_in_place;
+use milena_reports::command::CaCommand;
 
 use super::controller::{catch_up, change_registry, cluster_nodes, describe_ca, trusted_cas};
 use super::identity::IdentityFiles;

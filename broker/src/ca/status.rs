@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_admin::status::{StatusKind, StatusQuery};
 use milena_cluster::trust::{CaState, NodeEntry, RotationStage};
 use milena_replication::security::TrustView;
+use milena_reports::status::{StatusKind, StatusQuery};
 use serde::{Deserialize, Serialize};
 
 /// Requests a broker's [`CaStatus`]. Only nodes with `--secure` have one.

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use milena_admin::health::DamageReport;
 use milena_cluster::metadata::snapshot;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::replicas::maintenance::MaintenanceContext;
 use milena_replication::replicas::maintenance::scrubber::{scrub_log, throttle};
 use milena_replication::system::erased;
+use milena_reports::health::DamageReport;
 use milena_storage::{DamagedRange, verify_snapshot};
 use tokio::time::sleep;
 

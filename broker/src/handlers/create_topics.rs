@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_admin::command::legacy;
 use milena_base::collect::CollectBTree;
 use milena_cluster::configs::ConfigDescription;
 use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
@@ -25,6 +24,7 @@ use milena_replication::config::ConfigWarning;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
 use milena_replication::system::entropy::new_uuid;
+use milena_reports::command::legacy;
 
 use super::execute_command;
 use crate::broker::{Broker, client_change, forward, resolve, throttle};

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use milena_admin::status::StatusKind;
 use milena_cluster::configs::{
     ConfigDescription, ConfigResolver, describe_broker, describe_client_metrics, describe_group_of,
     describe_topic,
@@ -22,6 +21,7 @@ use milena_protocol::ids::NodeId;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
 use milena_replication::telemetry::broker_loggers::{self, BROKER_LOGGER};
+use milena_reports::status::StatusKind;
 
 use super::incremental_alter_configs::check_config_permission;
 use crate::broker::Broker;

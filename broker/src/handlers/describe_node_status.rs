@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use milena_admin::status::StatusKind;
 use milena_protocol::api::describe_node_status::{
     DescribeNodeStatusRequest, DescribeNodeStatusResponse,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
+use milena_reports::status::StatusKind;
 
 use crate::broker::Broker;
 use crate::reports::visible_report;

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_admin::command::{Command, legacy};
 use milena_cluster::configs::{broker_keys, elements};
 use milena_cluster::controller::alter_configs::{ConfigAlteration, ConfigOperation as Change};
 use milena_cluster::controller::{Controller, ControllerDecision, ControllerError};
@@ -24,6 +23,7 @@ use milena_replication::request::RequestContext;
 use milena_replication::security::audit::AuditedChange;
 use milena_replication::security::{AclOperation, AclResource};
 use milena_replication::telemetry::broker_loggers::{self, BROKER_LOGGER};
+use milena_reports::command::{Command, legacy};
 
 use super::execute_command;
 use crate::broker::{Broker, client_change, forward};

@@ -6,7 +6,6 @@
 //! such a rule is rejected.
 
 use futures_util::FutureExt;
-use milena_admin::status::StatusKind;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
@@ -37,6 +36,7 @@ use milena_replication::security::AclOperation::{
     self, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use milena_replication::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
+use milena_reports::status::StatusKind;
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{DescribedGroup, checked_topics};

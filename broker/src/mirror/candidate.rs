@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use milena_admin::mirror::report::CheckScope;
 use milena_client::metadata::{Metadata, Topic};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
@@ -19,6 +18,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_replication::replicas::planted::MirrorBug;
 use milena_replication::system::entropy::new_uuid;
+use milena_reports::mirror::CheckScope;
 use milena_schemas::topic::TOPIC as SCHEMAS_TOPIC;
 
 use super::source::sentence;

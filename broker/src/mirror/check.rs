@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_admin::mirror::report::{CheckRequest, CheckScope, CheckedTopic, SourceCheck};
 use milena_client::ClientError;
 use milena_client::admin::{AclFilter, Admin};
 use milena_client::client::Client;
@@ -16,6 +15,7 @@ use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_protocol::partition::TopicPartition;
 use milena_protocol::record::batch::MAGIC_POSITION;
+use milena_reports::mirror::{CheckRequest, CheckScope, CheckedTopic, SourceCheck};
 use tokio::time::timeout;
 
 use super::candidate::{Candidate, select_topics};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_admin::mirror::report::CoordinatorReport;
 use milena_cluster::mirror::ledger;
 use milena_replication::system::tasks;
+use milena_reports::mirror::CoordinatorReport;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::mirror::report::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 use milena_cluster::mirror::ledger;
 use milena_cluster::mirror::progress::PartitionProgress;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::security::{AclResource, Visibility};
 use milena_replication::system::clock::WallClock;
+use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 
 use super::state::Mirrors;
 use super::view::{LinkView, LinkedTopic};

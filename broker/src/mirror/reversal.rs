@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use milena_admin::mirror::report::SourceCheck;
 use milena_client::client::{Client, Topics};
 use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::MetadataImage;
@@ -10,6 +9,7 @@ use milena_cluster::mirror::commands::ReversedTopic;
 use milena_cluster::mirror::{epochs, ledger};
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
+use milena_reports::mirror::SourceCheck;
 
 use super::candidate::Candidate;
 use super::source::{EARLIEST, LATEST, read_offsets, sentence};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_admin::mirror::report::CoordinatorReport;
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
@@ -13,6 +12,7 @@ use milena_replication::peers::{
     BrokerConnectionPool, BrokerConnector, PeerPurpose, SourceConnector,
 };
 use milena_replication::replicas::ReplicaManager;
+use milena_reports::mirror::CoordinatorReport;
 use parking_lot::Mutex;
 
 use super::fetcher::LinkFetcher;

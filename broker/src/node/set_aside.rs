@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_admin::health::SetAsideReport;
 use milena_base::collect::CollectBTree;
 use milena_base::sort::StableSort;
 use milena_cluster::configs::TopicTiering;
@@ -22,6 +21,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::planted::DurabilityBug;
 use milena_replication::system::blocking;
+use milena_reports::health::SetAsideReport;
 use milena_storage::{LogDirectory, ReadLimit, SetAside};
 use tokio::time::sleep;
 

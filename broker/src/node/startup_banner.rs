@@ -7,10 +7,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use milena_admin::format::counts::counted;
 use milena_protocol::ids::NodeId;
 use milena_protocol::release;
 use milena_replication::config::{HostPort, HttpListener};
+use milena_reports::format::counts::counted;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartupMode {

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use milena_admin::health::RegistryProblems;
 use milena_cluster::configs::{ConfigResolver, TopicTiering, topic_keys};
 use milena_replication::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
+use milena_reports::health::RegistryProblems;
 use milena_schemas::topic::TOPIC;
 
 use super::service::SchemaRegistry;

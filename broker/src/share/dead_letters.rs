@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_admin::health::HeldLetters;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::letter_route::{
     DeadLetterRoute, DeadLetterRouteError, letter_route,
 };
 use milena_coordinators::share::partition::{DeadLetters, ShareInput};
 use milena_protocol::ids::Offset;
+use milena_reports::health::HeldLetters;
 use milena_storage::{ReadError, ReadLimit};
 use tokio::time::{Instant, timeout_at};
 

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_admin::health::HeldLetters;
 use milena_coordinators::share::partition::AppendTimes;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
@@ -13,6 +12,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
 use milena_replication::replicas::partition::Partition;
 use milena_replication::system::tasks;
+use milena_reports::health::HeldLetters;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;

@@ -1,15 +1,15 @@
 //! Measures consumer lag in this node's own logs, which needs no request and no permission to read.
-//! `milena_admin::groups::lag` defines lag.
+//! `milena_reports::lag` defines lag.
 
 use std::sync::Arc;
 
-use milena_admin::groups::lag::PartitionLag;
-use milena_admin::offsets::OffsetRange;
 use milena_client::consumer::Isolation;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_replication::replicas::partition::Partition;
+use milena_reports::lag::OffsetRange;
+use milena_reports::lag::PartitionLag;
 
 use crate::broker::Broker;
 

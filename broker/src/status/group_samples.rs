@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_admin::groups::lag::PartitionLag;
 use milena_client::admin::TopicPartition;
 use milena_coordinators::group::{
     GroupProgress, GroupProgressPage, GroupRequest, Reply, SharePartitions,
@@ -16,6 +15,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::Offset;
 use milena_replication::system::tasks;
 use milena_replication::telemetry::history::{GroupSample, MAX_GROUPS};
+use milena_reports::lag::PartitionLag;
 use tokio::time::timeout;
 
 use super::group_scrape::committed;

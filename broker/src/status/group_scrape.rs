@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_admin::groups::lag::PartitionLag;
 use milena_base::collect::CollectBTree;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
@@ -20,6 +19,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_replication::system::{erased, tasks};
 use milena_replication::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
+use milena_reports::lag::PartitionLag;
 use tokio::sync::Semaphore;
 
 use super::group_lag::{GroupOffset, local_range, read_age};

@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use milena_admin::health::{
-    BrokerReport, DirectoryReport, MirrorProblems, NodeObservations, RepairCounts,
-    long_transactions_request,
-};
 use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
 use milena_protocol::ids::NodeId;
 use milena_replication::replicas::planted::DurabilityBug;
+use milena_reports::health::{
+    BrokerReport, DirectoryReport, MirrorProblems, NodeObservations, RepairCounts,
+    long_transactions_request,
+};
 use milena_storage::{LogDirectory, SpaceState};
 use tokio::time::timeout;
 

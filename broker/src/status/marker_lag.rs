@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use milena_admin::groups::lag::{MAX_MARKER_LAG, PartitionLag};
 use milena_base::collect::CollectBTree;
 use milena_client::admin::TopicPartition;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -14,6 +13,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::system::erased;
+use milena_reports::lag::{MAX_MARKER_LAG, PartitionLag};
 use tokio::time::timeout;
 
 use crate::broker::Broker;

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_admin::health::PartitionHealth;
 use milena_auth::tls::LiveIdentity;
 use milena_base::collect::CollectBTree;
 use milena_cluster::configs::broker_keys;
@@ -17,6 +16,7 @@ use milena_replication::telemetry::state::{
     CertificateState, GroupsState, LogDirectoryState, NodeState, PartitionState,
     QuorumReplicaState, QuorumState,
 };
+use milena_reports::health::PartitionHealth;
 use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 

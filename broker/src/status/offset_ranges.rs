@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_admin::offsets::OffsetRange;
 use milena_base::collect::CollectBTree;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
@@ -12,6 +11,7 @@ use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
+use milena_reports::lag::OffsetRange;
 use tokio::time::timeout;
 
 use super::group_lag::local_range;

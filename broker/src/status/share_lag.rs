@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_admin::groups::lag::PartitionLag;
-use milena_admin::offsets::OffsetRange;
 use milena_cluster::metadata::image::TopicImage;
 use milena_coordinators::share::state::{SharePartitionKey, ShareStateSummary};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_reports::lag::OffsetRange;
+use milena_reports::lag::PartitionLag;
 
 use super::marker_lag::clear_marker_lags;
 use super::offset_ranges::OffsetRanges;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use milena_admin::tier::FlushedPartition;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::PartitionIndex;
+use milena_reports::tier::FlushedPartition;
 
 use super::error::TieringError;
 use super::remote_log::RemoteLog;

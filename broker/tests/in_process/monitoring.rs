@@ -4,9 +4,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use milena_admin::health::{BrokerReport, check_cluster};
-use milena_admin::history::{Metric, NodeHistoryQuery, TopicHistoryQuery};
-use milena_admin::status;
 use milena_auth::authority::Authority;
 use milena_broker::embedded::EmbeddedNode;
 use milena_client::admin::Admin;
@@ -16,6 +13,9 @@ use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::api::Request;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::ids::NodeId;
+use milena_reports::health::{BrokerReport, check_cluster};
+use milena_reports::history::{Metric, NodeHistoryQuery, TopicHistoryQuery};
+use milena_reports::status;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

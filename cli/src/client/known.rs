@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use milena_admin::brokers::{BrokerResponses, query_all_brokers};
-use milena_admin::format::duration::format_duration;
-use milena_admin::status::{self, StatusQuery};
 use milena_client::admin::Admin;
+use milena_reports::format::duration::format_duration;
+use milena_reports::status::{self, StatusQuery};
 
 use crate::output::CliResult;
 

@@ -2,10 +2,10 @@
 
 use clap::Args;
 use milena_admin::brokers::{BrokerResponses, query_all_brokers, query_each_broker};
-use milena_admin::format::node_ids::join_ids;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::node_ids::join_ids;
 
 use crate::connect::Connect;
 use crate::output::{CliError, CliResult};

@@ -3,9 +3,10 @@
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use milena_admin::balance::{self, BalanceCommand, BalanceReport, BrokerBalance, BrokerShare};
-use milena_admin::format::node_ids::join_ids;
+use milena_admin::balance::{self, BalanceCommand};
 use milena_client::admin::Admin;
+use milena_reports::balance::{BalanceReport, BrokerBalance, BrokerShare};
+use milena_reports::format::node_ids::join_ids;
 use serde_json::json;
 
 use super::arguments::ClusterArguments;

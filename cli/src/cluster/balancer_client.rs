@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use milena_admin::OperationError;
-use milena_admin::balance::{self, BalanceCommand, BalanceReport};
-use milena_admin::format::duration::format_seconds;
+use milena_admin::balance::{self, BalanceCommand};
 use milena_client::admin::Admin;
+use milena_reports::balance::BalanceReport;
+use milena_reports::format::duration::format_seconds;
 use tokio::time::{Instant, sleep};
 
 use crate::outage::await_controller;

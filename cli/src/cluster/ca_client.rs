@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use milena_admin::command::{self, CaCommand, Command};
-use milena_admin::status::query;
 use milena_broker::tools::{CaStatus, CaStatusQuery};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::command::{self, CaCommand, Command};
+use milena_reports::status::query;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::output::{CliError, CliResult};

@@ -4,9 +4,9 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::health::{StopVerdict, check_stop};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::health::{StopVerdict, check_stop};
 
 use super::arguments::ClusterArguments;
 use crate::connect::block_on;

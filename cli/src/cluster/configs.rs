@@ -5,12 +5,12 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::brokers::BrokerResponses;
-use milena_admin::format::node_ids::join_ids;
 use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_cluster::configs;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::node_ids::join_ids;
 use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers, check_known};

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use milena_admin::balance::{self, BalanceCommand, Drain};
 use milena_admin::brokers::RESPONSE_TIMEOUT;
-use milena_admin::format::node_ids::join_ids;
 use milena_admin::reassignment::{
     MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle, build_snapshot,
 };
 use milena_client::admin::{Admin, Reassignment};
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_reports::format::node_ids::join_ids;
 use serde_json::json;
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use milena_admin::health::{Cause, ClusterHealth, Finding, check_cluster};
 use milena_protocol::error_code::ErrorCode;
+use milena_reports::health::{Cause, ClusterHealth, Finding, check_cluster};
 
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, CliResult, counted, write_json};

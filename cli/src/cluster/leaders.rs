@@ -6,11 +6,11 @@ use std::io::Write;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use milena_admin::format::node_ids::join_ids;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Election, Move, TopicPartition};
 use milena_client::metadata::{Partition, Topic};
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_reports::format::node_ids::join_ids;
 use serde_json::json;
 
 use super::arguments::ClusterArguments;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use milena_admin::format::node_ids::join_ids;
 use milena_client::admin::{ConfigChange, Logger};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::node_ids::join_ids;
 use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers};

@@ -4,15 +4,15 @@
 
 use std::io::Write;
 
-use milena_admin::command::CaCommand;
-use milena_admin::format::node_ids::join_ids;
-use milena_admin::health::LAGGING_VOTER_AFTER;
 use milena_admin::reassignment::MigrationObserver;
 use milena_admin::voters::check_changeable;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, QuorumStatus};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::command::CaCommand;
+use milena_reports::format::node_ids::join_ids;
+use milena_reports::health::LAGGING_VOTER_AFTER;
 use serde_json::json;
 
 use super::ca_client;

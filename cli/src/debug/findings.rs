@@ -1,7 +1,7 @@
 //! Diagnoses a process and describes its problems in sentences.
 
-use milena_admin::format::names::{Name, NameKind};
 use milena_broker::os::{ThreadState, UNINTERRUPTIBLE};
+use milena_reports::format::names::{Name, NameKind};
 
 use super::process::ProcessReport;
 
@@ -75,7 +75,7 @@ pub fn findings(
 mod tests {
     use std::path::PathBuf;
 
-    use milena_admin::format::names::with_names;
+    use milena_reports::format::names::with_names;
 
     use super::super::process::{DataDirectory, ListeningSocket};
     use super::*;

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use milena_admin::format::names::{NameKind, rewrite_names};
+use milena_reports::format::names::{NameKind, rewrite_names};
 use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
@@ -63,7 +63,7 @@ fn pseudonym(key: &hmac::Key, kind: NameKind, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use milena_admin::format::names::Name;
+    use milena_reports::format::names::Name;
 
     use super::*;
 

@@ -5,9 +5,9 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-use milena_admin::format::names::{Name, NameKind};
 use milena_base::collect::CollectBTree;
 use milena_cluster::configs;
+use milena_reports::format::names::{Name, NameKind};
 use milena_storage::disk::{Disk, RealDisk};
 
 /// The state of a listening socket in `/proc/net/tcp`.
@@ -277,7 +277,7 @@ fn is_of_secret(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use milena_admin::format::names::{rewrite_names, with_names};
+    use milena_reports::format::names::{rewrite_names, with_names};
 
     use super::*;
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use milena_admin::groups::lag::{self, PartitionLag};
+use milena_admin::groups::lag;
 use milena_admin::groups::{self, GroupListing, list_all};
 use milena_broker::os::WallClock;
 use milena_client::admin::{Admin, ListedGroup};
 use milena_client::consumer::Isolation;
+use milena_reports::lag::PartitionLag;
 use serde_json::json;
 use tokio::time::timeout;
 

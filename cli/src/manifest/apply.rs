@@ -4,9 +4,9 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use milena_admin::format::controls::escape_controls;
 use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
+use milena_reports::format::controls::escape_controls;
 use serde_json::json;
 
 use super::change::{Action, Change};

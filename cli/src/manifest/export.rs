@@ -5,12 +5,12 @@ use std::io::Write;
 
 use clap::{Args, ValueEnum};
 use milena_admin::acls::{check_operations, find_mistake};
-use milena_admin::format::setting::with_unit;
 use milena_client::admin::{
     Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, QuotaEntity, Quotas,
 };
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
+use milena_reports::format::setting::with_unit;
 use milena_schemas::topic::TOPIC;
 
 use super::quote::quote;

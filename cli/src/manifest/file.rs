@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use milena_admin::acls::{Grant, check_denials, find_mistake, parse_host, parse_principal};
-use milena_admin::format::setting::{missing_unit_warning, parse_size, remove_unit};
 use milena_client::admin::{
     Acl, AclOperation, AclPatternType, AclPermission, AclResourceType, QuotaEntity, QuotaSubject,
     Quotas,
 };
 use milena_protocol::acl::{CLUSTER_NAME, WILDCARD};
+use milena_reports::format::setting::{missing_unit_warning, parse_size, remove_unit};
 use serde::Deserialize;
 use toml::{Spanned, Value};
 

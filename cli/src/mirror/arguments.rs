@@ -1,9 +1,9 @@
 //! The arguments that several mirror commands share.
 
 use clap::Args;
-use milena_admin::format::setting::parse_size;
 use milena_admin::mirror::options::LinkOptions;
 use milena_cluster::mirror::settings::validate_link_name;
+use milena_reports::format::setting::parse_size;
 
 use crate::connect::Connect;
 

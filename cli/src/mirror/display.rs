@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use milena_admin::format::duration::format_duration;
-use milena_admin::format::timestamp;
 use milena_admin::mirror::status::{LinkStatus, MirrorLag, MirrorTopicStatus};
 use milena_protocol::ids::{NodeId, Timestamp};
+use milena_reports::format::duration::format_duration;
+use milena_reports::format::timestamp;
 
 use crate::output::{CliResult, counted, ensure_complete, format_count, print_stderr};
 use crate::table::printable;

@@ -4,11 +4,11 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
-use milena_admin::format::duration::format_duration;
 use milena_admin::mirror::failover::{FailoverReport, fail_over};
 use milena_admin::mirror::read;
 use milena_admin::mirror::status::{LinkStatus, MirrorState};
 use milena_admin::mirror::torn::AbortedTransaction;
+use milena_reports::format::duration::format_duration;
 
 use super::arguments::{LinkTarget, TopicSelection};
 use super::display::{failover_loss, losses, some_names, warn, write_section};

@@ -4,12 +4,12 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
-use milena_admin::format::duration::format_duration;
 use milena_admin::mirror::control::LinkUpdate;
 use milena_admin::mirror::status::LinkStatus;
 use milena_admin::mirror::{promote, read};
 use milena_client::admin::Admin;
 use milena_cluster::mirror::ledger::FenceMethod;
+use milena_reports::format::duration::format_duration;
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;

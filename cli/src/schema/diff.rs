@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use milena_admin::format::controls::escape_controls;
+use milena_reports::format::controls::escape_controls;
 use milena_schemas::difference::{DiffLine, compare, readable};
 use milena_schemas::registry::SchemaView;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::io::{IsTerminal as _, Write};
 
 use clap::Args;
-use milena_admin::format::controls::escape_controls;
+use milena_reports::format::controls::escape_controls;
 use milena_schemas::difference::readable;
 use serde_json::json;
 

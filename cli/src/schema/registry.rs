@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_admin::format::controls::escape_controls;
 use milena_client::client::Client;
 use milena_client::http_client::Method;
+use milena_reports::format::controls::escape_controls;
 use milena_schemas::context;
 use milena_schemas::definition::Definition;
 use milena_schemas::registry::{Mode, RegistryError, SchemaView, SubjectVersion, code};

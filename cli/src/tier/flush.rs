@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_admin::brokers::{BrokerResponses, query_all_brokers};
-use milena_admin::status;
-use milena_admin::tier::{FlushQuery, FlushReport};
+use milena_reports::status;
+use milena_reports::tier::{FlushQuery, FlushReport};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -154,8 +154,8 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
-    use milena_admin::tier::FlushedPartition;
     use milena_protocol::ids::NodeId;
+    use milena_reports::tier::FlushedPartition;
 
     use super::*;
 

@@ -4,9 +4,9 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::brokers::query_all_brokers;
-use milena_admin::format::duration::format_seconds;
-use milena_admin::status;
-use milena_admin::tier::{StoreRequests, TierQuery, TierReport};
+use milena_reports::format::duration::format_seconds;
+use milena_reports::status;
+use milena_reports::tier::{StoreRequests, TierQuery, TierReport};
 
 use super::restorable::describe_restorable;
 use crate::connect::{Connect, block_on};

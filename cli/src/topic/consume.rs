@@ -5,11 +5,11 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use milena_admin::format::timestamp;
 use milena_client::ClientError;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Key, Reset, Start};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_reports::format::timestamp;
 
 use super::filter::RecordFilter;
 use super::format::RecordFormat;

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use clap::Args;
 use milena_admin::brokers::{format_broker_error, query_each_broker};
-use milena_admin::offsets::{OffsetRange, offset_ranges};
+use milena_admin::offsets::offset_ranges;
 use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::consumer::Isolation;
 use milena_client::metadata::{Partition, Topic};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_reports::lag::OffsetRange;
 use serde_json::{Value, json};
 
 use crate::connect::{Connect, block_on};

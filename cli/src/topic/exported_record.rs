@@ -4,9 +4,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use milena_admin::format::timestamp;
 use milena_client::producer::NewRecord;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
+use milena_reports::format::timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::command::{self, Command, RestoreTopic};
 use milena_client::ClientError;
 use milena_protocol::error_code::ErrorCode;
+use milena_reports::command::{self, Command, RestoreTopic};
 use serde_json::json;
 
 use super::failure::print_topic_failure;

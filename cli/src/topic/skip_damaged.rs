@@ -7,14 +7,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use clap::Args;
-use milena_admin::command::{self, Command};
-use milena_admin::health::{DamageReport, UndecidedTransaction, observations};
 use milena_base::collect::CollectBTree;
 use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::command::{self, Command};
+use milena_reports::health::{DamageReport, UndecidedTransaction, observations};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

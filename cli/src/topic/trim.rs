@@ -3,10 +3,10 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::format::timestamp;
 use milena_admin::offsets::{Position, trim};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_reports::format::timestamp;
 use serde_json::json;
 
 use crate::confirmation::Confirmation;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::format::duration::{format_age, format_duration};
 use milena_client::admin::DescribedTransaction;
+use milena_reports::format::duration::{format_age, format_duration};
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};

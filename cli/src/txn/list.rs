@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_admin::brokers::query_all_brokers;
-use milena_admin::format::duration::format_age;
 use milena_base::collect::CollectBTree;
 use milena_client::admin::{
     HangingTransaction, ListedTransaction, TopicPartition, TransactionFilter,
 };
 use milena_client::metadata::Topic;
+use milena_reports::format::duration::format_age;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};

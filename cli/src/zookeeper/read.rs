@@ -5,9 +5,9 @@ use std::io::{IsTerminal, Write};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
-use milena_admin::format::controls::escape_controls;
-use milena_admin::format::timestamp;
 use milena_protocol::ids::Timestamp;
+use milena_reports::format::controls::escape_controls;
+use milena_reports::format::timestamp;
 use milena_zookeeper::wire::{ErrorCode, Request};
 use serde_json::json;
 

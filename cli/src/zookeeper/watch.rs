@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::format::controls::escape_controls;
+use milena_reports::format::controls::escape_controls;
 use milena_zookeeper::wire::{EventType, Request};
 use serde_json::json;
 

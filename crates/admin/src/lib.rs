@@ -9,22 +9,16 @@
 pub mod acls;
 pub mod balance;
 pub mod brokers;
-pub mod command;
 mod error;
-pub mod format;
 pub mod groups;
-pub mod health;
-pub mod history;
 pub mod key_hash;
 pub mod mirror;
 pub mod offsets;
+pub mod outage;
 pub mod reassignment;
 pub mod record_loss;
-pub mod status;
-pub mod tier;
 pub mod transactions;
 pub mod users;
 pub mod voters;
-pub mod zookeeper_status;
 
 pub use error::OperationError;

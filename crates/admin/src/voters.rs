@@ -9,10 +9,10 @@ use milena_client::admin::{Admin, ClusterDescription, Listener, QuorumReplica, Q
 use milena_cluster::controller::features::KRAFT_VERSION;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::node_ids::join_ids;
 use tokio::time::timeout;
 
 use crate::error::OperationError;
-use crate::format::node_ids::join_ids;
 
 /// The timeout for the quorum's status after a change, including an election.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -10,7 +10,7 @@ use crate::message;
 message! {
     /// The command to execute.
     pub struct ExecuteCommandRequest: 0..=0, flexible 0 {
-        /// A `milena_admin::command::Command` in JSON.
+        /// A `milena_reports::command::Command` in JSON.
         command: Text [0..],
     }
 

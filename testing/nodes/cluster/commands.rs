@@ -5,7 +5,6 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 
 use milena_admin::balance::{self, BalanceCommand};
-use milena_admin::command::{self, CaCommand, Command, RestoreTopic, SkipDamaged};
 use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions};
 use milena_harness::command::assert_contains;
@@ -14,6 +13,7 @@ use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{free_ports, made};
 use milena_protocol::api::Request;
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
+use milena_reports::command::{self, CaCommand, Command, RestoreTopic, SkipDamaged};
 
 /// Starts a node behind a proxy, whose address it advertises.
 fn start_node(

@@ -155,7 +155,7 @@ fn four_letter_words_and_the_status_report_the_tree() {
     );
     assert!(word("mntr").contains("zk_ephemerals_count\t1\n"));
     assert!(word("dump").contains("is not executed"));
-    let kind = milena_admin::status::StatusKind::ZooKeeper as i8;
+    let kind = milena_reports::status::StatusKind::ZooKeeper as i8;
     let report =
         broker.connection.ask(&DescribeNodeStatusRequest { kind, ..Default::default() }, 0);
     let status: serde_json::Value = serde_json::from_slice(&report.report).unwrap();

@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use milena_admin::format::names::with_names;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::system::threads::{ThreadState, threads_of, waiting_for_devices};
 use milena_replication::system::{service_manager, tasks, thread_work};
 use milena_replication::telemetry::metrics::Metrics;
 use milena_replication::telemetry::stalls::Stall;
+use milena_reports::format::names::with_names;
 use tokio::time::timeout;
 
 use self::clocks::{ClockWatch, Clocks};

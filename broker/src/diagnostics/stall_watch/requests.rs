@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_admin::format::counts::counted;
-use milena_admin::format::names::{Name, NameKind};
 use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::telemetry::stalls::Stall;
+use milena_reports::format::counts::counted;
+use milena_reports::format::names::{Name, NameKind};
 
 use crate::diagnostics::flight_recorder::{OpenRequest, Stage};
 

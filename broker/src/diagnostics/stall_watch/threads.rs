@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use milena_admin::format::counts::counted;
-use milena_admin::format::names::{Name, NameKind};
 use milena_base::sort::StableSort;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::system::thread_work::{self, ThreadWork, Work, WorkKind};
 use milena_replication::system::threads::waits_for_device;
 use milena_replication::telemetry::stalls::Stall;
+use milena_reports::format::counts::counted;
+use milena_reports::format::names::{Name, NameKind};
 
 /// A lock is normally held for microseconds, so one that is still held at the next check has
 /// stalled.
@@ -141,7 +141,7 @@ pub fn thread_name(id: u32) -> String {
 
 #[cfg(test)]
 mod tests {
-    use milena_admin::format::names::{rewrite_names, with_names};
+    use milena_reports::format::names::{rewrite_names, with_names};
 
     use super::*;
 

@@ -5,8 +5,6 @@ mod skip_damaged;
 
 use std::sync::Arc;
 
-use milena_admin::command::Command;
-use milena_admin::command::legacy::{self, LegacyRequest};
 use milena_cluster::controller::ControllerError;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::execute_command::{ExecuteCommandRequest, ExecuteCommandResponse};
@@ -14,6 +12,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_replication::request::RequestContext;
 use milena_replication::security::{AclOperation, AclResource};
+use milena_reports::command::Command;
+use milena_reports::command::legacy::{self, LegacyRequest};
 
 use crate::backup::restore_topic;
 use crate::broker::forward::try_forward;

@@ -1,6 +1,5 @@
 //! Stops the writes at the source for a promotion, and allows them again if it is cancelled.
 
-use milena_admin::command::{self, Command};
 use milena_client::ClientError;
 use milena_client::admin::{
     Acl, AclFilter, AclOperation, AclPatternType, AclPermission, AclResourceType, Admin,
@@ -10,6 +9,7 @@ use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::{FenceMethod, PromotionAttempt, ReadOnlyFence};
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
 use milena_protocol::error_code::ErrorCode;
+use milena_reports::command::{self, Command};
 
 use super::super::source::{read_linkage, sentence};
 use super::super::view::LinkedTopic;

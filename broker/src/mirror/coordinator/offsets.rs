@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_admin::mirror::report::CoordinatorReport;
 use milena_base::collect::CollectBTree;
 use milena_client::admin::Admin;
 use milena_client::metadata::Metadata;
@@ -12,6 +11,7 @@ use milena_cluster::mirror::barrier::{self, OffsetBarrier, OffsetCopy};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_replication::replicas::planted::MirrorBug;
+use milena_reports::mirror::CoordinatorReport;
 use tokio::time::Instant;
 
 use super::super::source::{self, EndReading};

@@ -4,9 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_admin::command::{self, Command};
-use milena_admin::mirror::report::MirrorProgressQuery;
-use milena_admin::status;
 use milena_base::collect::CollectBTree;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
@@ -16,6 +13,9 @@ use milena_coordinators::share::coordinator::TOPIC as SHARE_STATE_TOPIC;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
+use milena_reports::command::{self, Command};
+use milena_reports::mirror::MirrorProgressQuery;
+use milena_reports::status;
 use tokio::time::{Instant, timeout};
 
 use super::super::state::Mirrors;

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_admin::mirror::report::CoordinatorReport;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
@@ -13,6 +12,7 @@ use milena_cluster::mirror::settings::LinkSettings;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_replication::system::clock::WallClock;
+use milena_reports::mirror::CoordinatorReport;
 use tokio::time::{Instant, timeout};
 
 use super::super::source::{self, EndReading, LinkageReading, STARTUP_GRACE, sentence};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_admin::mirror::report::{CheckScope, CoordinatorReport};
 use milena_client::client::{Client, Topics};
 use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::ConfigResource;
@@ -12,6 +11,7 @@ use milena_cluster::mirror::epochs;
 use milena_cluster::mirror::selection::{self, CopiedSettings, SourceSetting};
 use milena_cluster::request_limits::MAX_CHANGES;
 use milena_protocol::ids::LeaderEpoch;
+use milena_reports::mirror::{CheckScope, CoordinatorReport};
 
 use super::super::candidate::{Candidate, select_topics, shape};
 use super::super::source::{self, sentence};

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use milena_admin::format::duration::format_duration;
-use milena_admin::format::names::{Name, NameKind};
 use milena_cluster::configs::{
     ConfigDescription, ConfigType, ConfigValueSource, ValueConstraint, describe_broker,
 };
@@ -11,6 +9,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::release;
 use milena_replication::system::named_task::TaskState;
 use milena_replication::system::thread_work::{self, ThreadWork, WorkKind};
+use milena_reports::format::duration::format_duration;
+use milena_reports::format::names::{Name, NameKind};
 use serde::{Deserialize, Serialize};
 
 use crate::broker::Broker;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
-use milena_admin::format::duration::format_duration;
 use milena_base::collect::CollectBTree;
 use milena_client::admin::{Admin, LogDirStatus};
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_reports::format::duration::format_duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

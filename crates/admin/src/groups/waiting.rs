@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use milena_client::admin::WaitingRecords;
 use milena_protocol::ids::Timestamp;
-
-use super::lag::PartitionLag;
-use crate::format::duration::format_duration;
+use milena_reports::format::duration::format_duration;
+use milena_reports::lag::PartitionLag;
 
 /// Returns the records in their retry backoff, in all partitions.
 pub fn retries(lags: &[PartitionLag]) -> Option<WaitingRecords> {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use milena_client::admin::Admin;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::controls::escape_controls;
+use milena_reports::format::counts::{counted, format_count};
 
 use super::read::{self, Pace, Progress, Urgency};
 use super::status::{LinkStatus, MirrorState};
 use crate::error::OperationError;
-use crate::format::controls::escape_controls;
-use crate::format::counts::{counted, format_count};
 
 /// How long a partition must stay stopped for the wait to fail. Its leader retries meanwhile.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,13 +6,13 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::controls::escape_controls;
+use milena_reports::mirror::{CheckRequest, CheckScope, SourceCheck, SourceCheckQuery};
+use milena_reports::status::query;
 
 use super::merge::MirrorReports;
-use super::report::{CheckRequest, CheckScope, SourceCheck, SourceCheckQuery};
 use crate::brokers::{BrokerResponses, gather};
 use crate::error::OperationError;
-use crate::format::controls::escape_controls;
-use crate::status::query;
 
 /// A broker ends its check within about 20 seconds.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(28);

@@ -8,12 +8,12 @@ use milena_client::client::Topics;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::{MirrorPhase, MirroredTopic};
 use milena_protocol::error_code::ErrorCode;
+use milena_reports::command::{Command, execute};
+use milena_reports::mirror::NodeLink;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::read::{self, Pace, Urgency};
-use super::report::NodeLink;
-use crate::command::{Command, execute};
 use crate::error::OperationError;
 
 /// How long a command is sent again while brokers fail or the controller changes.

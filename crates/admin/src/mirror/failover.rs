@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use milena_client::admin::Admin;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::KnownLag;
+use milena_reports::format::counts::counted;
 use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
@@ -16,7 +17,6 @@ use super::status::{LinkStatus, MirrorTopicStatus};
 use super::switch::{ClosedPartitions, await_leaders};
 use super::torn::{AbortedTransaction, CopiedPartition, find_aborted};
 use crate::error::OperationError;
-use crate::format::counts::counted;
 
 /// What a failover has done. Repeating the failover returns it again.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]

@@ -11,7 +11,6 @@ pub mod options;
 pub mod promote;
 pub mod read;
 pub mod repair;
-pub mod report;
 pub mod setup;
 pub mod status;
 mod switch;

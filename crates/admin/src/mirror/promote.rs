@@ -5,12 +5,12 @@ use std::time::Duration;
 use milena_client::admin::Admin;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::{FenceMethod, MirrorPhase, MirroredTopic};
+use milena_reports::mirror::CoordinatorReport;
 use tokio::time::sleep;
 
 use super::control::{LinkUpdate, select, send};
 use super::merge::MirrorReports;
 use super::read::{self, Pace, Progress, Urgency};
-use super::report::CoordinatorReport;
 use super::status::{LinkStatus, MirrorState};
 use super::switch::await_leaders;
 use crate::error::OperationError;

@@ -8,15 +8,15 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::duration::format_duration;
+use milena_reports::mirror::{MirrorsQuery, NodeLink, NodeMirrors};
+use milena_reports::status::query;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::merge::{LinkReports, MirrorReports};
-use super::report::{MirrorsQuery, NodeLink, NodeMirrors};
 use super::status::{LinkStatus, MirrorOverview};
 use crate::brokers::{RESPONSE_TIMEOUT, format_broker_error};
 use crate::error::OperationError;
-use crate::format::duration::format_duration;
-use crate::status::query;
 
 /// How long a prompt read waits for further brokers once one has responded.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);

@@ -8,6 +8,8 @@ use milena_client::admin::Admin;
 use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
 use milena_cluster::mirror::commands::{MirrorCommand, ReversedTopic};
 use milena_cluster::mirror::settings::{LinkSettings, validate_link_name};
+use milena_reports::format::controls::escape_controls;
+use milena_reports::mirror::{CheckScope, SourceCheck};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -16,9 +18,7 @@ use super::control::send;
 use super::merge::LinkReports;
 use super::options::LinkOptions;
 use super::read::{self, Pace, Progress, Urgency};
-use super::report::{CheckScope, SourceCheck};
 use crate::error::OperationError;
-use crate::format::controls::escape_controls;
 
 /// How long the coordinator may take for the next mirror, before a command stops waiting.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(20);

@@ -17,12 +17,12 @@ use milena_protocol::api::describe_producers::{
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::ControlType;
+use milena_reports::format::counts::counted;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 
 use super::batches::{BatchReader, marker_type};
-use crate::format::counts::counted;
 
 /// How long the whole search may take.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);

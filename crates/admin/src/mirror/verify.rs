@@ -14,6 +14,7 @@ use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::consumer::Isolation;
 use milena_cluster::mirror::ledger::SourceTopic;
 use milena_protocol::error_code::ErrorCode;
+use milena_reports::format::size::format_bytes;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +23,6 @@ use super::compare::{Advance, Comparison, Mismatch};
 use super::read::{self, Progress, Urgency};
 use super::status::{MirrorState, MirrorTopicStatus};
 use crate::error::OperationError;
-use crate::format::size::format_bytes;
 
 const PARALLEL_READS: usize = 16;
 /// How long running mirrors may take to reach the source's ends.

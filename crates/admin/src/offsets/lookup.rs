@@ -12,18 +12,11 @@ use milena_client::metadata::Metadata;
 use milena_client::{ClientError, Refused};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
+use milena_reports::format::node_ids::join_ids;
+use milena_reports::lag::OffsetRange;
 use tokio::time::{Instant, sleep};
 
 use crate::brokers::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
-use crate::format::node_ids::join_ids;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetRange {
-    /// The log start offset.
-    pub first: Offset,
-    /// The high watermark, or the last stable offset with `read_committed`.
-    pub end: Offset,
-}
 
 /// A value for each partition, or why it is unknown.
 pub type PerPartition<T> = BTreeMap<TopicPartition, Result<T, ClientError>>;

@@ -4,6 +4,6 @@ mod lookup;
 mod position;
 pub mod trim;
 
-pub use lookup::{OffsetRange, PerPartition, offset_ranges};
+pub use lookup::{PerPartition, offset_ranges};
 pub use position::{Position, Positions};
 pub(crate) use position::{ShorterPartitions, resolve};

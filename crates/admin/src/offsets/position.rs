@@ -9,9 +9,10 @@ use milena_client::metadata::Topic;
 use milena_client::{ClientError, Refused};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_reports::format::timestamp;
+use milena_reports::lag::OffsetRange;
 
-use super::lookup::{OffsetRange, PerPartition, find_offsets, offset_ranges};
-use crate::format::timestamp;
+use super::lookup::{PerPartition, find_offsets, offset_ranges};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {

@@ -13,9 +13,8 @@ use milena_cluster::placement::{
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
-
-use crate::format::counts::counted;
-use crate::format::node_ids::join_ids;
+use milena_reports::format::counts::counted;
+use milena_reports::format::node_ids::join_ids;
 
 /// Builds a snapshot from described brokers and topics, and the reassignments in progress.
 pub fn build_snapshot(

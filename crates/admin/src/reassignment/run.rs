@@ -13,15 +13,15 @@ use milena_cluster::placement::{
 };
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicPartition;
+use milena_reports::format::counts::counted;
+use milena_reports::format::node_ids::join_ids;
 
 use super::leftover_throttle::LeftoverThrottle;
 use super::plan::build_snapshot;
 use super::throttle::ReplicationThrottle;
 use crate::balance;
 use crate::error::OperationError;
-use crate::format::counts::counted;
-use crate::format::node_ids::join_ids;
-use crate::health::outage::{ControllerOutage, await_controller};
+use crate::outage::{ControllerOutage, await_controller};
 
 /// The maximum number of reassignments per request.
 const MOVES_AT_ONCE: usize = 500;

@@ -12,9 +12,8 @@ use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resou
 use milena_cluster::placement::{ClusterSnapshot, PlannedMove};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
-
-use crate::format::counts::counted;
-use crate::format::node_ids::join_ids;
+use milena_reports::format::counts::counted;
+use milena_reports::format::node_ids::join_ids;
 
 /// The topic settings that list throttled replicas: on the sending and on the receiving side.
 pub const REPLICA_LIST_KEYS: [&str; 2] =

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_admin::format::counts::counted;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::PeerPurpose;
 use milena_client::dead_letters::{
@@ -13,6 +12,7 @@ use milena_client::dead_letters::{
 };
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
+use milena_reports::format::counts::counted;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

@@ -2,8 +2,8 @@
 
 use std::ops::Deref;
 
-use milena_admin::format::timestamp;
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
+use milena_reports::format::timestamp;
 
 use super::ui::{PageFailure, is_folder};
 use crate::context::error::Failure;

@@ -1,9 +1,9 @@
 //! The cluster's health: each cause with its consequences and one next step, and anomalies.
 
 use maud::{Markup, html};
-use milena_admin::health::{Cause, Diagnosis, Finding};
 use milena_broker::access::AclResource;
 use milena_protocol::ids::NodeId;
+use milena_reports::health::{Cause, Diagnosis, Finding};
 
 use super::cluster::header::node_link;
 use super::ui::format::decimal;

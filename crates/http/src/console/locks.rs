@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
-use milena_admin::zookeeper_status::{self, EphemeralNode, ZooKeeperSession, ZooKeeperStatus};
 use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::api::ApiKey;
+use milena_reports::zookeeper_status::{self, EphemeralNode, ZooKeeperSession, ZooKeeperStatus};
 use tokio::time::timeout;
 
 use super::ui::format::{NONE, count, millis, number};

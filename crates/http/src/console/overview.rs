@@ -3,8 +3,8 @@
 use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
 use maud::{Markup, html};
-use milena_admin::history::{Metric, TimeSeries};
 use milena_broker::access::AclResource;
+use milena_reports::history::{Metric, TimeSeries};
 
 use super::cluster::header::{METRICS, REASSIGNMENTS};
 use super::cluster::nodes::{BrokerRow, broker_table};

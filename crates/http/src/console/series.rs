@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_admin::format::node_ids::join_ids;
-use milena_admin::history::{Metric, TimeSeries};
 use milena_protocol::ids::NodeId;
+use milena_reports::format::node_ids::join_ids;
+use milena_reports::history::{Metric, TimeSeries};
 
 use super::ui::format::{NONE, byte_rate, decimal};
 use super::ui::{Chart, Stat, Unit};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_admin::health::BrokerReport;
 use milena_admin::transactions::CoordinatedTransactions;
 use milena_broker::monitoring::{ClientSummary, TopicRate};
 use milena_client::admin::{QuorumStatus, TopicPartition};
+use milena_reports::health::BrokerReport;
 use tokio::time::Instant;
 
 use crate::context::reassignment_speeds::MoveSpeeds;

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use milena_admin::health::{
-    BrokerReport, BrokerResponse, BrokerSurvey, ClusterHealthCheck, Diagnosis, ObservedName,
-    PartitionState, RESPONSE_TIMEOUT, Responsiveness, survey_brokers,
-};
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::api::Broker;
 use milena_broker::monitoring::{health_report, request_health_report};
 use milena_client::admin::QuorumStatus;
 use milena_cluster::configs::topic_keys;
 use milena_protocol::ids::NodeId;
+use milena_reports::health::{
+    BrokerReport, BrokerResponse, BrokerSurvey, ClusterHealthCheck, Diagnosis, ObservedName,
+    PartitionState, RESPONSE_TIMEOUT, Responsiveness, survey_brokers,
+};
 use tokio::time::Instant;
 
 use crate::context::error::Failure;

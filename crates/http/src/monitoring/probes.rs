@@ -6,8 +6,15 @@ use axum::Json;
 use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::IntoResponse;
+use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::monitoring::{
+    ExpositionFormat, LabelFilter, Metrics, NodeState, directories, node_state,
+};
+use milena_broker::os::blocking;
 use milena_cluster::reachability;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::counts::counted;
+use milena_reports::health::{Finding, OfflineStorage, full_disks};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
@@ -15,13 +22,6 @@ use utoipa::ToSchema;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
-use milena_admin::format::counts::counted;
-use milena_admin::health::{Finding, OfflineStorage, full_disks};
-use milena_broker::access::{AclOperation, AclResource, RequestedApi};
-use milena_broker::monitoring::{
-    ExpositionFormat, LabelFilter, Metrics, NodeState, directories, node_state,
-};
-use milena_broker::os::blocking;
 
 /// Scrapes that may run at the same time. Each holds all metrics in memory.
 static SCRAPES: Semaphore = Semaphore::const_new(4);

@@ -1,10 +1,10 @@
 //! Whether a node can stop, from this node's metadata and from the responses of the others.
 
 use axum::Json;
-use milena_admin::health::{PartitionState, RESPONSE_TIMEOUT, StopCheck, StopVerdict};
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::configs::topic_keys;
 use milena_protocol::ids::NodeId;
+use milena_reports::health::{PartitionState, RESPONSE_TIMEOUT, StopCheck, StopVerdict};
 
 use crate::context::error::Failure;
 use crate::context::path::{BrokerPath, ClusterRequest};

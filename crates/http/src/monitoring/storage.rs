@@ -1,8 +1,8 @@
 //! The disks of all brokers, and the repairs that are in progress on them.
 
-use milena_admin::health::{BrokerSurvey, DirectoryReport, RepairCounts};
 use milena_broker::access::AclResource;
 use milena_protocol::ids::NodeId;
+use milena_reports::health::{BrokerSurvey, DirectoryReport, RepairCounts};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_admin::history::{
-    GroupHistoryQuery, Metric, NodeHistoryQuery, Samples, TimeSeries, TopicHistoryQuery,
-};
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::{RecentTopicRatesQuery, TopicRate, query_status};
 use milena_protocol::ids::NodeId;
+use milena_reports::history::{
+    GroupHistoryQuery, Metric, NodeHistoryQuery, Samples, TimeSeries, TopicHistoryQuery,
+};
 
 use crate::context::request_context::HttpRequestContext;
 

@@ -3,6 +3,8 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::api::produce::{self as here, ProduceOutcome};
 use milena_client::producer::{self, AppendAtError, NewRecord as ForwardedRecord};
 use milena_client::{ClientError, Refused};
 use milena_cluster::configs::topic_keys;
@@ -17,6 +19,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::expected_offset::{CONDITIONAL_APPEND_CONFIG, EXPECTED_OFFSET_HEADER};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_reports::format::timestamp;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -27,9 +30,6 @@ use super::tombstones::TombstoneKeys;
 use crate::context::error::Failure;
 use crate::context::node_identity::NodeAccess;
 use crate::context::request_context::HttpRequestContext;
-use milena_admin::format::timestamp;
-use milena_broker::access::{AclOperation, AclResource};
-use milena_broker::api::produce::{self as here, ProduceOutcome};
 
 const TIMEOUT_MS: i32 = 30_000;
 /// Acknowledgement by all in-sync replicas.

@@ -7,7 +7,10 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use milena_admin::format::timestamp;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::admission::MEMORY_WAIT_TIMEOUT;
+use milena_broker::api::fetch;
+use milena_broker::os::blocking;
 use milena_client::consumer::Isolation;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
@@ -20,6 +23,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_protocol::record::Batch;
 use milena_protocol::record::run::Batches;
+use milena_reports::format::timestamp;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
@@ -31,10 +35,6 @@ use crate::context::forwarding::no_response;
 use crate::context::node_identity::FetchConnections;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
-use milena_broker::access::{AclOperation, AclResource};
-use milena_broker::admission::MEMORY_WAIT_TIMEOUT;
-use milena_broker::api::fetch;
-use milena_broker::os::blocking;
 
 /// The maximum bytes read for and returned in a page, apart from its first record.
 const PAGE_BYTES: usize = 1 << 20;

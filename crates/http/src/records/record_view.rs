@@ -8,6 +8,8 @@ use milena_protocol::ids::Timestamp;
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::record::Record;
+use milena_reports::format::controls::escape_controls;
+use milena_reports::format::timestamp;
 use milena_schemas::json_tokens::compact;
 use milena_schemas::lookup::SchemaVersion;
 use serde::Serialize;
@@ -16,8 +18,6 @@ use utoipa::ToSchema;
 
 use super::new_record::Format;
 use super::transactions::Uncommitted;
-use milena_admin::format::controls::escape_controls;
-use milena_admin::format::timestamp;
 
 /// The deepest nesting of brackets that is returned as JSON.
 const MAX_NESTING: usize = 100;

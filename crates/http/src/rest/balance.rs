@@ -2,9 +2,10 @@
 
 use axum::Json;
 use axum::http::StatusCode;
-use milena_admin::balance::{self, BalanceCommand, BalanceReport, Drain};
+use milena_admin::balance::{self, BalanceCommand, Drain};
 use milena_broker::access::RequestedApi;
 use milena_broker::monitoring::{balance_report, hide_in_balance};
+use milena_reports::balance::BalanceReport;
 use serde::Deserialize;
 use utoipa::ToSchema;
 

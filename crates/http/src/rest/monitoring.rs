@@ -1,10 +1,10 @@
 //! Routes for monitoring: the last hour of metrics, disks and repairs, and reassignment progress.
 
 use axum::Json;
-use milena_admin::health::RESPONSE_TIMEOUT;
-use milena_admin::history::TimeSeries;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_protocol::ids::NodeId;
+use milena_reports::health::RESPONSE_TIMEOUT;
+use milena_reports::history::TimeSeries;
 use serde::Serialize;
 use utoipa::ToSchema;
 

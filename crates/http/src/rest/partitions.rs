@@ -5,12 +5,15 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::Query;
 use axum::response::Response;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::api::Broker;
 use milena_client::admin::OffsetSpec;
 use milena_client::consumer::Isolation;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_reports::health::PartitionHealth;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -21,9 +24,6 @@ use crate::context::path::{
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
 use crate::rest::brokers;
-use milena_admin::health::PartitionHealth;
-use milena_broker::access::{AclOperation, AclResource};
-use milena_broker::api::Broker;
 
 /// The metadata of a partition.
 #[derive(Serialize, ToSchema)]

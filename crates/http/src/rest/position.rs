@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use milena_admin::format::timestamp;
 use milena_admin::offsets::Position;
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_reports::format::timestamp;
 use serde::Deserialize;
 use utoipa::ToSchema;
 

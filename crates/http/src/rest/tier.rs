@@ -2,10 +2,10 @@
 
 use axum::Json;
 use futures_util::future::join_all;
-use milena_admin::health::RESPONSE_TIMEOUT;
-use milena_admin::tier::{TierQuery, TierReport};
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_broker::monitoring::query_status;
+use milena_reports::health::RESPONSE_TIMEOUT;
+use milena_reports::tier::{TierQuery, TierReport};
 use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;

@@ -8,12 +8,13 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use milena_admin::format::setting::implausible_amount;
+use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{self, CreatedTopic};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::metadata::MetadataTopic;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::setting::implausible_amount;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
@@ -24,7 +25,6 @@ use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, TopicPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
-use milena_broker::access::{AclOperation, AclResource};
 
 /// How long to wait for a change by the active controller to reach this node.
 const LEARNING_TIMEOUT: Duration = Duration::from_secs(5);

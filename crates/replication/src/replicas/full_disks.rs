@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_admin::format::duration::format_seconds;
+use milena_reports::format::duration::format_seconds;
 use milena_storage::{DirectorySpace, LogDirectory, SpaceState};
 use tokio::sync::Notify;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use milena_admin::health::DamageReport;
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
+use milena_reports::health::DamageReport;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use milena_admin::history::{Metric, Samples};
 use milena_base::collect::CollectBTree;
 use milena_protocol::codec::Text;
+use milena_reports::history::{Metric, Samples};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use milena_admin::health::{NodeObservations, SetAsideReport};
+use milena_reports::health::{NodeObservations, SetAsideReport};
 use parking_lot::Mutex;
 
 use super::backup::BackupBoard;

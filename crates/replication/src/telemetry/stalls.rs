@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use milena_admin::format::duration::format_seconds;
+use milena_reports::format::duration::format_seconds;
 use parking_lot::Mutex;
 
 /// Past stalls that are remembered.
@@ -18,7 +18,7 @@ pub struct Stall {
     /// Identifies the stall for as long as it lasts.
     pub key: String,
     /// What has stalled and why, as a sentence that the duration is appended to. Names are marked
-    /// as [`Name`](milena_admin::format::names::Name) marks them.
+    /// as [`Name`](milena_reports::format::names::Name) marks them.
     pub what: String,
     /// When it started.
     pub since: Instant,

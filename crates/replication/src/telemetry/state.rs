@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use milena_admin::health::{PartitionHealth, ReplicaLosses};
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use milena_reports::health::{PartitionHealth, ReplicaLosses};
 
 use super::scrape::page::FeatureMetrics;
 

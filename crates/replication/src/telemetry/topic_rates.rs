@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use milena_admin::history::{Metric, Samples};
-use milena_admin::status::{StatusKind, StatusQuery};
 use milena_base::collect::CollectBTree;
 use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
+use milena_reports::history::{Metric, Samples};
+use milena_reports::status::{StatusKind, StatusQuery};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;

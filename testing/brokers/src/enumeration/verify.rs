@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_admin::health::{Diagnosis, check_cluster};
 use milena_client::consumer::Isolation::{ReadCommitted, ReadUncommitted};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
+use milena_reports::health::{Diagnosis, check_cluster};
 
 use super::case::VICTIM;
 use super::cluster::RunError;

@@ -3,17 +3,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_admin::command::{Command, execute};
-use milena_admin::mirror::report::{
-    CheckRequest, CheckScope, MirrorsQuery, NodeLink, SourceCheckQuery,
-};
-use milena_admin::status::query;
 use milena_client::admin::{Admin, NewTopic};
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
 use milena_cluster::mirror::ledger::{FenceMethod, ReadOnlyFence};
 use milena_cluster::mirror::progress::StopReason;
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_protocol::ids::NodeId;
+use milena_reports::command::{Command, execute};
+use milena_reports::mirror::{CheckRequest, CheckScope, MirrorsQuery, NodeLink, SourceCheckQuery};
+use milena_reports::status::query;
 use tokio::time::sleep;
 
 use super::observer::{CLUSTER_NAMES, EVENTS};

@@ -1,13 +1,13 @@
 //! What must hold while one disk is full. Every scenario has two topics for these checks, each with
 //! a partition that each node leads.
 
-use milena_admin::health::check_cluster;
 use milena_client::admin::NewTopic;
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::builder::BatchOptions;
+use milena_reports::health::check_cluster;
 use milena_storage::Disk;
 
 use super::case::FreeSpace;

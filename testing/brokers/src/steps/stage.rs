@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_admin::health::check_cluster;
+use milena_reports::health::check_cluster;
 use milena_seeds::Rng;
 use tokio::time::sleep;
 

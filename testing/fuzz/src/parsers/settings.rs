@@ -1,9 +1,5 @@
 //! The broker's configuration, the values of settings, and short texts such as durations and ids.
 
-use milena_admin::command::legacy::command_in_setting;
-use milena_admin::format::duration::{format_duration, parse_duration};
-use milena_admin::format::setting::{parse_quota, parse_size, remove_unit, with_unit};
-use milena_admin::format::timestamp;
 use milena_client::http_client::HttpUrl;
 use milena_cluster::client_metrics::{ClientAttributes, ClientPatterns};
 use milena_cluster::configs::{self, Secret};
@@ -23,6 +19,10 @@ use milena_protocol::record::expected_offset::OffsetConflict;
 use milena_replication::config::{Config, ConfigSources, HostPort};
 use milena_replication::telemetry::levels::LoggerLevels;
 use milena_replication::telemetry::scrape::ExpositionFormat;
+use milena_reports::command::legacy::command_in_setting;
+use milena_reports::format::duration::{format_duration, parse_duration};
+use milena_reports::format::setting::{parse_quota, parse_size, remove_unit, with_unit};
+use milena_reports::format::timestamp;
 use milena_tier::store::StoreUrl;
 
 use crate::parser::{Harness, Outcome, TextParser, unchanged};

@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_admin::mirror::report::{CheckScope, NodeLink, NodeTopic};
 use milena_client::admin::NewTopic;
 use milena_client::consumer::Isolation;
 use milena_client::group::CommittedOffset;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::FenceMethod;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
+use milena_reports::mirror::{CheckScope, NodeLink, NodeTopic};
 use milena_seeds::Rng;
 use tokio::time::sleep;
 

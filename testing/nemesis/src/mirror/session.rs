@@ -4,11 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_admin::brokers::query_all_brokers;
-use milena_admin::command::{Command, execute};
-use milena_admin::mirror::report::{
-    CheckRequest, CheckScope, MirrorsQuery, NodeLink, SourceCheck, SourceCheckQuery,
-};
-use milena_admin::status;
 use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions, Topics};
 use milena_client::consumer::Isolation;
@@ -18,6 +13,11 @@ use milena_cluster::mirror::settings::LinkSettings;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_reports::command::{Command, execute};
+use milena_reports::mirror::{
+    CheckRequest, CheckScope, MirrorsQuery, NodeLink, SourceCheck, SourceCheckQuery,
+};
+use milena_reports::status;
 
 use super::invariants::{INPUT, OUTPUT, PartitionLog};
 use super::regions::{NODES, RegionAddresses};

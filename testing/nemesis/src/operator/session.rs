@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_admin::brokers::query_all_brokers;
-use milena_admin::status;
-use milena_admin::tier::FlushQuery;
 use milena_client::admin::{Admin, ConfigChange, OffsetSpec, Resource};
 use milena_client::client::{Client, ClientOptions, Topics};
 use milena_client::consumer::Isolation;
@@ -19,6 +17,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
+use milena_reports::status;
+use milena_reports::tier::FlushQuery;
 use tokio::time::{Instant, sleep};
 
 use super::model::{Reading, Record};

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 
-use milena_admin::mirror::report::CheckScope;
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::FenceMethod;
 use milena_cluster::mirror::settings::LinkSettings;
@@ -15,6 +14,7 @@ use milena_harness::process::cluster::free_ports;
 use milena_harness::process::secure_node::SecureNode;
 use milena_harness::process::serve;
 use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER};
+use milena_reports::mirror::CheckScope;
 
 use super::fixture::start;
 use super::link::{Link, NAME, from};

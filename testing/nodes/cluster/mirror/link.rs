@@ -3,12 +3,6 @@
 use std::collections::BTreeMap;
 
 use milena_admin::brokers::query_all_brokers;
-use milena_admin::command::{Command, execute};
-use milena_admin::mirror::report::{
-    CheckRequest, CheckScope, CoordinatorReport, MirrorsQuery, NodeLink, NodeTopic, SourceCheck,
-    SourceCheckQuery,
-};
-use milena_admin::status;
 use milena_client::admin::Admin;
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
@@ -16,6 +10,12 @@ use milena_cluster::mirror::settings::LinkSettings;
 use milena_harness::client::connect;
 use milena_harness::process::broker::{until, until_some};
 use milena_harness::process::cluster::Cluster;
+use milena_reports::command::{Command, execute};
+use milena_reports::mirror::{
+    CheckRequest, CheckScope, CoordinatorReport, MirrorsQuery, NodeLink, NodeTopic, SourceCheck,
+    SourceCheckQuery,
+};
+use milena_reports::status;
 use tokio::runtime::{Builder, Runtime};
 
 pub const NAME: &str = "dr";

@@ -5,7 +5,6 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use milena_admin::command::CaCommand;
 use milena_auth::join_token::{JoinSecret, JoinToken};
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::rustls::{ClientConnection, StreamOwned};
@@ -16,6 +15,7 @@ use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_harness::command::{CommandLine, assert_contains, failed, stderr};
 use milena_harness::process::broker::until;
 use milena_harness::process::secure_node::SecureNode;
+use milena_reports::command::CaCommand;
 
 /// Sends a request, and disconnects after the first byte of the response.
 fn send_and_disconnect(token: &JoinToken, protocol: &[u8], request: &[u8]) {

@@ -11,9 +11,9 @@ use milena_base::collect::CollectBTree;
 use milena_cluster::mirror::ledger::{MirrorPhase, MirroredTopic, Promotion, ReadOnlyFence};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_protocol::ids::NodeId;
+use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 
 use self::tails::note_tail;
-use super::report::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 use super::status::{
     FencedTopic, GroupOffsetsStatus, LinkStatus, MirrorLag, MirrorOverview, MirrorPartitionStatus,
     MirrorState, MirrorTopicStatus, PartitionStop, TopicSwitch,

@@ -4,8 +4,8 @@ use milena_base::collect::CollectBTree;
 use milena_cluster::mirror::ledger::MirroredTopic;
 use milena_cluster::mirror::progress::PartitionProgress;
 use milena_protocol::ids::NodeId;
+use milena_reports::mirror::NodeTopic;
 
-use super::super::report::NodeTopic;
 use super::super::status::{KeptTail, MirrorLag, MirrorPartitionStatus};
 
 /// Adds the kept tail to a partition. Earlier records that it lacks count as its lag.

@@ -1,9 +1,9 @@
 //! Quotas of users, client IDs and IP addresses.
 
 use maud::html;
-use milena_admin::format::setting::parse_quota;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{QuotaEntity, QuotaSubject};
+use milena_reports::format::setting::parse_quota;
 
 use super::header::{QUOTAS, form_id, page};
 use crate::console::ui::format::byte_rate;

@@ -1,11 +1,12 @@
 //! The balancer: each broker before and after, the planned moves, and what blocks a goal.
 
 use maud::{Markup, html};
-use milena_admin::balance::{BalanceCommand, BalanceReport, BrokerBalance, BrokerShare};
-use milena_admin::format::duration::format_seconds;
+use milena_admin::balance::BalanceCommand;
 use milena_cluster::balance::ledger::BalanceOrders;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
+use milena_reports::balance::{BalanceReport, BrokerBalance, BrokerShare};
+use milena_reports::format::duration::format_seconds;
 
 use super::header::{
     BALANCE, REASSIGNMENTS, cluster_page, node_link, unavailable_nodes, unresponsive_alert,

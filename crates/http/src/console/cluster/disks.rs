@@ -1,9 +1,9 @@
 //! The data directories of all brokers.
 
 use maud::{Markup, html};
-use milena_admin::health::{BrokerSurvey, DirectoryReport};
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
+use milena_reports::health::{BrokerSurvey, DirectoryReport};
 
 use super::header::{DISKS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
 use crate::console::ui::format::{NONE, count, number, size};

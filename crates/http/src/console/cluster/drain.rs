@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use milena_admin::balance::{BalanceCommand, Drain};
-use milena_admin::format::node_ids::join_ids;
 use milena_admin::reassignment::{ClusterSnapshot, PlacementGoal, PlannedMove, ReplicaMigration};
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::balance::ledger;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::node_ids::join_ids;
 
 use super::header::{BALANCE, node_path};
 use super::reassignment_forms::{read_throttle, throttle_field};

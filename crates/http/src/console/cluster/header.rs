@@ -1,10 +1,10 @@
 //! What the cluster and node pages share: tabs, paths and permissions.
 
 use maud::{Markup, html};
-use milena_admin::format::node_ids::join_ids;
-use milena_admin::health::BrokerSurvey;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::ids::NodeId;
+use milena_reports::format::node_ids::join_ids;
+use milena_reports::health::BrokerSurvey;
 
 use crate::console::ui::{Page, Section, Tone, alert};
 

@@ -2,10 +2,10 @@
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use milena_admin::history::{Metric, TimeSeries};
 use milena_base::sort::StableSort;
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
+use milena_reports::history::{Metric, TimeSeries};
 
 use super::header::{METRICS, cluster_page};
 use crate::console::series::{

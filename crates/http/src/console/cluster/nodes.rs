@@ -1,12 +1,12 @@
 //! The nodes page: brokers, their share of the partitions, and the metadata quorum.
 
 use maud::{Markup, html};
-use milena_admin::format::duration::format_duration;
-use milena_admin::health::BrokerSurvey;
 use milena_broker::access::RequestedApi;
 use milena_client::admin::DescribedBroker;
 use milena_client::admin::QuorumStatus;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::duration::format_duration;
+use milena_reports::health::BrokerSurvey;
 
 use super::disks::fullest_disk;
 use super::header::node_link;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use milena_admin::balance::BalanceCommand;
-use milena_admin::format::node_ids::join_ids;
-use milena_admin::format::setting::parse_size;
 use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration, move_goal};
 use milena_cluster::balance::ledger::BalanceOrders;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_reports::format::node_ids::join_ids;
+use milena_reports::format::setting::parse_size;
 
 use super::header::{ALTER_CONFIGS, REASSIGNMENTS, cluster_page};
 use super::submissions::{NewSubmission, Submissions};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
-use milena_admin::format::duration::format_duration;
-use milena_admin::format::node_ids::join_ids;
 use milena_base::sort::StableSort;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::balance::ledger::{copy_rate, is_own_move};
+use milena_reports::format::duration::format_duration;
+use milena_reports::format::node_ids::join_ids;
 
 use super::header::{REASSIGNMENTS, cluster_page};
 use super::reassignment_forms::{cancel_form, start_form, throttle_form};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_admin::health::{BrokerSurvey, DamageReport};
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
+use milena_reports::health::{BrokerSurvey, DamageReport};
 
 use super::header::{REPAIRS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
 use crate::console::topics::header::partition_link;

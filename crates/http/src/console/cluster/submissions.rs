@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use maud::{Markup, html};
-use milena_admin::format::duration::format_duration;
 use milena_admin::reassignment::{
     ClusterSnapshot, MigrationError, PlacementGoal, PlannedMove, ReplicaMigration, start_moves,
 };
@@ -19,6 +18,7 @@ use milena_broker::os::random_u64;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::duration::format_duration;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 

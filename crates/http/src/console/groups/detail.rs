@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::groups::waiting;
-use milena_admin::history::Metric;
 use milena_client::admin::GroupMember;
+use milena_reports::history::Metric;
 
 use super::header::{GroupTab, group_page, state_badge};
 use super::progress::{GroupProgress, format_age, format_offset};

@@ -1,8 +1,9 @@
 //! Loads a listed group with as few requests as possible, for pages that show many groups.
 
 use milena_admin::groups::SHARE;
-use milena_admin::groups::lag::{self, PartitionLag};
+use milena_admin::groups::lag;
 use milena_client::admin::{Admin, GroupMember, ListedGroup};
+use milena_reports::lag::PartitionLag;
 
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;

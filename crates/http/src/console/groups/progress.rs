@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use milena_admin::groups::lag::{self, PartitionLag};
+use milena_admin::groups::lag;
 use milena_client::admin::DescribedGroup;
+use milena_reports::lag::PartitionLag;
 use tokio::time::timeout;
 
 use crate::console::ui::format::{NONE, millis, number};
@@ -94,8 +95,8 @@ pub fn format_age(age: Option<Duration>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use milena_admin::offsets::OffsetRange;
     use milena_protocol::ids::{Offset, PartitionIndex};
+    use milena_reports::lag::OffsetRange;
 
     use super::*;
 

@@ -2,10 +2,10 @@
 //! skipped.
 
 use maud::{Markup, html};
-use milena_admin::format::timestamp;
 use milena_admin::groups::reset::PartitionReset;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
+use milena_reports::format::timestamp;
 use serde_json::{Value, json};
 
 use super::header::{GroupTab, group_page, group_path};

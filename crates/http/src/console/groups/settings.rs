@@ -1,12 +1,12 @@
 //! A group's settings, each with a dialog to change it.
 
 use maud::{Markup, html};
-use milena_admin::format::setting::{missing_unit_warning, remove_unit};
 use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs;
 use milena_protocol::api::ApiKey;
+use milena_reports::format::setting::{missing_unit_warning, remove_unit};
 
 use super::header::{GroupTab, group_page, settings_path};
 use crate::console::fields::PathName;

@@ -1,8 +1,8 @@
 //! Records as rows that expand, and what a list says about partitions that it could not read.
 
 use maud::{Markup, html};
-use milena_admin::format::timestamp;
 use milena_protocol::ids::Timestamp;
+use milena_reports::format::timestamp;
 
 use super::selection::records_path;
 use crate::console::ui::format::{NONE, count, number};

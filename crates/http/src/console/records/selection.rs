@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_admin::format::timestamp;
 use milena_admin::key_hash::likely_partitions;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::OffsetSpec;
 use milena_cluster::metadata::image::TopicImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
+use milena_reports::format::timestamp;
 use milena_schemas::filter::Conditions;
 
 use crate::console::fields::{read_offset, read_partition, read_time};

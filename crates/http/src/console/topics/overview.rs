@@ -1,9 +1,9 @@
 //! The overview of a topic: its size, its throughput over time, and its main settings.
 
 use maud::{Markup, html};
-use milena_admin::history::Metric;
 use milena_broker::access::AclResource;
 use milena_client::admin::ConfigDetails;
+use milena_reports::history::Metric;
 
 use super::actions::page_with_actions;
 use super::header::{TopicTab, topic_path};

@@ -1,12 +1,12 @@
 //! The partitions of a topic, with their replicas and offsets.
 
 use maud::{Markup, html};
-use milena_admin::format::node_ids::join_ids;
-use milena_admin::offsets::OffsetRange;
 use milena_broker::monitoring::OffsetRanges;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{PartitionImage, TopicImage};
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_reports::format::node_ids::join_ids;
+use milena_reports::lag::OffsetRange;
 
 use super::actions::page_with_actions;
 use super::header::{TopicTab, topic_path};

@@ -1,9 +1,9 @@
 //! The replication state of partitions and topics.
 
 use maud::Markup;
-use milena_admin::health::PartitionHealth;
 use milena_cluster::configs::{ConfigResolver, topic_keys};
 use milena_cluster::metadata::image::{PartitionImage, TopicImage};
+use milena_reports::health::PartitionHealth;
 
 use crate::console::ui::format::number;
 use crate::console::ui::{Tone, badge};

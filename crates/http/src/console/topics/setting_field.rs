@@ -1,7 +1,7 @@
 //! Form fields for topic settings, with units and presets.
 
-use milena_admin::format::setting::{missing_unit_warning, remove_unit, with_unit};
 use milena_cluster::configs::{self, ConfigType, ValueConstraint};
+use milena_reports::format::setting::{missing_unit_warning, remove_unit, with_unit};
 
 use crate::console::ui::format::{self, number};
 use crate::console::ui::{Field, FormError, FormInput};

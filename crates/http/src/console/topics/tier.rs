@@ -2,11 +2,11 @@
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use milena_admin::format::duration::format_seconds;
-use milena_admin::tier::{TierQuery, TierReport};
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::query_status;
 use milena_cluster::configs::TopicTiering;
+use milena_reports::format::duration::format_seconds;
+use milena_reports::tier::{TierQuery, TierReport};
 
 use crate::console::ui::format::{number, size};
 use crate::console::ui::{Stat, stats, user_text};

@@ -1,7 +1,7 @@
 //! Formats numbers, sizes, rates and times.
 
-use milena_admin::format::counts::format_count;
-use milena_admin::format::size::format_bytes;
+use milena_reports::format::counts::format_count;
+use milena_reports::format::size::format_bytes;
 
 /// Stands for a value that is unknown or does not apply.
 pub const NONE: &str = "–";

@@ -1,8 +1,8 @@
 //! Configurations in responses.
 
-use milena_admin::status::StatusKind;
 use milena_broker::access::AclOperation;
 use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource, ConfigSynonym};
+use milena_reports::status::StatusKind;
 use serde::Serialize;
 use utoipa::ToSchema;
 

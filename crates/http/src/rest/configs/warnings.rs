@@ -3,9 +3,9 @@
 
 use axum::http::header::WARNING;
 use axum::http::{HeaderMap, HeaderValue};
-use milena_admin::format::setting::implausible_amount;
 use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{ConfigChange, ConfigEntry};
+use milena_reports::format::setting::implausible_amount;
 
 /// The maximum number of warnings in a response, and of characters in one.
 const MAX_WARNINGS: usize = 10;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use milena_admin::format::counts::counted;
 use milena_admin::groups::reset::{self, PartitionReset, ResetPlan, ResetRequest};
 use milena_admin::offsets::Positions;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
+use milena_reports::format::counts::counted;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

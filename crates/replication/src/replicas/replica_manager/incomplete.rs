@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_admin::health::ReplicaLosses;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::incomplete::{
@@ -12,6 +11,7 @@ use milena_cluster::replica::incomplete::{
 };
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_reports::health::ReplicaLosses;
 use milena_storage::{Log, StorageError};
 
 use super::super::context::PartitionProposal;

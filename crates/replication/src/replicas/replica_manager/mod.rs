@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use milena_admin::health::SlowFollower;
 use milena_cluster::balance::ledger;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::delta::MetadataChanges;
@@ -18,6 +17,7 @@ use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_reports::health::SlowFollower;
 use milena_storage::{LogDirectory, RecordValidation, StorageError};
 use parking_lot::{Mutex, RwLock};
 

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::format::counts::counted;
-use milena_admin::format::timestamp;
 use milena_auth::sasl::scram::ScramMechanism;
 use milena_cluster::authorization::Acl;
 use milena_cluster::configs::{self, HIDDEN};
@@ -13,6 +11,8 @@ use milena_cluster::metadata::private::TRUST;
 use milena_protocol::acl::{AclPatternType, AclResourceType};
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{ClientQuotaRecord, ConfigRecord, MetadataRecord};
+use milena_reports::format::counts::counted;
+use milena_reports::format::timestamp;
 
 use super::event::{AuditedChange, resource};
 use crate::telemetry::names::TruncatedList;

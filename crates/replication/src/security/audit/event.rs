@@ -3,9 +3,9 @@
 use std::fmt::{Display, Write as _};
 use std::net::IpAddr;
 
-use milena_admin::format::timestamp;
 use milena_protocol::acl::{AclOperation, AclPatternType, AclResourceType, CLUSTER_NAME};
 use milena_protocol::ids::{NodeId, Timestamp};
+use milena_reports::format::timestamp;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! The queries for the clients of a broker.
 
-use milena_admin::status::{StatusKind, StatusQuery};
+use milena_reports::status::{StatusKind, StatusQuery};
 
 use super::summary::{ClientDetails, ClientSummary};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use milena_admin::health::PartitionHealth;
+use milena_reports::health::PartitionHealth;
 use prometheus_client::metrics::MetricType;
 
 use super::page::Family;

@@ -2,9 +2,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use milena_admin::health::PartitionHealth;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use milena_reports::health::PartitionHealth;
 
 use super::partitions::MAX_PARTITIONS;
 use super::*;

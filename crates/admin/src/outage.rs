@@ -11,11 +11,11 @@ use milena_client::admin::{Admin, QuorumStatus};
 use milena_client::connection::Connection;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_reports::format::counts::counted;
+use milena_reports::health::LAGGING_VOTER_AFTER;
 use tokio::time::{sleep, timeout};
 
-use super::quorum::LAGGING_VOTER_AFTER;
 use crate::error::OperationError;
-use crate::format::counts::counted;
 
 /// How long to wait for a controller's decision before checking whether one is active.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::counts::{counted, format_count};
 use crate::format::duration::format_seconds;
-use crate::mirror::report::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
+use crate::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 
 /// Records, group offsets and responses of the source are late once they are this old.
 const LATE_AFTER_MS: i64 = 60_000;

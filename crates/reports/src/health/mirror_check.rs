@@ -87,7 +87,7 @@ mod tests {
     use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 
     use super::*;
-    use crate::mirror::report::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
+    use crate::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 
     const NOW: i64 = 1_000_000;
 

@@ -20,7 +20,6 @@ mod mirror_problems;
 mod node_check;
 mod observations;
 mod offline_storage;
-pub mod outage;
 mod partition;
 mod partition_check;
 mod quorum;

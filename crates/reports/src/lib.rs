@@ -1,0 +1,17 @@
+//! What nodes and their tools exchange beyond Kafka's APIs: status reports, the health rules that
+//! read them, operators' commands, and the formats of values for people.
+//!
+//! Both ends use these types, and may be of different releases.
+
+#![forbid(unsafe_code)]
+
+pub mod balance;
+pub mod command;
+pub mod format;
+pub mod health;
+pub mod history;
+pub mod lag;
+pub mod mirror;
+pub mod status;
+pub mod tier;
+pub mod zookeeper_status;
