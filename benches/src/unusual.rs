@@ -7,7 +7,7 @@
 //! or more values. A column's name may end with a tolerance: `write time ~2`, or `behind >100` if
 //! only values above normal count.
 
-#[path = "../../crates/replication/src/telemetry/trend.rs"]
+#[path = "../../crates/runtime/src/telemetry/trend.rs"]
 mod trend;
 
 use std::collections::BTreeMap;

@@ -20,8 +20,8 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use milena_replication::config::{Config, ConfigError, ConfigSources, Secret};
-use milena_replication::system::environment::NodeEnvironment;
+use milena_runtime::config::{Config, ConfigError, ConfigSources, Secret};
+use milena_runtime::system::environment::NodeEnvironment;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 

@@ -9,7 +9,7 @@
 #![forbid(unsafe_code)]
 
 #[macro_use]
-extern crate milena_replication;
+extern crate milena_runtime;
 
 mod backup;
 mod balancer;
@@ -43,15 +43,7 @@ pub mod server {
     };
     pub use crate::tiering::TieringBug;
     pub use milena_replication::replicas::planted::{DurabilityBug, MirrorBug};
-    pub use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
-}
-
-/// Loading and validating the configuration of a node.
-pub mod settings {
-    pub use milena_replication::config::{
-        ADMINISTRATOR, Config, ConfigError, ConfigSources, ConfigWarning, HostPort, HttpListener,
-        ListenerSecurity, Secret, SecureFiles, SettingSource, nearest,
-    };
+    pub use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
 }
 
 /// Serving requests inside the process: the state of a broker, the context of a request, the
@@ -65,19 +57,19 @@ pub mod api {
     pub use crate::registry::{RegistrySnapshot, SchemaRegistry};
     pub use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
     pub use milena_replication::replicas::partition::Partition;
-    pub use milena_replication::request::{
+    pub use milena_runtime::request::{
         ConnectionPeer, ListenerScope, RequestContext, ResponseAction, StartedRequest, api_table,
     };
 }
 
 /// Authentication, authorization and auditing, for servers that run beside the Kafka listeners.
 pub mod access {
-    pub use milena_replication::security::authentication_guard::{THROTTLED, UNKNOWN_MECHANISM};
-    pub use milena_replication::security::decoys::user_decoy;
-    pub use milena_replication::security::password_throttle::PasswordAttempt;
-    pub use milena_replication::security::sasl::{SaslSettings, scram_credential};
-    pub use milena_replication::security::token_verifier::TokenVerifier;
-    pub use milena_replication::security::{
+    pub use milena_runtime::security::authentication_guard::{THROTTLED, UNKNOWN_MECHANISM};
+    pub use milena_runtime::security::decoys::user_decoy;
+    pub use milena_runtime::security::password_throttle::PasswordAttempt;
+    pub use milena_runtime::security::sasl::{SaslSettings, scram_credential};
+    pub use milena_runtime::security::token_verifier::TokenVerifier;
+    pub use milena_runtime::security::{
         AclOperation, AclResource, AclResourceType, Credential, Principal, RequestOrigin,
         RequestedApi, Requester, Session, SessionEnd, Sessions, Visibility, audit,
     };
@@ -87,14 +79,12 @@ pub mod access {
 pub mod admission {
     pub use crate::network::admission::is_disconnect;
     pub use crate::network::rejected_clients::RejectedClients;
-    pub use milena_replication::limits::connection_quotas::{
+    pub use milena_runtime::limits::connection_quotas::{
         ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
     };
-    pub use milena_replication::limits::memory_budget::{MEMORY_WAIT_TIMEOUT, MemoryReservation};
-    pub use milena_replication::limits::quota_meters::ClientQuota;
-    pub use milena_replication::limits::response_budget::{
-        EVICTED, HeldResponse, MIN_COUNTED_BYTES,
-    };
+    pub use milena_runtime::limits::memory_budget::{MEMORY_WAIT_TIMEOUT, MemoryReservation};
+    pub use milena_runtime::limits::quota_meters::ClientQuota;
+    pub use milena_runtime::limits::response_budget::{EVICTED, HeldResponse, MIN_COUNTED_BYTES};
 }
 
 /// Logging, metrics, and what a node observes about itself and its clients.
@@ -106,15 +96,15 @@ pub mod monitoring {
     pub use crate::status::offset_ranges::OffsetRanges;
     pub use crate::status::visibility::{hide_in_client, hide_in_client_details};
     pub use crate::status::{directories, health_report, node_state, request_health_report};
-    pub use milena_replication::telemetry::client_metrics::{
+    pub use milena_runtime::telemetry::client_metrics::{
         ClientDetails, ClientQuery, ClientSummary, ClientsQuery, ReportedValue, connected_clients,
         merge_details,
     };
-    pub use milena_replication::telemetry::logging;
-    pub use milena_replication::telemetry::metrics::Metrics;
-    pub use milena_replication::telemetry::scrape::{ExpositionFormat, LabelFilter};
-    pub use milena_replication::telemetry::state::{NodeState, ThrottledClient};
-    pub use milena_replication::telemetry::topic_rates::{
+    pub use milena_runtime::telemetry::logging;
+    pub use milena_runtime::telemetry::metrics::Metrics;
+    pub use milena_runtime::telemetry::scrape::{ExpositionFormat, LabelFilter};
+    pub use milena_runtime::telemetry::state::{NodeState, ThrottledClient};
+    pub use milena_runtime::telemetry::topic_rates::{
         RecentTopicRatesQuery, TopicRate, TopicRatesQuery, TopicSizesQuery,
     };
 }
@@ -131,18 +121,6 @@ pub mod tools {
     pub use crate::controller::{FatalError, OfflineMetadata};
     pub use crate::membership::BootstrapRecord;
     pub use crate::node::debug::{NodeReport, Section, socket};
-}
-
-/// Operating system services: clocks, random ids, threads, files and signals.
-pub mod os {
-    pub use milena_replication::system::clock::WallClock;
-    pub use milena_replication::system::entropy::{new_uuid, random_u64};
-    pub use milena_replication::system::log_suppressor::LogSuppressor;
-    pub use milena_replication::system::stop_signal::stop_signal;
-    pub use milena_replication::system::threads::{ThreadState, UNINTERRUPTIBLE, threads_of};
-    pub use milena_replication::system::{
-        blocking, descriptors, private_file, service_manager, tasks,
-    };
 }
 
 /// Private parsers, for the fuzzer.

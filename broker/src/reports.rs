@@ -4,11 +4,6 @@
 use futures_util::future::BoxFuture;
 use milena_client::ClientError;
 use milena_protocol::ids::NodeId;
-use milena_replication::security::{AclResource, Requester, Visibility};
-use milena_replication::telemetry::client_metrics::{ClientQuery, ClientsQuery};
-use milena_replication::telemetry::topic_rates::{
-    RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery,
-};
 use milena_reports::balance::BalanceQuery;
 use milena_reports::health::{BrokerReport, HealthQuery, ObservationsQuery};
 use milena_reports::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
@@ -16,6 +11,11 @@ use milena_reports::mirror::{MirrorProgressQuery, MirrorsQuery, SourceCheckQuery
 use milena_reports::status::{StatusKind, StatusQuery, query_over};
 use milena_reports::tier::{FlushQuery, TierQuery};
 use milena_reports::zookeeper_status::ZooKeeperQuery;
+use milena_runtime::security::{AclResource, Requester, Visibility};
+use milena_runtime::telemetry::client_metrics::{ClientQuery, ClientsQuery};
+use milena_runtime::telemetry::topic_rates::{
+    RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery,
+};
 
 use crate::backup::flush_report;
 use crate::balancer::{self, LoadQuery};

@@ -53,11 +53,11 @@ use std::time::{Duration, Instant};
 use clap::builder::FalseyValueParser;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use milena_broker::monitoring::logging;
-use milena_broker::os::{descriptors, service_manager};
 use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
-use milena_broker::settings::ConfigSources;
 use milena_client::settings::ProfileName;
 use milena_http::StartupServer;
+use milena_runtime::config::ConfigSources;
+use milena_runtime::system::{descriptors, service_manager};
 
 use crate::acl::AclCommand;
 use crate::bench::BenchCommand;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use milena_auth::{properties, text};
 use milena_base::collect::CollectBTree;
-use milena_broker::settings::{Config, ConfigSources, SecureFiles};
+use milena_runtime::config::{Config, ConfigSources, SecureFiles};
 
 use crate::output::print_stderr;
 

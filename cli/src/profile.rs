@@ -9,10 +9,10 @@ use clap::{Args, Subcommand};
 use milena_auth::jaas::JaasConfig;
 use milena_auth::properties::write_entry;
 use milena_auth::redact;
-use milena_broker::os::private_file;
 use milena_client::settings::{
     BOOTSTRAP_SERVERS, ClientSettings, Environment, ProfileName, Profiles, PropertiesFile,
 };
+use milena_runtime::system::private_file;
 use serde_json::json;
 
 use crate::address::bootstrap;

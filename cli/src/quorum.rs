@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use milena_broker::os::WallClock;
 use milena_broker::tools::{BootstrapRecord, DIRECTORY, FatalError, OfflineMetadata};
 use milena_protocol::ids::{NodeId, Timestamp};
+use milena_runtime::system::clock::WallClock;
 use milena_storage::{DirectoryOptions, LogDirectory, OpenDirectoryError, RealDisk};
 use serde_json::json;
 

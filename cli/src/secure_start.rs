@@ -8,8 +8,8 @@ use milena_auth::join_token::JoinToken;
 use milena_broker::server::{
     SecureError, check_secure, make_secure, make_secure_by_token, restore_secure_files,
 };
-use milena_broker::settings::{ADMINISTRATOR, Config, ConfigSources, HostPort, SecureFiles};
 use milena_broker::tools::NewAdministrator;
+use milena_runtime::config::{ADMINISTRATOR, Config, ConfigSources, HostPort, SecureFiles};
 
 use crate::address::with_port;
 

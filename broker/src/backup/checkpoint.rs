@@ -12,7 +12,7 @@ use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedTopic, controller_failure, is_bucket_unused, settings_revision,
 };
 use milena_protocol::ids::{Timestamp, Uuid};
-use milena_replication::telemetry::backup::BackupTask;
+use milena_runtime::telemetry::backup::BackupTask;
 use milena_tier::TierError;
 use milena_tier::backup::{load_cluster, save_checkpoints};
 use milena_tier::layout::GroupKind;

@@ -14,9 +14,9 @@ use milena_cluster::tier::{
     BucketOwner, DeletedTopic, SavedCluster, SavedMetadata, is_bucket_unused, settings_revision,
 };
 use milena_protocol::ids::{Offset, Uuid};
-use milena_replication::system::entropy::new_uuid;
-use milena_replication::system::erased;
-use milena_replication::telemetry::backup::BackupTask;
+use milena_runtime::system::entropy::new_uuid;
+use milena_runtime::system::erased;
+use milena_runtime::telemetry::backup::BackupTask;
 use milena_tier::TierError;
 use milena_tier::backup::{EmptyBucket, create_cluster, load_cluster, purge_topic, save_cluster};
 use parking_lot::Mutex;

@@ -19,7 +19,7 @@ use milena_protocol::api::offset_commit::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::system::private_file;
+use milena_runtime::system::private_file;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
 use milena_tier::layout::GroupKind;
 use tokio::time::{Instant, sleep};

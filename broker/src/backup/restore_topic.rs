@@ -2,9 +2,9 @@
 
 use milena_cluster::controller::{ControllerDecision, ControllerError, MutationQuota};
 use milena_protocol::api::execute_command::ExecuteCommandResponse;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
 use milena_reports::command::RestoreTopic;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change, throttle};
 

@@ -11,9 +11,9 @@ use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::BucketOwner;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::erased;
-use milena_replication::telemetry::backup::BackupTask;
 use milena_reports::tier::FlushedPartition;
+use milena_runtime::system::erased;
+use milena_runtime::telemetry::backup::BackupTask;
 use milena_tier::backup::{
     SavedTree, check_owner, delete_stale_trees, has_tree, load_tree, save_tree,
 };

@@ -2,7 +2,7 @@
 
 use milena_cluster::controller::ControllerError;
 use milena_cluster::controller::balance::BalanceCommand;
-use milena_replication::security::audit::AuditedChange;
+use milena_runtime::security::audit::AuditedChange;
 
 use super::state::Balancer;
 

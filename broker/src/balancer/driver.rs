@@ -9,9 +9,9 @@ use milena_cluster::balance::{BalanceHold, BalanceStep, BalanceWatch, MoveReason
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::config::Config;
-use milena_replication::system::log_suppressor::LogSuppressor;
-use milena_replication::system::named_task::TaskBoard;
+use milena_runtime::config::Config;
+use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::named_task::TaskBoard;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::observer::{broker_states, measure_and_advise, watch_brokers};

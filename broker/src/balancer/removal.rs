@@ -6,8 +6,8 @@ use std::time::Duration;
 use milena_cluster::quorum::{QuorumRequest, RemoveVoterRequest, ResponseBody};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_replication::system::clock::WallClock;
 use milena_reports::health::LAGGING_VOTER_AFTER;
+use milena_runtime::system::clock::WallClock;
 
 use super::state::Balancer;
 

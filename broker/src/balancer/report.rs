@@ -10,12 +10,12 @@ use milena_cluster::balance::{
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::NodeId;
-use milena_replication::security::{AclResource, Visibility};
-use milena_replication::system::blocking;
-use milena_replication::system::clock::WallClock;
 use milena_reports::balance::BalanceReport;
 use milena_reports::health::RESPONSE_TIMEOUT;
 use milena_reports::status::{self, StatusKind, StatusQuery};
+use milena_runtime::security::{AclResource, Visibility};
+use milena_runtime::system::blocking;
+use milena_runtime::system::clock::WallClock;
 use milena_storage::SpaceState;
 use tokio::time::timeout;
 

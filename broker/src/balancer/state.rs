@@ -8,12 +8,12 @@ use milena_cluster::configs::{BalanceMode, ConfigResolver, StaticValues, broker_
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
-use milena_replication::config::Config;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::{BrokerConnectionPool, InterBrokerClients};
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::system::clock::SteadyClock;
 use milena_reports::balance::BalanceAdvice;
+use milena_runtime::config::Config;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::clock::SteadyClock;
 use parking_lot::Mutex;
 
 use crate::controller::ControllerHandle;

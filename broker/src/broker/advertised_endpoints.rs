@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::HostPort;
-use milena_replication::request::ConnectionPeer;
+use milena_runtime::config::HostPort;
+use milena_runtime::request::ConnectionPeer;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvertisedEndpoint {

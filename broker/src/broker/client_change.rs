@@ -9,11 +9,11 @@ use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
-use milena_replication::request::RequestContext;
-use milena_replication::security::audit::{AuditLog, AuditedChange, changes_in};
-use milena_replication::system::erased::Erased;
-use milena_replication::system::tasks;
-use milena_replication::telemetry::stages;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::audit::{AuditLog, AuditedChange, changes_in};
+use milena_runtime::system::erased::Erased;
+use milena_runtime::system::tasks;
+use milena_runtime::telemetry::stages;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 

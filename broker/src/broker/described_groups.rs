@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use milena_coordinators::group::{GroupRequest, Reply};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::{RequestContext, duplicates};
-use milena_replication::security::AclOperation;
+use milena_runtime::request::{RequestContext, duplicates};
+use milena_runtime::security::AclOperation;
 
 use super::{groups, resolve};
 use crate::broker::Broker;

@@ -12,9 +12,9 @@ use milena_protocol::api::{ApiKey, Request, request_header_version, response_hea
 use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
-use milena_replication::request::RequestContext;
-use milena_replication::security::audit::AuditedChange;
-use milena_replication::telemetry::stages;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::audit::AuditedChange;
+use milena_runtime::telemetry::stages;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;

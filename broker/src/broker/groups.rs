@@ -7,9 +7,9 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, Reply, TopicFilter};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::Broker;
 

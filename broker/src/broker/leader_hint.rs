@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
-use milena_replication::request::ConnectionPeer;
+use milena_runtime::request::ConnectionPeer;
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;

@@ -12,8 +12,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use super::groups;
 use super::leader_hint::LeaderHints;

@@ -9,21 +9,21 @@ use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::Config;
-use milena_replication::limits::ClientLimits;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::fetch_session::FetchSessionCache;
-use milena_replication::request::RequestContext;
-use milena_replication::request::tracer::Tracer;
-use milena_replication::security::audit::AuditedChange;
-use milena_replication::security::{
+use milena_runtime::config::Config;
+use milena_runtime::limits::ClientLimits;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::request::RequestContext;
+use milena_runtime::request::tracer::Tracer;
+use milena_runtime::security::audit::AuditedChange;
+use milena_runtime::security::{
     AclOperation, AclResource, AclResourceType, AuthenticationGuard, Requester, SecurityState,
     Visibility, audit,
 };
-use milena_replication::system::clock::WallClock;
-use milena_replication::telemetry::metrics::Metrics;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::telemetry::metrics::Metrics;
 
 use super::advertised_endpoints::AdvertisedEndpoints;
 use super::readiness::Readiness;

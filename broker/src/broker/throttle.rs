@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::request::api_table::{self, RespondingNode};
-use milena_replication::system::blocking::run_in_place_if;
+use milena_runtime::request::RequestContext;
+use milena_runtime::request::api_table::{self, RespondingNode};
+use milena_runtime::system::blocking::run_in_place_if;
 
 use crate::broker::Broker;
 

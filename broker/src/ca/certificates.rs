@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
 use milena_base::collect::CollectBTree;
 use milena_cluster::configs::broker_keys;
-use milena_replication::config::{Config, SecureFiles};
-use milena_replication::system::blocking::run_blocking_in_place;
-use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_runtime::config::{Config, SecureFiles};
+use milena_runtime::system::blocking::run_blocking_in_place;
+use milena_runtime::system::log_suppressor::LogSuppressor;
 use tokio::time::Instant;
 
 use super::identity::renew_shared_certificate;
@@ -157,7 +157,7 @@ pub fn begin_with_valid_certificates(config: &Config) {
 mod tests {
     use milena_auth::authority::Authority;
     use milena_cluster::configs::Secret;
-    use milena_replication::config::ConfigSources;
+    use milena_runtime::config::ConfigSources;
 
     use super::*;
 

@@ -10,11 +10,11 @@ use milena_cluster::trust::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::SecureFiles;
-use milena_replication::request::RequestContext;
-use milena_replication::security::audit::AuditedChange;
-use milena_replication::system::blocking::run_blocking_in_place;
 use milena_reports::command::CaCommand;
+use milena_runtime::config::SecureFiles;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::audit::AuditedChange;
+use milena_runtime::system::blocking::run_blocking_in_place;
 
 use super::controller::{catch_up, change_registry, cluster_nodes, describe_ca, trusted_cas};
 use super::identity::IdentityFiles;

@@ -9,8 +9,8 @@ use milena_cluster::quorum::{QuorumRequest, ResponseBody};
 use milena_cluster::trust::{CaState, ClusterNodes, NewCa, RotationStage, TrustRegistry};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
-use milena_replication::config::SecureFiles;
-use milena_replication::system::blocking::run_blocking_in_place;
+use milena_runtime::config::SecureFiles;
+use milena_runtime::system::blocking::run_blocking_in_place;
 
 use super::identity::{self, AuthorityFileError, IdentityFiles};
 use crate::broker::Broker;

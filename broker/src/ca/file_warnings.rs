@@ -1,7 +1,7 @@
 //! What an operator has to do about the key files of this node. The node also reports it to the
 //! registry, because health checks query only brokers.
 
-use milena_replication::config::SecureFiles;
+use milena_runtime::config::SecureFiles;
 
 use super::identity::{IdentityFiles, damaged_versions};
 use super::token_key;

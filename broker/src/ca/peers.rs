@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use milena_auth::node_certificate::NodeCertificate;
 use milena_client::metadata::host_and_port;
 use milena_cluster::trust::NodeStanding;
-use milena_replication::config::{NODE_LISTENER, SecureFiles};
-use milena_replication::system::erased;
+use milena_runtime::config::{NODE_LISTENER, SecureFiles};
+use milena_runtime::system::erased;
 
 use super::identity::protocol::{CA_PROTOCOL, CaRequest, CaResponse, MemberRequest};
 use super::identity::{CaConnection, IdentityFiles};

@@ -11,10 +11,10 @@ use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_base::backoff::Backoff;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::trust::{CaState, NodeEntry, NodeReport, NodeStanding, RotationStage};
-use milena_replication::config::SecureFiles;
-use milena_replication::security::{CredentialKind, TrustView};
-use milena_replication::system::blocking::run_blocking_in_place;
-use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_runtime::config::SecureFiles;
+use milena_runtime::security::{CredentialKind, TrustView};
+use milena_runtime::system::blocking::run_blocking_in_place;
+use milena_runtime::system::log_suppressor::LogSuppressor;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::certificates::reload;

@@ -12,12 +12,12 @@ use milena_cluster::trust::{
     CaState, JoinRejection, JoinRequest, JoinTokenCreator, KeyRejection, NodeStanding,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::config::{NODE_LISTENER, SecureFiles};
-use milena_replication::security::audit::AuditedChange;
-use milena_replication::security::{
+use milena_runtime::config::{NODE_LISTENER, SecureFiles};
+use milena_runtime::security::audit::AuditedChange;
+use milena_runtime::security::{
     AclOperation, AclResource, Principal, RequestOrigin, RequestedApi, Requester,
 };
-use milena_replication::system::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking::run_blocking_in_place;
 
 use super::controller::{catch_up, change_registry, cluster_nodes, trusted_cas};
 use super::identity::protocol::{

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cluster::trust::{CaState, NodeEntry, RotationStage};
-use milena_replication::security::TrustView;
 use milena_reports::status::{StatusKind, StatusQuery};
+use milena_runtime::security::TrustView;
 use serde::{Deserialize, Serialize};
 
 /// Requests a broker's [`CaStatus`]. Only nodes with `--secure` have one.

@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 
 use milena_auth::sasl::token::TokenKey;
 use milena_cluster::configs::{Secret, broker_keys};
-use milena_replication::config::{SecureFiles, SettingSource};
-use milena_replication::system::blocking::run_blocking_in_place;
+use milena_runtime::config::{SecureFiles, SettingSource};
+use milena_runtime::system::blocking::run_blocking_in_place;
 
 use super::identity::protocol::{CaResponse, MemberRequest};
 use super::identity::{AuthorityFileError, IdentityFiles};

@@ -10,10 +10,10 @@ use std::time::Duration;
 use milena_cluster::controller::ControllerDecision;
 use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
-use milena_replication::config::HostPort;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::is_refused;
-use milena_replication::system::tasks;
+use milena_runtime::config::HostPort;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::tasks;
 
 use super::handle::{ControllerHandle, DecisionContext};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_auth::sasl;
 use milena_cluster::controller::scram::needs_decoy_secret;
-use milena_replication::metadata::MetadataCache;
+use milena_runtime::metadata::MetadataCache;
 use tokio::time::timeout;
 
 use super::handle::ControllerHandle;

@@ -12,7 +12,7 @@ use milena_cluster::quorum::{
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
-use milena_replication::system::environment::NodeEnvironment;
+use milena_runtime::system::environment::NodeEnvironment;
 use tokio::sync::oneshot;
 
 use super::error::FatalError;

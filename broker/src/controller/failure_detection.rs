@@ -15,10 +15,10 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{DetectorInput, DetectorOutput};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::Config;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::{BrokerConnector, NodeDialer, PeerPurpose};
-use milena_replication::system::tasks;
+use milena_runtime::config::Config;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::tasks;
 use tokio::time::{sleep_until, timeout};
 
 use super::handle::{ControllerHandle, QuorumView};

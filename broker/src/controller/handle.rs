@@ -14,9 +14,9 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
-use milena_replication::system::erased::Erased;
-use milena_replication::telemetry::stages;
-use milena_replication::telemetry::state::QuorumPerformance;
+use milena_runtime::system::erased::Erased;
+use milena_runtime::telemetry::stages;
+use milena_runtime::telemetry::state::QuorumPerformance;
 use milena_storage::LogReader;
 use tokio::sync::{oneshot, watch};
 
@@ -200,7 +200,7 @@ impl ControllerHandle {
     #[cfg(test)]
     pub fn disconnected(node: NodeId) -> Self {
         let (work, _) =
-            super::work_queue::open(milena_replication::system::environment::ThreadingMode::Own);
+            super::work_queue::open(milena_runtime::system::environment::ThreadingMode::Own);
         let (_, view) = watch::channel(QuorumView::unknown());
         Self {
             inbox: ControllerInbox(work),

@@ -10,12 +10,12 @@ use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
-use milena_replication::limits::ClientLimits;
-use milena_replication::metadata::{MetadataCache, UncleanElection};
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::security::{CredentialKind, Sessions};
-use milena_replication::system::descriptors::DescriptorAllocation;
-use milena_replication::telemetry::metrics::Metrics;
+use milena_runtime::limits::ClientLimits;
+use milena_runtime::metadata::{MetadataCache, UncleanElection};
+use milena_runtime::security::{CredentialKind, Sessions};
+use milena_runtime::system::descriptors::DescriptorAllocation;
+use milena_runtime::telemetry::metrics::Metrics;
 use tokio::sync::mpsc::UnboundedSender;
 
 #[derive(Clone)]

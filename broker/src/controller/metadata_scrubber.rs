@@ -12,8 +12,8 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::replicas::maintenance::MaintenanceContext;
 use milena_replication::replicas::maintenance::scrubber::{scrub_log, throttle};
-use milena_replication::system::erased;
 use milena_reports::health::DamageReport;
+use milena_runtime::system::erased;
 use milena_storage::{DamagedRange, verify_snapshot};
 use tokio::time::sleep;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_replication::system::environment::ThreadingMode;
-use milena_replication::system::tasks;
+use milena_runtime::system::environment::ThreadingMode;
+use milena_runtime::system::tasks;
 
 use super::handle::DecisionReply;
 use super::work_queue::{self, WorkReceiver, WorkSender};

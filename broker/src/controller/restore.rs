@@ -13,7 +13,7 @@ use milena_cluster::quorum::{
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::run::Batches;
-use milena_replication::system::environment::NodeEnvironment;
+use milena_runtime::system::environment::NodeEnvironment;
 use milena_storage::{IncompleteLog, Log, LogConfig, LogDirectory, ReadError, ReadLimit};
 
 use super::copy_repair::CopyRepair;

@@ -3,7 +3,7 @@
 
 use milena_cluster::liveness::{DetectorInput, DetectorOutput, FailureDetector};
 use milena_protocol::ids::NodeId;
-use milena_replication::system::clock::SteadyClock;
+use milena_runtime::system::clock::SteadyClock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -15,7 +15,7 @@ use milena_cluster::quorum::{
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::ids::{NodeId, Offset, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, TopicRecord};
-use milena_replication::system::environment::NodeEnvironment;
+use milena_runtime::system::environment::NodeEnvironment;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, error::TryRecvError};

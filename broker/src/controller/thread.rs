@@ -7,7 +7,7 @@ use milena_cluster::quorum::QuorumInput;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::NoOpRecord;
-use milena_replication::system::tasks;
+use milena_runtime::system::tasks;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::driver::ControllerDriver;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use milena_cluster::configs::broker_keys;
 use milena_coordinators::group::{GroupCoordinator, GroupEffect, ShareStatesEffect};
 use milena_coordinators::key_migration::StateKind;
-use milena_replication::config::Config;
+use milena_runtime::config::Config;
 
 use super::internal_topic::InternalTopic;
 use super::key_migration::KeyMigration;

@@ -8,7 +8,7 @@ use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::Compression;
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::system::entropy::new_uuid;
 
 use super::resources::CoordinatorResources;
 

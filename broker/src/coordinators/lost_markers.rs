@@ -28,8 +28,8 @@ use milena_replication::peers::BrokerConnector;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition::inherited::InheritedTransaction;
-use milena_replication::system::blocking::run_in_place_if;
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::blocking::run_in_place_if;
+use milena_runtime::system::clock::WallClock;
 use tokio::time::{sleep, timeout};
 
 use super::shards::CoordinatorShards;

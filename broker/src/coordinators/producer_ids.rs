@@ -3,8 +3,8 @@
 use milena_cluster::mirror::ledger::ProducerIdRanges;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::ProducerId;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::replicas::planted::MirrorBug;
+use milena_runtime::metadata::MetadataCache;
 use tokio::sync::Mutex;
 
 use crate::controller::active_controller::ActiveController;

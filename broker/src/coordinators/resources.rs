@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use milena_replication::metadata::MetadataCache;
 use milena_replication::replicas::ReplicaManager;
+use milena_runtime::metadata::MetadataCache;
 
 use crate::controller::active_controller::ActiveController;
 

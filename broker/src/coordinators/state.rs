@@ -6,11 +6,11 @@ use milena_coordinators::group::{GroupCoordinator, ShareStatesEffect};
 use milena_coordinators::transaction::TransactionCoordinator;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::Config;
 use milena_replication::peers::{BatchingClient, BrokerConnector, PeerPurpose};
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::request::tracer::Tracer;
-use milena_replication::system::named_task::TaskBoard;
+use milena_runtime::config::Config;
+use milena_runtime::request::tracer::Tracer;
+use milena_runtime::system::named_task::TaskBoard;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::groups::group_coordinators;

@@ -9,8 +9,8 @@ use milena_coordinators::transaction::{
     TransactionCoordinator, TransactionEffect, TransactionMarkers, TransactionSettings,
 };
 use milena_protocol::record::Compression;
-use milena_replication::config::Config;
 use milena_replication::replicas::partition::Partition;
+use milena_runtime::config::Config;
 
 use super::internal_topic::InternalTopic;
 use super::key_migration::KeyMigration;

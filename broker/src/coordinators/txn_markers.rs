@@ -22,19 +22,19 @@ use milena_protocol::api::write_txn_markers::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_protocol::partition::TopicPartition;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::{BatchingClient, MissingResponse};
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::error_codes::produce_code;
 use milena_replication::replicas::partition::{
     AppendReceipt, NotAcknowledged, Partition, ProduceError, TxnMarker,
 };
-use milena_replication::request::tracer::Tracer;
-use milena_replication::system::clock::WallClock;
-use milena_replication::system::tasks;
-use milena_replication::telemetry::names::PartitionName;
-use milena_replication::telemetry::otlp::span::SpanKind;
-use milena_replication::telemetry::stages;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::request::tracer::Tracer;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::tasks;
+use milena_runtime::telemetry::names::PartitionName;
+use milena_runtime::telemetry::otlp::span::SpanKind;
+use milena_runtime::telemetry::stages;
 use tokio::time::{Instant, timeout_at};
 
 use super::shard::CoordinatorShard;

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use milena_protocol::api::api_versions::ApiVersionsRequest;
-use milena_replication::request::{Mute, RequestContext};
-use milena_replication::telemetry::client_metrics::{ClientSummary, merge_clients};
+use milena_runtime::request::{Mute, RequestContext};
+use milena_runtime::telemetry::client_metrics::{ClientSummary, merge_clients};
 use parking_lot::Mutex;
 
 /// The maximum number of tracked connections. Further clients are counted but not named.

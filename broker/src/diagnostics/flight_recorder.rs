@@ -16,8 +16,8 @@ use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::system::striped::Striped;
+use milena_runtime::request::RequestContext;
+use milena_runtime::system::striped::Striped;
 use parking_lot::Mutex;
 
 /// Requests in a ring.
@@ -293,7 +293,7 @@ impl Line {
 
 #[cfg(test)]
 mod tests {
-    use milena_replication::request::{ConnectionPeer, ListenerScope};
+    use milena_runtime::request::{ConnectionPeer, ListenerScope};
 
     use super::*;
 

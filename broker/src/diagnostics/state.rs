@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_replication::system::named_task::TaskBoard;
+use milena_runtime::system::named_task::TaskBoard;
 
 use super::clients::ClientRegistry;
 use super::flight_recorder::FlightRecorder;

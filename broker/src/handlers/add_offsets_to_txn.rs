@@ -7,8 +7,8 @@ use std::sync::Arc;
 use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, transactions};
 

@@ -10,8 +10,8 @@ use milena_protocol::api::alter_client_quotas::{
     AlterClientQuotasResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change};
 

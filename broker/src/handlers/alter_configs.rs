@@ -9,7 +9,7 @@ use milena_protocol::api::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
+use milena_runtime::request::RequestContext;
 
 use super::incremental_alter_configs::{alter_authorized, may_alter, unknown_directory};
 use crate::broker::Broker;

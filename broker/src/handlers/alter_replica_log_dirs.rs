@@ -11,9 +11,9 @@ use milena_protocol::api::alter_replica_log_dirs::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::system::erased;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::system::erased;
 
 use crate::broker::Broker;
 

@@ -16,9 +16,9 @@ use milena_protocol::api::alter_share_group_offsets::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
-use milena_replication::telemetry::names::TruncatedList;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
+use milena_runtime::telemetry::names::TruncatedList;
 
 use crate::broker::{Broker, client_change, groups, resolve};
 

@@ -16,8 +16,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::{
     RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource, Principal};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource, Principal};
 
 use crate::broker::{Broker, client_change, forward};
 

@@ -18,7 +18,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 use milena_replication::peers::PeerPurpose;
-use milena_replication::request::{ClientSoftware, ListenerScope, RequestContext, api_table};
+use milena_runtime::request::{ClientSoftware, ListenerScope, RequestContext, api_table};
 
 use crate::broker::Broker;
 

@@ -8,8 +8,8 @@ use milena_protocol::api::call_schema_registry::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::release;
-use milena_replication::request::RequestContext;
-use milena_replication::system::blocking::run_in_place_if;
+use milena_runtime::request::RequestContext;
+use milena_runtime::system::blocking::run_in_place_if;
 use milena_schemas::registry::{HttpRequest, MAX_BODY_BYTES, RegistryError, code};
 
 use crate::broker::Broker;

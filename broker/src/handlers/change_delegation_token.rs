@@ -14,8 +14,8 @@ use milena_protocol::api::renew_delegation_token::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use milena_protocol::api::change_schemas::{ChangeSchemasRequest, ChangeSchemasResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 

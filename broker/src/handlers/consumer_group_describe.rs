@@ -13,7 +13,7 @@ use milena_protocol::api::consumer_group_describe::{
     ConsumerGroupDescribeGroup, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
 use milena_protocol::codec::Text;
-use milena_replication::request::RequestContext;
+use milena_runtime::request::RequestContext;
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};

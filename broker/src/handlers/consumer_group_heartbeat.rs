@@ -12,8 +12,8 @@ use milena_coordinators::group::{GroupRequest, GroupRequestContext, TopicFilter}
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::{Broker, groups, resolve};
 

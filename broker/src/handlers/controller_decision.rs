@@ -13,8 +13,8 @@ use milena_protocol::api::broker_registration::{
 use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change};
 use crate::controller::DecisionContext;

@@ -10,9 +10,9 @@ use milena_protocol::api::create_acls::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource, NO_AUTHORIZER};
+use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::{Broker, client_change};
 

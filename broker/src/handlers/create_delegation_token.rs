@@ -13,9 +13,9 @@ use milena_protocol::codec::SecretBytes;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::DelegationTokenRecord;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource, Principal};
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource, Principal};
+use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::{Broker, client_change, forward};
 

@@ -20,11 +20,11 @@ use milena_protocol::api::create_topics::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::config::ConfigWarning;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::system::entropy::new_uuid;
 use milena_reports::command::legacy;
+use milena_runtime::config::ConfigWarning;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::system::entropy::new_uuid;
 
 use super::execute_command;
 use crate::broker::{Broker, client_change, forward, resolve, throttle};

@@ -7,8 +7,8 @@ use milena_protocol::api::delete_acls::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
 use crate::broker::{Broker, client_change};
 

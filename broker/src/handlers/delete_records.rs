@@ -16,10 +16,10 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_replication::replicas::error_codes::storage_code;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition::deletion::DeleteRecordsError;
-use milena_replication::request::RequestContext;
-use milena_replication::security::audit::{self, AuditedChange};
-use milena_replication::security::{AclOperation, AclResourceType};
-use milena_replication::system::erased;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::audit::{self, AuditedChange};
+use milena_runtime::security::{AclOperation, AclResourceType};
+use milena_runtime::system::erased;
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};

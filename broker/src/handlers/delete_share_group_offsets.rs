@@ -14,8 +14,8 @@ use milena_protocol::api::delete_share_group_offsets::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::{Broker, client_change, groups, resolve};
 

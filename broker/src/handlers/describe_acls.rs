@@ -8,8 +8,8 @@ use milena_protocol::api::describe_acls::{
     DescribeAclsAcl, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource, NO_AUTHORIZER};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
 use crate::broker::Broker;
 

@@ -13,8 +13,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::PeerPurpose;
-use milena_replication::request::{ConnectionPeer, ListenerScope, RequestContext};
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 

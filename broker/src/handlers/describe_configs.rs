@@ -18,10 +18,10 @@ use milena_protocol::api::describe_configs::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::telemetry::broker_loggers::{self, BROKER_LOGGER};
 use milena_reports::status::StatusKind;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::incremental_alter_configs::check_config_permission;
 use crate::broker::Broker;

@@ -13,8 +13,8 @@ use milena_protocol::api::describe_delegation_token::{
 use milena_protocol::codec::{SecretBytes, Text};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::DelegationTokenRecord;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 

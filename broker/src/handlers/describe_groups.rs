@@ -8,8 +8,8 @@ use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::describe_groups::{
     DescribeGroupsGroup, DescribeGroupsRequest, DescribeGroupsResponse,
 };
-use milena_replication::request::{RequestContext, duplicates};
-use milena_replication::security::AclOperation;
+use milena_runtime::request::{RequestContext, duplicates};
+use milena_runtime::security::AclOperation;
 
 use crate::broker::{Broker, groups};
 

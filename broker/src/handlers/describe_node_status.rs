@@ -6,9 +6,9 @@ use milena_protocol::api::describe_node_status::{
     DescribeNodeStatusRequest, DescribeNodeStatusResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
 use milena_reports::status::StatusKind;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::reports::visible_report;

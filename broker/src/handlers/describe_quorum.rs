@@ -11,9 +11,9 @@ use milena_protocol::api::describe_quorum::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_replication::request::RequestContext;
-use milena_replication::request::duplicates::NamedPartitions;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::request::duplicates::NamedPartitions;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::controller::metadata_log::TOPIC;

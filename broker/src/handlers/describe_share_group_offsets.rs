@@ -18,9 +18,9 @@ use milena_protocol::api::node_share::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
-use milena_replication::request::RequestContext;
-use milena_replication::request::duplicates::NamedOffsets;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::request::duplicates::NamedOffsets;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::{Broker, groups, resolve};
 use crate::status::{share_delay, share_lag};

@@ -18,8 +18,8 @@ use milena_protocol::api::describe_topic_partitions::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::{Broker, resolve};
 

@@ -12,8 +12,8 @@ use milena_protocol::api::describe_user_scram_credentials::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::UserScramCredentialRecord;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 

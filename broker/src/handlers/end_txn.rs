@@ -7,8 +7,8 @@ use std::sync::Arc;
 use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, transactions};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use milena_protocol::api::envelope::{EnvelopeRequest, EnvelopeResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::{ConnectionPeer, RequestContext, ResponseAction, StartedRequest};
-use milena_replication::security::{AclOperation, AclResource, Principal, Requester};
+use milena_runtime::request::{ConnectionPeer, RequestContext, ResponseAction, StartedRequest};
+use milena_runtime::security::{AclOperation, AclResource, Principal, Requester};
 
 use crate::broker::Broker;
 

@@ -13,8 +13,8 @@ use milena_protocol::api::get_telemetry_subscriptions::{
 };
 use milena_protocol::ids::Uuid;
 use milena_protocol::record::compression::Compression;
-use milena_replication::request::RequestContext;
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::request::RequestContext;
+use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::Broker;
 

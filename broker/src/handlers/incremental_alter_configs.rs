@@ -18,12 +18,12 @@ use milena_protocol::api::incremental_alter_configs::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::config::{ConfigWarning, unknown_cordoned_dirs};
-use milena_replication::request::RequestContext;
-use milena_replication::security::audit::AuditedChange;
-use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::telemetry::broker_loggers::{self, BROKER_LOGGER};
 use milena_reports::command::{Command, legacy};
+use milena_runtime::config::{ConfigWarning, unknown_cordoned_dirs};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::audit::AuditedChange;
+use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::execute_command;
 use crate::broker::{Broker, client_change, forward};

@@ -10,8 +10,8 @@ use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, transactions};
 

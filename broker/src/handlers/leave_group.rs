@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest, LeaveGroupResponse};
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::groups;

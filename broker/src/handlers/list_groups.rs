@@ -9,8 +9,8 @@ use milena_cluster::request_limits::MAX_FILTER_NAMES;
 use milena_coordinators::group::{GroupRequest, Reply};
 use milena_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::coordinators::LoadedShards;

@@ -15,8 +15,8 @@ use milena_protocol::api::list_offsets::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_replication::replicas::partition::Partition;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};

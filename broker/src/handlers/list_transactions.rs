@@ -12,9 +12,9 @@ use milena_coordinators::transaction::{
 };
 use milena_protocol::api::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::system::blocking::run_blocking_in_place;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::system::blocking::run_blocking_in_place;
 
 use crate::broker::Broker;
 use crate::coordinators::LoadedShards;

@@ -1,5 +1,5 @@
 //! The handlers of Kafka's APIs, mostly one file for each.
-//! [`milena_replication::request::api_table`] names the handler of every API.
+//! [`milena_runtime::request::api_table`] names the handler of every API.
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;

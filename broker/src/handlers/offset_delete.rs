@@ -15,9 +15,9 @@ use milena_protocol::api::offset_delete::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
-use milena_replication::telemetry::names::TruncatedList;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
+use milena_runtime::telemetry::names::TruncatedList;
 
 use crate::broker::{Broker, client_change, groups, resolve};
 

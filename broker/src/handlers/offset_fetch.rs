@@ -16,9 +16,9 @@ use milena_protocol::api::offset_fetch::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
-use milena_replication::request::RequestContext;
-use milena_replication::request::duplicates::NamedOffsets;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::request::duplicates::NamedOffsets;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::groups;

@@ -11,8 +11,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_protocol::otlp::with_attributes;
 use milena_protocol::record::compression::{Compression, CompressionError, decompress};
-use milena_replication::request::RequestContext;
-use milena_replication::telemetry::client_metrics::PushedMetrics;
+use milena_runtime::request::RequestContext;
+use milena_runtime::telemetry::client_metrics::PushedMetrics;
 
 use super::get_telemetry_subscriptions::wanted_metrics;
 use crate::broker::Broker;

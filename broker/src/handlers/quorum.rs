@@ -14,8 +14,8 @@ use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::api::update_raft_voter::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
 use milena_protocol::api::vote::{VoteRequest, VoteResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 

@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use milena_protocol::api::relay_zookeeper::{RelayZooKeeperRequest, RelayZooKeeperResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::{
-    IncomingRequest, RequestRejection, ResponseAction, StartedRequest,
-};
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::{IncomingRequest, RequestRejection, ResponseAction, StartedRequest};
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 

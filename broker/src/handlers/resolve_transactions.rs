@@ -7,8 +7,8 @@ use milena_protocol::api::resolve_transactions::{
     ResolveTransactionsRequest, ResolveTransactionsResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::coordinators::lost_markers;

@@ -5,7 +5,7 @@
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
+use milena_runtime::request::RequestContext;
 
 use crate::broker::Broker;
 

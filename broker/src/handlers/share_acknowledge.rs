@@ -14,7 +14,7 @@ use milena_protocol::api::share_acknowledge::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
-use milena_replication::request::RequestContext;
+use milena_runtime::request::RequestContext;
 
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;

@@ -24,9 +24,9 @@ use milena_protocol::api::share_fetch::{
 use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
-use milena_replication::limits::quota_meters::ClientQuota;
-use milena_replication::request::{RequestContext, ResponseAccounting};
-use milena_replication::security::AclOperation;
+use milena_runtime::limits::quota_meters::ClientQuota;
+use milena_runtime::request::{RequestContext, ResponseAccounting};
+use milena_runtime::security::AclOperation;
 use tokio::time::{Instant, sleep_until};
 
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;

@@ -12,7 +12,7 @@ use milena_protocol::api::share_group_describe::{
     ShareGroupDescribeGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 use milena_protocol::codec::Text;
-use milena_replication::request::RequestContext;
+use milena_runtime::request::RequestContext;
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};

@@ -11,8 +11,8 @@ use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::{groups, resolve};

@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use milena_coordinators::share::coordinator::{ShareStateApi, ShareStateRequest};
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 

@@ -14,8 +14,8 @@ use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeSubtopology, StreamsGroupDescribeTopologyDescription,
 };
 use milena_protocol::codec::Text;
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};

@@ -21,8 +21,8 @@ use milena_protocol::api::streams_group_heartbeat::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use super::create_topics;
 use crate::broker::Broker;

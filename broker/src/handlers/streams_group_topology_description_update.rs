@@ -7,8 +7,8 @@ use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::streams_group_topology_description_update::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
 };
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
 use crate::broker::groups;

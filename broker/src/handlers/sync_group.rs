@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
-use milena_replication::request::RequestContext;
+use milena_runtime::request::RequestContext;
 
 use crate::broker::Broker;
 use crate::broker::groups;

@@ -18,8 +18,8 @@ use milena_protocol::api::txn_offset_commit::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
 use crate::broker::{Broker, groups, transactions};

@@ -10,8 +10,8 @@ use milena_protocol::api::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use super::controller_decision;
 use crate::broker::Broker;

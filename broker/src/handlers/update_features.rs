@@ -8,9 +8,9 @@ use milena_protocol::api::update_features::{
     UpdateFeaturesRequest, UpdateFeaturesResponse, UpdateFeaturesResult,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::audit::AuditedChange;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::audit::AuditedChange;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::{Broker, client_change};
 

@@ -21,11 +21,11 @@ use milena_protocol::api::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaft
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
-use milena_replication::config::HostPort;
 use milena_replication::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
-use milena_replication::request::RequestContext;
-use milena_replication::security::audit::AuditedChange;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::config::HostPort;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::audit::AuditedChange;
+use milena_runtime::security::{AclOperation, AclResource};
 use tokio::time::{Instant, sleep};
 
 use crate::broker::{Broker, client_change};

@@ -17,8 +17,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, ProducerId};
 use milena_replication::replicas::partition::{AppendReceipt, Partition, TxnMarker};
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 use tokio::time::Instant;
 
 use crate::broker::Broker;

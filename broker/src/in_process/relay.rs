@@ -29,14 +29,12 @@ use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::{NodeId, Uuid};
-use milena_replication::request::{
-    IncomingRequest, RequestContext, RequestRejection, ResponseAction,
-};
-use milena_replication::security::AclOperation::{
+use milena_reports::status::StatusKind;
+use milena_runtime::request::{IncomingRequest, RequestContext, RequestRejection, ResponseAction};
+use milena_runtime::security::AclOperation::{
     self, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use milena_replication::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
-use milena_reports::status::StatusKind;
+use milena_runtime::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{DescribedGroup, checked_topics};

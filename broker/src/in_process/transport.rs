@@ -13,11 +13,11 @@ use milena_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
-use milena_replication::request::api_table::{self, RespondingNode};
-use milena_replication::request::{
+use milena_runtime::request::api_table::{self, RespondingNode};
+use milena_runtime::request::{
     ConnectionPeer, ListenerScope, RequestRejection, ResponseAction, StartedRequest,
 };
-use milena_replication::system::tasks;
+use milena_runtime::system::tasks;
 use tokio::sync::oneshot;
 
 use super::relay::{self, RelayOutcome};

@@ -12,7 +12,7 @@
 use std::io;
 use std::path::Path;
 
-use milena_replication::config::HostPort;
+use milena_runtime::config::HostPort;
 
 use super::property_file;
 

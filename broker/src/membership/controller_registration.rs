@@ -7,7 +7,7 @@ use milena_cluster::controller::brokers::ControllerRegistration;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quorum::Voter;
 use milena_protocol::ids::Uuid;
-use milena_replication::metadata::MetadataCache;
+use milena_runtime::metadata::MetadataCache;
 
 use crate::controller::active_controller::ActiveController;
 

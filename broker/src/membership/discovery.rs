@@ -18,9 +18,9 @@ use milena_protocol::api::describe_quorum::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
-use milena_replication::config::HostPort;
 use milena_replication::peers::NodeDialer;
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::config::HostPort;
+use milena_runtime::system::entropy::new_uuid;
 
 use crate::controller::metadata_log::TOPIC;
 

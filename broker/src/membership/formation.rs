@@ -13,9 +13,9 @@ use milena_cluster::formation::{
     BootstrapResponse, ClusterFormation, FormationOutput, FormationVote,
 };
 use milena_protocol::ids::NodeId;
-use milena_replication::config::{Config, HostPort};
 use milena_replication::peers::NodeDialer;
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::config::{Config, HostPort};
+use milena_runtime::system::entropy::new_uuid;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 

@@ -18,18 +18,18 @@ use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
-use milena_replication::config::Config;
-use milena_replication::limits::memory_budget::MemoryBudget;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::PeerPurpose;
-use milena_replication::request::{
+use milena_runtime::config::Config;
+use milena_runtime::limits::memory_budget::MemoryBudget;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, ResponseAction,
 };
-use milena_replication::security::password_throttle::PasswordThrottle;
-use milena_replication::security::{
+use milena_runtime::security::password_throttle::PasswordThrottle;
+use milena_runtime::security::{
     AclOperation, AclResource, AuditLog, AuthenticationGuard, Authorizer, RequestOrigin,
 };
-use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::log_suppressor::LogSuppressor;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

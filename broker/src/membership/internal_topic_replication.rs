@@ -21,7 +21,7 @@ use milena_protocol::api::alter_partition_reassignments::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::system::entropy::new_uuid;
 use milena_schemas::topic::TOPIC as SCHEMAS_TOPIC;
 use tokio::time::Instant;
 

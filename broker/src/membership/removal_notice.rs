@@ -13,7 +13,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_replication::replicas::replay::each_batch;
-use milena_replication::system::erased;
+use milena_runtime::system::erased;
 use milena_storage::LogReader;
 
 use crate::controller::QuorumView;

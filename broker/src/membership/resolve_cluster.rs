@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::EndpointImage;
 use milena_protocol::ids::{NodeId, Uuid};
-use milena_replication::config::{Config, HostPort};
 use milena_replication::peers::{NodeDialer, PeerPurpose};
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::config::{Config, HostPort};
+use milena_runtime::system::entropy::new_uuid;
 use tokio::time::timeout;
 
 use super::bootstrap_record::BootstrapRecord;
@@ -324,7 +324,7 @@ impl<'a> ServerSearch<'a> {
 
 #[cfg(test)]
 mod tests {
-    use milena_replication::config::{ConfigSources, Secret};
+    use milena_runtime::config::{ConfigSources, Secret};
 
     use super::*;
 

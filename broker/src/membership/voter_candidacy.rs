@@ -12,9 +12,9 @@ use milena_cluster::quorum::{
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
-use milena_replication::config::HostPort;
-use milena_replication::system::clock::SteadyClock;
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::config::HostPort;
+use milena_runtime::system::clock::SteadyClock;
+use milena_runtime::system::entropy::new_uuid;
 use tokio::time::Instant;
 
 use super::bootstrap_record::BootstrapRecord;

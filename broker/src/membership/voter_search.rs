@@ -18,8 +18,8 @@ use milena_cluster::quorum::{
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
-use milena_replication::config::{Config, HostPort};
 use milena_replication::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
+use milena_runtime::config::{Config, HostPort};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 

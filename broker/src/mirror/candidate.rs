@@ -17,8 +17,8 @@ use milena_cluster::request_limits::MAX_CHANGES;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 use milena_replication::replicas::planted::MirrorBug;
-use milena_replication::system::entropy::new_uuid;
 use milena_reports::mirror::CheckScope;
+use milena_runtime::system::entropy::new_uuid;
 use milena_schemas::topic::TOPIC as SCHEMAS_TOPIC;
 
 use super::source::sentence;

@@ -8,9 +8,9 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::commands::{LinkChange, LinkStep, MirrorCommand};
 use milena_cluster::mirror::ledger;
 use milena_protocol::codec::Text;
-use milena_replication::security::audit::AuditedChange;
-use milena_replication::system::entropy;
-use milena_replication::telemetry::names::TruncatedList;
+use milena_runtime::security::audit::AuditedChange;
+use milena_runtime::system::entropy;
+use milena_runtime::telemetry::names::TruncatedList;
 
 use crate::controller::ControllerHandle;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_cluster::mirror::ledger;
-use milena_replication::system::tasks;
 use milena_reports::mirror::CoordinatorReport;
+use milena_runtime::system::tasks;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

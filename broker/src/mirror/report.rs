@@ -6,9 +6,9 @@ use milena_cluster::mirror::ledger;
 use milena_cluster::mirror::progress::PartitionProgress;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::partition::TopicIdPartition;
-use milena_replication::security::{AclResource, Visibility};
-use milena_replication::system::clock::WallClock;
 use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
+use milena_runtime::security::{AclResource, Visibility};
+use milena_runtime::system::clock::WallClock;
 
 use super::state::Mirrors;
 use super::view::{LinkView, LinkedTopic};

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::Config;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::{
     BrokerConnectionPool, BrokerConnector, PeerPurpose, SourceConnector,
 };
 use milena_replication::replicas::ReplicaManager;
 use milena_reports::mirror::CoordinatorReport;
+use milena_runtime::config::Config;
+use milena_runtime::metadata::MetadataCache;
 use parking_lot::Mutex;
 
 use super::fetcher::LinkFetcher;

@@ -17,15 +17,14 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::{Config, ListenerSecurity};
-use milena_replication::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
-use milena_replication::limits::memory_budget::{MemoryBudget, MemoryReservation};
-use milena_replication::request::{
+use milena_runtime::config::{Config, ListenerSecurity};
+use milena_runtime::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
+use milena_runtime::limits::memory_budget::{MemoryBudget, MemoryReservation};
+use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, RequestRejection, ResponseAction, StartedRequest,
 };
-use milena_replication::security::{
-    AuthenticationGuard, Credential, Principal, sasl::AuthenticatedUser,
-};
+use milena_runtime::security::sasl::AuthenticatedUser;
+use milena_runtime::security::{AuthenticationGuard, Credential, Principal};
 use tokio::time::{sleep, timeout};
 
 use super::authentication::{LoginError, LoginStep, SaslLogin, SaslSession, bare_frame};

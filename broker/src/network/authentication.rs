@@ -16,12 +16,12 @@ use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthe
 use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::{IncomingRequest, RequestRejection, ResponseAction};
-use milena_replication::security::authentication_guard::{
+use milena_runtime::request::{IncomingRequest, RequestRejection, ResponseAction};
+use milena_runtime::security::authentication_guard::{
     AuthenticationGuard, THROTTLED, UNKNOWN_MECHANISM,
 };
-use milena_replication::security::password_throttle::PasswordAttempt;
-use milena_replication::security::sasl::{
+use milena_runtime::security::password_throttle::PasswordAttempt;
+use milena_runtime::security::sasl::{
     AuthenticatedUser, SaslExchange, SaslMechanism, SaslReply, SaslSettings,
 };
 use tokio::time::Instant;

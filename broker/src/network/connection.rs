@@ -16,16 +16,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_protocol::api::ApiKey;
-use milena_replication::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
-use milena_replication::limits::memory_budget::MemoryReservation;
-use milena_replication::limits::response_budget::{EVICTED, MIN_COUNTED_BYTES};
-use milena_replication::request::{
+use milena_runtime::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
+use milena_runtime::limits::memory_budget::MemoryReservation;
+use milena_runtime::limits::response_budget::{EVICTED, MIN_COUNTED_BYTES};
+use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAccounting,
     ResponseAction, StartedRequest,
 };
-use milena_replication::security::{SessionEnd, SessionWatch};
-use milena_replication::system::{deferred_wakes, task_timer, tasks};
-use milena_replication::telemetry::otlp::span::OpenSpan;
+use milena_runtime::security::{SessionEnd, SessionWatch};
+use milena_runtime::system::{deferred_wakes, task_timer, tasks};
+use milena_runtime::telemetry::otlp::span::OpenSpan;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 

@@ -21,14 +21,14 @@ use milena_protocol::api::{self, ApiKey, Request};
 use milena_protocol::codec::Reader;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
-use milena_replication::request::api_table::{self, RespondingNode};
-use milena_replication::request::{
+use milena_runtime::request::api_table::{self, RespondingNode};
+use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
     ResponseAction, ResponseFuture, StartedRequest,
 };
-use milena_replication::system::tasks;
-use milena_replication::telemetry::otlp::span::OpenSpan;
-use milena_replication::telemetry::stages;
+use milena_runtime::system::tasks;
+use milena_runtime::telemetry::otlp::span::OpenSpan;
+use milena_runtime::telemetry::stages;
 
 use crate::broker::Broker;
 use crate::broker::forward::forward_to_controller;

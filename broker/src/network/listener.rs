@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use milena_client::tcp::{self, TcpListener, TcpStream};
 use milena_cluster::configs::broker_keys;
-use milena_replication::config::{Config, ListenerSecurity, NODE_LISTENER};
-use milena_replication::limits::memory_budget::MemoryBudget;
-use milena_replication::request::{ConnectionPeer, ListenerScope};
-use milena_replication::system::log_suppressor::LogSuppressor;
-use milena_replication::system::{descriptors, tasks};
+use milena_runtime::config::{Config, ListenerSecurity, NODE_LISTENER};
+use milena_runtime::limits::memory_budget::MemoryBudget;
+use milena_runtime::request::{ConnectionPeer, ListenerScope};
+use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::{descriptors, tasks};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BYTES};

@@ -11,10 +11,10 @@ use milena_auth::rustls::server::ClientHello;
 use milena_auth::tls::{TlsError, pinned_server_config, without_resumption};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::trust::{NodeEntry, NodeStanding};
-use milena_replication::config::ListenerSecurity;
-use milena_replication::security::{Credential, TrustView};
-use milena_replication::system::blocking::run_blocking_in_place;
-use milena_replication::system::tasks;
+use milena_runtime::config::ListenerSecurity;
+use milena_runtime::security::{Credential, TrustView};
+use milena_runtime::system::blocking::run_blocking_in_place;
+use milena_runtime::system::tasks;
 use tokio::time::timeout;
 
 use crate::broker::Broker;

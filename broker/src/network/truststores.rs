@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use milena_replication::config::{Config, SecureFiles};
-use milena_replication::security::CredentialKind;
-use milena_replication::system::blocking::run_blocking_in_place;
+use milena_runtime::config::{Config, SecureFiles};
+use milena_runtime::security::CredentialKind;
+use milena_runtime::system::blocking::run_blocking_in_place;
 
 use crate::broker::Broker;
 

@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use milena_client::tcp::TcpStream;
-use milena_replication::system::log_suppressor::LogSuppressor;
-use milena_replication::system::{descriptors, tasks};
+use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::{descriptors, tasks};
 use milena_zookeeper::Client;
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -11,8 +11,8 @@ use std::time::Duration;
 use milena_client::producer::NewRecord;
 use milena_cluster::configs::broker_keys;
 use milena_replication::peers::PeerPurpose;
-use milena_replication::security::audit::AuditEvent;
-use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_runtime::security::audit::AuditEvent;
+use milena_runtime::system::log_suppressor::LogSuppressor;
 use tokio::time::{Instant, sleep};
 
 use super::own_topic::OwnTopic;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use milena_client::producer::NewRecord;
 use milena_cluster::configs::broker_keys;
 use milena_replication::peers::PeerPurpose;
-use milena_replication::system::log_suppressor::LogSuppressor;
-use milena_replication::telemetry::client_metrics::PushedMetrics;
+use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::telemetry::client_metrics::PushedMetrics;
 use tokio::time::sleep;
 
 use super::own_topic::OwnTopic;

@@ -6,7 +6,7 @@ use milena_cluster::metadata::image::{
 };
 use milena_cluster::trust::NODE_IDENTITY_LEVEL;
 use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
-use milena_replication::config::Config;
+use milena_runtime::config::Config;
 use milena_tier::backup::RestorePlan;
 
 /// Returns the records of the levels. A cluster whose id is given may have nodes of Apache Kafka,

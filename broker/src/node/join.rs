@@ -2,8 +2,8 @@
 //! to, and which node it is.
 
 use milena_protocol::ids::{NodeId, Uuid};
-use milena_replication::config::Config;
-use milena_replication::request::ListenerScope;
+use milena_runtime::config::Config;
+use milena_runtime::request::ListenerScope;
 
 use super::error::StartError;
 use super::ports::endpoints;

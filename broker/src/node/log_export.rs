@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use milena_replication::telemetry::levels::LogLevel;
-use milena_replication::telemetry::otlp::logs::export::{LogExports, LogSender, Priority};
-use milena_replication::telemetry::otlp::logs::record::LogRecord;
+use milena_runtime::telemetry::levels::LogLevel;
+use milena_runtime::telemetry::otlp::logs::export::{LogExports, LogSender, Priority};
+use milena_runtime::telemetry::otlp::logs::record::LogRecord;
 
 use crate::broker::Broker;
 

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use milena_replication::config::Config;
+use milena_runtime::config::Config;
 use milena_storage::LogDirectory;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
 

@@ -14,10 +14,10 @@ use milena_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
-use milena_replication::config::{Config, NODE_LISTENER};
-use milena_replication::request::{ConnectionPeer, ListenerScope, RequestContext};
-use milena_replication::security::Principal;
-use milena_replication::security::sasl::SaslMechanism;
+use milena_runtime::config::{Config, NODE_LISTENER};
+use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_runtime::security::Principal;
+use milena_runtime::security::sasl::SaslMechanism;
 
 use crate::broker::Broker;
 use crate::broker::forward::forward_to_controller;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use milena_client::error::ClientError;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_cluster::controller::topics::NewTopic;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::Broker;
 use crate::controller::Controllers;

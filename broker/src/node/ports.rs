@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::EndpointImage;
-use milena_replication::config::{Config, HostPort, HttpListener, ZooKeeperListener};
-use milena_replication::request::ListenerScope;
+use milena_runtime::config::{Config, HostPort, HttpListener, ZooKeeperListener};
+use milena_runtime::request::ListenerScope;
 
 use super::error::StartError;
 use crate::membership;

@@ -11,14 +11,14 @@ use milena_cluster::quorum::{
 };
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::{Timestamp, Uuid};
-use milena_replication::config::{Config, ConfiguredVoter, HostPort};
-use milena_replication::metadata::MetadataCache;
-use milena_replication::request::ListenerScope;
-use milena_replication::system::clock::WallClock;
-use milena_replication::system::entropy::new_uuid;
-use milena_replication::system::environment::NodeEnvironment;
-use milena_replication::system::tasks;
-use milena_replication::telemetry::metrics::Metrics;
+use milena_runtime::config::{Config, ConfiguredVoter, HostPort};
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::request::ListenerScope;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::entropy::new_uuid;
+use milena_runtime::system::environment::NodeEnvironment;
+use milena_runtime::system::tasks;
+use milena_runtime::telemetry::metrics::Metrics;
 use tokio::task::JoinHandle;
 
 use super::error::StartError;

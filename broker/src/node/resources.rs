@@ -10,12 +10,12 @@ use milena_base::collect::CollectBTree;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
-use milena_replication::config::Config;
-use milena_replication::request::ListenerScope;
-use milena_replication::system::descriptors::DescriptorAllocation;
-use milena_replication::system::entropy::{new_uuid, uuid_of};
-use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
-use milena_replication::system::memory;
+use milena_runtime::config::Config;
+use milena_runtime::request::ListenerScope;
+use milena_runtime::system::descriptors::DescriptorAllocation;
+use milena_runtime::system::entropy::{new_uuid, uuid_of};
+use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
+use milena_runtime::system::memory;
 use milena_storage::{
     DirectoryOptions, FailureScope, LogDirectory, OpenDirectoryError, StorageFailure,
     restore_identity,
@@ -291,7 +291,7 @@ fn previous_epoch(directories: &[Arc<LogDirectory>]) -> Option<BrokerEpoch> {
 
 #[cfg(test)]
 mod tests {
-    use milena_replication::config::{ConfigSources, Secret};
+    use milena_runtime::config::{ConfigSources, Secret};
 
     use super::*;
 

@@ -15,14 +15,14 @@ use milena_protocol::api::alter_user_scram_credentials::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
-use milena_replication::config::{
+use milena_runtime::config::{
     ADMINISTRATOR, CLIENT_LISTENER, Config, ConfigError, ConfigSources, HostPort, NODE_LISTENER,
     SecureFiles,
 };
-use milena_replication::request::{ConnectionPeer, ListenerScope, RequestContext};
-use milena_replication::security::Principal;
-use milena_replication::security::sasl::scram_credential;
-use milena_replication::system::private_file;
+use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_runtime::security::Principal;
+use milena_runtime::security::sasl::scram_credential;
+use milena_runtime::system::private_file;
 
 use super::startup_banner::LoginOptions;
 use crate::broker::Broker;

@@ -20,8 +20,8 @@ use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::planted::DurabilityBug;
-use milena_replication::system::blocking;
 use milena_reports::health::SetAsideReport;
+use milena_runtime::system::blocking;
 use milena_storage::{LogDirectory, ReadLimit, SetAside};
 use tokio::time::sleep;
 

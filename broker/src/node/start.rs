@@ -17,12 +17,12 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
-use milena_replication::config::{Config, HttpListener, check_stored_settings};
 use milena_replication::replicas::maintenance::log_directories::maintain_directories;
-use milena_replication::security::initial_users;
-use milena_replication::system::environment::{NodeEnvironment, ThreadingMode};
-use milena_replication::system::private_file::is_open_to_all;
-use milena_replication::system::tasks;
+use milena_runtime::config::{Config, HttpListener, check_stored_settings};
+use milena_runtime::security::initial_users;
+use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
+use milena_runtime::system::private_file::is_open_to_all;
+use milena_runtime::system::tasks;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::broker_state::{new_broker, publish_targets};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use milena_protocol::ids::NodeId;
 use milena_protocol::release;
-use milena_replication::config::{HostPort, HttpListener};
 use milena_reports::format::counts::counted;
+use milena_runtime::config::{HostPort, HttpListener};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartupMode {

@@ -14,8 +14,8 @@ use milena_base::backoff::Backoff;
 use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
-use milena_replication::system::named_task::TaskBoard;
-use milena_replication::system::{erased, tasks};
+use milena_runtime::system::named_task::TaskBoard;
+use milena_runtime::system::{erased, tasks};
 use milena_schemas::registry::{Change, Registry};
 use tokio::time::{Instant, sleep};
 

@@ -11,7 +11,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_replication::replicas::partition::{AckRequirement, Partition, ProduceError};
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::clock::WallClock;
 use milena_schemas::registry::{
     Change, Decision, IdEvidence, NewRecord, Registry, RegistryError, Response, code,
 };

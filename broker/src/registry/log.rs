@@ -13,7 +13,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition_waiters::WaiterRegistration;
-use milena_replication::system::erased;
+use milena_runtime::system::erased;
 use milena_storage::ReadLimit;
 use tokio::time::timeout;
 

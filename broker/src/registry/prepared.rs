@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_replication::system::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::registry::{PreparedSchema, Registry, Version};
 use parking_lot::Mutex;
 

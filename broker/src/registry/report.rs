@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use milena_cluster::configs::{ConfigResolver, TopicTiering, topic_keys};
-use milena_replication::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 use milena_reports::health::RegistryProblems;
+use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 use milena_schemas::topic::TOPIC;
 
 use super::service::SchemaRegistry;

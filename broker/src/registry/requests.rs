@@ -4,11 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use milena_replication::security::audit::{self, AuditedChange};
-use milena_replication::security::{
-    AclOperation, AclResource, RequestOrigin, RequestedApi, Requester,
-};
-use milena_replication::system::tasks;
+use milena_runtime::security::audit::{self, AuditedChange};
+use milena_runtime::security::{AclOperation, AclResource, RequestOrigin, RequestedApi, Requester};
+use milena_runtime::system::tasks;
 use milena_schemas::registry::{
     Change, Freshness, Operation, Permission, RegistryError, Request, Response, Step, Work, code,
 };

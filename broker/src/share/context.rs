@@ -9,9 +9,9 @@ use milena_coordinators::share::partition::ShareSettings;
 use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::clock::{SteadyClock, WallClock};
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::clock::{SteadyClock, WallClock};
 
 use super::dead_letter_writer::DeadLetterWriter;
 use super::persister::SharePersister;

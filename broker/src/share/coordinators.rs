@@ -7,9 +7,9 @@ use milena_coordinators::share::coordinator::{
     ShareCoordinator, ShareCoordinatorEffect, ShareCoordinatorSettings, TOPIC,
 };
 use milena_protocol::ids::Offset;
-use milena_replication::config::Config;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::blocking;
+use milena_runtime::config::Config;
+use milena_runtime::system::blocking;
 
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, InternalTopic};
 

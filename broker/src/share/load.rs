@@ -11,7 +11,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_replication::replicas::error_codes::read_code;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition_waiters::WaiterRegistration;
-use milena_replication::system::blocking::run_in_place_if;
+use milena_runtime::system::blocking::run_in_place_if;
 
 use super::context::ShareContext;
 

@@ -8,7 +8,7 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::blocking;
+use milena_runtime::system::blocking;
 use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
 use crate::tiering::TieredSlice;

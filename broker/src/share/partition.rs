@@ -19,7 +19,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_replication::replicas::error_codes::read_code;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition_waiters::WaiterRegistration;
-use milena_replication::system::tasks;
+use milena_runtime::system::tasks;
 use milena_storage::{ReadError, ReadLimit, ReadSlice};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};

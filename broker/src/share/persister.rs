@@ -15,9 +15,9 @@ use milena_coordinators::share::state::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
-use milena_replication::config::Config;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::BatchingClient;
+use milena_runtime::config::Config;
+use milena_runtime::metadata::MetadataCache;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::state_clients::{ShareStateBatch, ShareStateClients};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use milena_cluster::configs::broker_keys;
 use milena_coordinators::share::coordinator::ShareCoordinator;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::Config;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::system::clock::{SteadyClock, WallClock};
-use milena_replication::system::named_task::TaskBoard;
+use milena_runtime::config::Config;
+use milena_runtime::system::clock::{SteadyClock, WallClock};
+use milena_runtime::system::named_task::TaskBoard;
 
 use super::context::ShareContext;
 use super::coordinators::share_coordinators;

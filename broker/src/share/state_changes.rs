@@ -13,7 +13,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
-use milena_replication::system::tasks;
+use milena_runtime::system::tasks;
 
 use super::persister::SharePersister;
 use crate::coordinators::CoordinatorShard;

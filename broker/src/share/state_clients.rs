@@ -16,11 +16,11 @@ use milena_protocol::api::node_share::{
 };
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::config::Config;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::BatchedRequest;
 use milena_replication::peers::BatchingClient;
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
+use milena_runtime::config::Config;
+use milena_runtime::metadata::MetadataCache;
 
 /// Share partitions in requests of one API, one request for each group.
 #[derive(Debug)]

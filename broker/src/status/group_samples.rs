@@ -13,9 +13,9 @@ use milena_coordinators::group::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Offset;
-use milena_replication::system::tasks;
-use milena_replication::telemetry::history::{GroupSample, MAX_GROUPS};
 use milena_reports::lag::PartitionLag;
+use milena_runtime::system::tasks;
+use milena_runtime::telemetry::history::{GroupSample, MAX_GROUPS};
 use tokio::time::timeout;
 
 use super::group_scrape::committed;

@@ -17,9 +17,9 @@ use milena_coordinators::group::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
-use milena_replication::system::{erased, tasks};
-use milena_replication::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 use milena_reports::lag::PartitionLag;
+use milena_runtime::system::{erased, tasks};
+use milena_runtime::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 use tokio::sync::Semaphore;
 
 use super::group_lag::{GroupOffset, local_range, read_age};

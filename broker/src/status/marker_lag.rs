@@ -12,8 +12,8 @@ use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic}
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::erased;
 use milena_reports::lag::{MAX_MARKER_LAG, PartitionLag};
+use milena_runtime::system::erased;
 use tokio::time::timeout;
 
 use crate::broker::Broker;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use milena_cluster::mirror::ledger::MirrorPhase;
-use milena_replication::telemetry::scrape::MetricType;
-use milena_replication::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 use milena_reports::health::mirror_lag_ms;
 use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
+use milena_runtime::telemetry::scrape::MetricType;
+use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 
 /// A metric's name, its help, and its value for one link.
 type LinkCounter = (&'static str, &'static str, fn(&NodeLink) -> u64);

@@ -11,12 +11,12 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::quorum::{QuorumRequest, QuorumResponse, ReplicaDescription, ResponseBody};
 use milena_protocol::ids::NodeId;
-use milena_replication::config::Config;
-use milena_replication::telemetry::state::{
+use milena_reports::health::PartitionHealth;
+use milena_runtime::config::Config;
+use milena_runtime::telemetry::state::{
     CertificateState, GroupsState, LogDirectoryState, NodeState, PartitionState,
     QuorumReplicaState, QuorumState,
 };
-use milena_reports::health::PartitionHealth;
 use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use milena_replication::system::erased;
-use milena_replication::telemetry::state::NodeState;
+use milena_runtime::system::erased;
+use milena_runtime::telemetry::state::NodeState;
 use serde_json::json;
 use tokio::time::MissedTickBehavior;
 

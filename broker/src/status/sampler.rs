@@ -6,12 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use milena_base::collect::CollectBTree;
 use milena_protocol::api::ApiKey;
-use milena_replication::telemetry::history::{GROUP_INTERVAL, INTERVAL};
-use milena_replication::telemetry::logging::problems_logged;
-use milena_replication::telemetry::metrics::DURATION_BOUNDS_US;
-use milena_replication::telemetry::topic_rates::TopicReading;
 use milena_reports::health::{NodeObservations, PartitionHealth};
 use milena_reports::history::Metric;
+use milena_runtime::telemetry::history::{GROUP_INTERVAL, INTERVAL};
+use milena_runtime::telemetry::logging::problems_logged;
+use milena_runtime::telemetry::metrics::DURATION_BOUNDS_US;
+use milena_runtime::telemetry::topic_rates::TopicReading;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::blocked_consumers::BlockedConsumers;

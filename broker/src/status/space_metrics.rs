@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
-use milena_replication::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
+use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 use milena_storage::{DirectorySpace, SpaceState};
 
 use crate::broker::Broker;

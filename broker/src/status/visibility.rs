@@ -1,11 +1,11 @@
 //! Removes from a node's reports the topics, groups and transactional ids that the requester
 //! may not describe. Problems keep their entries, so that health checks still fail.
 
-use milena_replication::security::{AclResource, Visibility, rename_keys};
-use milena_replication::telemetry::client_metrics::{ClientDetails, ClientSummary};
 use milena_reports::format::names::{Name, NameKind, rewrite_names};
 use milena_reports::health::{BrokerReport, HiddenPartition, MirrorProblems, NodeObservations};
 use milena_reports::history::Samples;
+use milena_runtime::security::{AclResource, Visibility, rename_keys};
+use milena_runtime::telemetry::client_metrics::{ClientDetails, ClientSummary};
 
 use crate::tiering::hide_in_tier_problems;
 

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use milena_cluster::configs::{ConfigResolver, broker_keys, topic_keys};
 use milena_cluster::tier::{Change, Manifest, ObjectId, RemoteCompaction, TierObject};
 use milena_protocol::ids::{Offset, Timestamp};
-use milena_replication::system::clock::WallClock;
-use milena_replication::system::tasks;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::tasks;
 use milena_storage::{
     AbortedTransaction, CompactionBudget, DetachedCompaction, DetachedPass, FilteredBatches,
     ReadError,

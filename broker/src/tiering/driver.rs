@@ -6,8 +6,8 @@ use std::time::Duration;
 use milena_base::backoff::Backoff;
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::peers::BrokerConnectionPool;
-use milena_replication::system::log_suppressor::LogSuppressor;
-use milena_replication::system::tasks;
+use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::tasks;
 
 use super::error::TieringError;
 use super::follower::TierFollower;

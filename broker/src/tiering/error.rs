@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use milena_cluster::tier::Impasse;
 use milena_protocol::ids::{NodeId, Offset};
-use milena_replication::system::erased;
+use milena_runtime::system::erased;
 use milena_storage::{ReadError, StorageError};
 use milena_tier::TierError;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::Manifest;
 use milena_protocol::ids::Offset;
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::clock::WallClock;
 use milena_tier::first_lost_object;
 use tokio::time::Instant;
 

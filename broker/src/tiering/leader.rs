@@ -11,8 +11,8 @@ use milena_cluster::tier::{
     Verdict, Writer, has_later_epoch, reconcile,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use milena_replication::system::clock::WallClock;
-use milena_replication::system::entropy;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::entropy;
 use milena_tier::backup::check_owner;
 use milena_tier::{TierError, TierWriter, load_manifest};
 use tokio::time::Instant;

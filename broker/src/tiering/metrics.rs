@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use milena_replication::telemetry::scrape::MetricType;
-use milena_replication::telemetry::scrape::page::{FeatureMetrics, MetricsPage, NO_LABELS};
-use milena_replication::telemetry::scrape::partitions::{MAX_PARTITIONS, percent};
+use milena_runtime::telemetry::scrape::MetricType;
+use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage, NO_LABELS};
+use milena_runtime::telemetry::scrape::partitions::{MAX_PARTITIONS, percent};
 
 use super::state::Tiering;
 use super::status::PartitionTierStatus;

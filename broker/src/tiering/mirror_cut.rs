@@ -6,7 +6,7 @@ use milena_cluster::configs::{broker_keys, topic_keys};
 use milena_cluster::tier::Manifest;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::run::Batches;
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::clock::WallClock;
 use milena_tier::TierWriter;
 
 use super::error::{TieringError, on_disk};

@@ -12,7 +12,7 @@ use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use milena_cluster::tier::TokenHolder;
-use milena_replication::system::private_file;
+use milena_runtime::system::private_file;
 use milena_tier::TierError;
 use milena_tier::store::StoreUrl;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Manifest, ObjectId};
 use milena_protocol::ids::{Offset, Timestamp};
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::clock::WallClock;
 use milena_tier::backup::load_checkpoints;
 use milena_tier::{
     ManifestAge, TierError, commit_unlisted, keep_unlisted, manifest_age, mark_outdated,

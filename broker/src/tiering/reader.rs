@@ -17,7 +17,7 @@ use milena_cluster::tier::{AbortedRange, Manifest};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::{erased, tasks};
+use milena_runtime::system::{erased, tasks};
 use milena_storage::{
     AbortedTransaction, ReadError, ReadLimit, ReadSlice, StorageError, remote_batches,
 };

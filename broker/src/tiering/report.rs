@@ -6,11 +6,11 @@ use milena_base::collect::CollectBTree;
 use milena_cluster::configs::{ConfigResolver, StaticValues, TopicTiering, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{DeletedTopic, controller_failure};
-use milena_replication::metadata::MetadataCache;
-use milena_replication::system::clock::WallClock;
-use milena_replication::telemetry::backup::{BackupBoard, BackupTask};
 use milena_reports::format::duration::format_seconds;
 use milena_reports::tier::{RestorableTopic, StoreRequests, TierProblems, TierReport, TieredTopic};
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::telemetry::backup::{BackupBoard, BackupTask};
 use milena_tier::store::StoreCounts;
 
 use super::state::Tiering;

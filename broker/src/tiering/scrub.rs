@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use milena_base::sort::StableSort;
 use milena_cluster::configs::broker_keys;
-use milena_replication::system::entropy;
+use milena_runtime::system::entropy;
 use milena_tier::TierReader;
 
 use super::audit::AUDIT_INTERVALS;

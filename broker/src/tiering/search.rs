@@ -10,7 +10,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::erased;
+use milena_runtime::system::erased;
 use milena_storage::{
     AbortedTransaction, FoundOffset, LogReader, ReadError, ReadLimit, StorageError, remote_batches,
 };

@@ -11,10 +11,10 @@ use milena_cluster::configs::{
 use milena_cluster::tier::{BucketOwner, Checkpoint};
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
-use milena_replication::config::Config;
 use milena_replication::peers::BrokerConnectionPool;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
+use milena_runtime::config::Config;
 use milena_tier::layout::GroupKind;
 use milena_tier::store::{self, CountedStore, Credentials, StoreUrl};
 use milena_tier::{TierError, TierReader};

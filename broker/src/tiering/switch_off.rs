@@ -16,7 +16,7 @@ use milena_protocol::api::list_offsets::{
 };
 use milena_protocol::ids::{NodeId, Offset, Timestamp};
 use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::clock::WallClock;
 use milena_tier::TierWriter;
 use milena_tier::backup::check_owner;
 

@@ -13,7 +13,7 @@ use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken, settings_revision};
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
-use milena_replication::system::{entropy, erased};
+use milena_runtime::system::{entropy, erased};
 use milena_tier::TierError;
 use milena_tier::backup::{StoredToken, check_owner};
 use milena_tier::store::Store;

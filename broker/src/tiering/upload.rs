@@ -9,7 +9,7 @@ use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, UploadPolicy};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::clock::WallClock;
 use milena_storage::{AbortedTransaction, LogReader, ProducerSnapshot, ReadLimit};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
 

@@ -4,8 +4,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::take;
 
 use milena_base::collect::CollectBTree;
-use milena_replication::security::{AclResource, Visibility, rename_keys};
 use milena_reports::tier::{FlushReport, TierProblems, TierReport};
+use milena_runtime::security::{AclResource, Visibility, rename_keys};
 
 /// Removes the hidden topics, and hides their names in the problems.
 pub fn hide_in_tier_report(view: &mut Visibility<'_>, report: &mut TierReport) {

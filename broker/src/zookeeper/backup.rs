@@ -9,7 +9,7 @@ use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::{Checkpoint, TierPartition};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::clock::WallClock;
 use milena_zookeeper::TreeBackup;
 use tokio::time::{sleep, timeout};
 

@@ -10,9 +10,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use milena_replication::config::Config;
-use milena_replication::limits::memory_budget::{MemoryBudget, MemoryReservation};
-use milena_replication::security::SessionWatch;
+use milena_runtime::config::Config;
+use milena_runtime::limits::memory_budget::{MemoryBudget, MemoryReservation};
+use milena_runtime::security::SessionWatch;
 use milena_zookeeper::wire::{DecodeError, MAX_FRAME_BYTES, frame_length};
 use milena_zookeeper::{Client, FollowerReads, Output, SENT_REPORT_BYTES};
 use tokio::time::{Instant, timeout, timeout_at};

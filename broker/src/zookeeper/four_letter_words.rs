@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use milena_replication::config::Config;
+use milena_runtime::config::Config;
 use milena_zookeeper::ServerCounters;
 
 use super::service::ZooKeeperService;

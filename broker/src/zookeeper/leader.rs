@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::system::blocking;
-use milena_replication::system::clock::{SteadyClock, WallClock};
-use milena_replication::system::entropy::new_uuid;
+use milena_runtime::system::blocking;
+use milena_runtime::system::clock::{SteadyClock, WallClock};
+use milena_runtime::system::entropy::new_uuid;
 use milena_zookeeper::{Now, Output, Recovered, Round, Server, ServerCounters, ServerSettings};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -11,8 +11,8 @@ use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_replication::replicas::partition::{
     AppendReceipt, NotAcknowledged, Partition, ProduceError,
 };
-use milena_replication::system::blocking;
-use milena_replication::system::clock::WallClock;
+use milena_runtime::system::blocking;
+use milena_runtime::system::clock::WallClock;
 use tokio::time::sleep;
 
 use super::leader::Leader;

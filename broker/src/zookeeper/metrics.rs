@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 
-use milena_replication::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
+use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
 use milena_zookeeper::Server;
 
 use super::service::ZooKeeperService;

@@ -8,7 +8,7 @@ use milena_client::connection::Connection;
 use milena_protocol::api::relay_zookeeper::RelayZooKeeperRequest;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::BrokerConnector;
-use milena_replication::system::entropy::random_u64;
+use milena_runtime::system::entropy::random_u64;
 use milena_zookeeper::ServerCounters;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -1,8 +1,8 @@
 //! The status report of the ZooKeeper service.
 
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
-use milena_replication::security::{AclResource, Visibility};
 use milena_reports::zookeeper_status::{EphemeralNode, ZooKeeperSession, ZooKeeperStatus};
+use milena_runtime::security::{AclResource, Visibility};
 
 use super::service::ZooKeeperService;
 

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use milena_broker::api::Broker;
 use milena_broker::server::{Node, NodeEnvironment};
-use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_cluster::controller::topics::NewTopic;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_coordinators::share::state::{
@@ -17,6 +16,7 @@ use milena_coordinators::share::state::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
+use milena_runtime::config::{Config, ConfigSources, Secret};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 

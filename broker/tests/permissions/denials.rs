@@ -5,7 +5,6 @@ use std::net::TcpListener;
 
 use bytes::Bytes;
 use milena_broker::access::{AclOperation, AclResourceType, Principal};
-use milena_broker::os::new_uuid;
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::features::SUPPORTED;
 use milena_cluster::metadata::image::EndpointImage;
@@ -27,6 +26,7 @@ use milena_protocol::codec::{Reader, Text};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::message::Message;
+use milena_runtime::system::entropy::new_uuid;
 
 use crate::cases::Names;
 use crate::cases::records::{fetch, produce};

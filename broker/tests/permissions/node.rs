@@ -11,9 +11,7 @@ use milena_broker::access::{AclOperation, AclResourceType, Principal, Requester}
 use milena_broker::api::{
     Broker, ConnectionPeer, ListenerScope, ResponseAction, StartedRequest, dispatch,
 };
-use milena_broker::os::new_uuid;
 use milena_broker::server::{Node, NodeEnvironment};
-use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_protocol::acl::{AclPatternType, AclPermission};
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
@@ -24,6 +22,8 @@ use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::ids::Uuid;
 use milena_protocol::message::Message;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
+use milena_runtime::config::{Config, ConfigSources, Secret};
+use milena_runtime::system::entropy::new_uuid;
 use tokio::runtime::{Builder, Runtime};
 
 /// A permission on all resources of a type.

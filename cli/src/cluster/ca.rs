@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use milena_auth::authority::ca_fingerprint;
-use milena_broker::settings::SecureFiles;
 use milena_broker::tools::{CaStatus, admit_key};
 use milena_client::admin::Admin;
 use milena_cluster::trust::{CaCertificate, CaState, RotationRejection, RotationStage};
 use milena_reports::command::CaCommand;
+use milena_runtime::config::SecureFiles;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

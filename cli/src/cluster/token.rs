@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use milena_broker::settings::{HostPort, SecureFiles};
 use milena_broker::tools::{IssuedToken, issue_token};
 use milena_reports::command::CaCommand;
 use milena_reports::format::duration::format_duration;
+use milena_runtime::config::{HostPort, SecureFiles};
 
 use super::ca_client;
 use crate::address::with_port;

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::voters::{VoterChange, check_changeable, observer_to_add, voter_to_remove};
-use milena_broker::settings::HostPort;
 use milena_client::admin::{Admin, Listener, QuorumStatus};
 use milena_protocol::ids::NodeId;
 use milena_reports::command::CaCommand;
+use milena_runtime::config::HostPort;
 
 use super::arguments::ClusterArguments;
 use super::{ca_client, quorum};

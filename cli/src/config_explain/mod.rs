@@ -6,12 +6,12 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use milena_broker::settings::{
-    Config, ConfigError, ConfigSources, ConfigWarning, SettingSource, nearest,
-};
 use milena_cluster::configs::{
     ConfigDeclaration, ConfigEffect, ConfigUpdateMode, broker, client_metrics, group, of_brokers,
     of_client_metrics, of_groups, of_topics, topic,
+};
+use milena_runtime::config::{
+    Config, ConfigError, ConfigSources, ConfigWarning, SettingSource, nearest,
 };
 use running::ClusterValues;
 use serde::Serialize;

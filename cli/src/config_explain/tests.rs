@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use milena_broker::monitoring::logging::{LogFormat, subscriber};
 use milena_cluster::configs::{broker as find, of_brokers as all};
+use milena_runtime::config::{ConfigWarning, Secret};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 use super::*;
-use milena_broker::monitoring::logging::{LogFormat, subscriber};
-use milena_broker::settings::{ConfigWarning, Secret};
 
 fn secret(text: &str) -> Secret<String> {
     Secret::new(text.to_owned())

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use milena_broker::os::{ThreadState, threads_of};
 use milena_broker::tools::{NodeReport, socket};
+use milena_runtime::system::threads::{ThreadState, threads_of};
 
 use super::findings::is_stopped;
 use super::process::ProcessReport;

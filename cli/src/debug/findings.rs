@@ -1,7 +1,7 @@
 //! Diagnoses a process and describes its problems in sentences.
 
-use milena_broker::os::{ThreadState, UNINTERRUPTIBLE};
 use milena_reports::format::names::{Name, NameKind};
+use milena_runtime::system::threads::{ThreadState, UNINTERRUPTIBLE};
 
 use super::process::ProcessReport;
 

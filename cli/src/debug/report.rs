@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use milena_broker::os::ThreadState;
 use milena_broker::tools::Section;
 use milena_reports::format::names::{Name, NameKind};
+use milena_runtime::system::threads::ThreadState;
 
 use super::evidence::Evidence;
 use super::findings::findings;

@@ -8,12 +8,12 @@ use clap::Args;
 use milena_admin::groups::lag;
 use milena_admin::groups::{self, SHARE, STREAMS, waiting};
 use milena_base::collect::CollectBTree;
-use milena_broker::os::WallClock;
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
 use milena_reports::format::duration::format_duration;
 use milena_reports::health::{HeldLetters, observations};
 use milena_reports::lag::PartitionLag;
+use milena_runtime::system::clock::WallClock;
 use serde_json::json;
 
 use super::tasks;

@@ -7,10 +7,10 @@ use clap::Args;
 use futures_util::future::join_all;
 use milena_admin::groups::lag;
 use milena_admin::groups::{self, GroupListing, list_all};
-use milena_broker::os::WallClock;
 use milena_client::admin::{Admin, ListedGroup};
 use milena_client::consumer::Isolation;
 use milena_reports::lag::PartitionLag;
+use milena_runtime::system::clock::WallClock;
 use serde_json::json;
 use tokio::time::timeout;
 

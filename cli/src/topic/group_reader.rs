@@ -3,13 +3,13 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use milena_broker::os::stop_signal;
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::consumer::{ConsumedRecord, ConsumerOptions, Isolation, Reset};
 use milena_client::group::{
     CommittedOffset, GroupConsumer, GroupEvent, GroupOptions, Offsets, Subscription,
 };
+use milena_runtime::system::stop_signal::stop_signal;
 
 use super::record_style::RecordStyle;
 use super::transaction_marks::TransactionMarks;

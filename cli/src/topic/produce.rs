@@ -12,7 +12,6 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use milena_admin::key_hash::KeyHash;
-use milena_broker::os::WallClock;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
@@ -20,6 +19,7 @@ use milena_client::producer::{Acks, Delivery, NewRecord, Producer, ProducerOptio
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
+use milena_runtime::system::clock::WallClock;
 use serde_json::json;
 use tokio::sync::mpsc;
 

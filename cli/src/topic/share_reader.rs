@@ -3,10 +3,10 @@
 use std::io::Write;
 use std::time::Duration;
 
-use milena_broker::os::stop_signal;
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
+use milena_runtime::system::stop_signal::stop_signal;
 
 use super::record_style::RecordStyle;
 use crate::output::{CliResult, print_failure};

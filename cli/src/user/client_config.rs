@@ -7,10 +7,10 @@ use std::time::Duration;
 use milena_auth::client_properties::{ClientProperties, truststore_pem};
 use milena_auth::tls::CertificateStore;
 use milena_auth::{properties, text};
-use milena_broker::os::private_file;
 use milena_client::client::{Client, ClientOptions, Topics};
 use milena_client::connection::Transport;
 use milena_client::settings::ClientSettings;
+use milena_runtime::system::private_file;
 use tokio::time::{sleep, timeout};
 
 use crate::connect::{Connect, THIS_MACHINE};

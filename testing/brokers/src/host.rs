@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use milena_broker::api::Broker;
 use milena_broker::server::{Node, NodeEnvironment, ThreadingMode};
-use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_protocol::ids::Uuid;
+use milena_runtime::config::{Config, ConfigSources, Secret};
 use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, OpenMode};
 use milena_storage::{Disk, LogDirectory, WriteOptions};

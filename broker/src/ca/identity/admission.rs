@@ -8,7 +8,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::time::Duration;
 
-use milena_replication::config::SecureFiles;
+use milena_runtime::config::SecureFiles;
 
 use super::error::AuthorityFileError;
 use super::identity_files::{IdentityFiles, read_or_empty, remove, write};

@@ -10,8 +10,8 @@ use milena_auth::rustls::ClientConfig;
 use milena_auth::tls::{CertificateStore, Identity, PinnedCa, pinned_client_config};
 use milena_auth::{properties, text};
 use milena_cluster::trust::{CaCertificate, CaState};
-use milena_replication::config::SecureFiles;
-use milena_replication::system::private_file;
+use milena_runtime::config::SecureFiles;
+use milena_runtime::system::private_file;
 use parking_lot::Mutex;
 
 use super::damaged_files::set_aside;

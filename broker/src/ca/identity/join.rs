@@ -8,8 +8,8 @@ use milena_auth::authority::Authority;
 use milena_auth::join_token::JoinToken;
 use milena_auth::rustls::{CertificateError, Error as TlsError};
 use milena_auth::tls::{PinnedCa, pinned_client_config};
-use milena_replication::config::SecureFiles;
-use milena_replication::system::local_hosts::local_hosts;
+use milena_runtime::config::SecureFiles;
+use milena_runtime::system::local_hosts::local_hosts;
 
 use super::ca_connection::CaConnection;
 use super::error::AuthorityFileError;

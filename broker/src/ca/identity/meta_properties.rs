@@ -1,6 +1,6 @@
 //! Reads a node's identity from `meta.properties` in its data directory.
 
-use milena_replication::config::SecureFiles;
+use milena_runtime::config::SecureFiles;
 
 use super::error::AuthorityFileError;
 

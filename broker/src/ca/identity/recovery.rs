@@ -7,8 +7,8 @@ use milena_auth::authority::RequestedKey;
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::tls::Identity;
 use milena_cluster::trust::CaState;
-use milena_replication::config::SecureFiles;
-use milena_replication::system::local_hosts::local_hosts;
+use milena_runtime::config::SecureFiles;
+use milena_runtime::system::local_hosts::local_hosts;
 
 use super::admission::admit_key;
 use super::damaged_files::set_aside;

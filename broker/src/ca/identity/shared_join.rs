@@ -14,8 +14,8 @@ use milena_auth::join_token::{InvalidSecret, JoinSecret};
 use milena_auth::text;
 use milena_base::collect::CollectBTree;
 use milena_cluster::trust::JoinRejection;
-use milena_replication::config::SecureFiles;
-use milena_replication::system::private_file;
+use milena_runtime::config::SecureFiles;
+use milena_runtime::system::private_file;
 use parking_lot::Mutex;
 
 use super::error::AuthorityFileError;

@@ -10,9 +10,9 @@ use milena_auth::client_properties::ClientProperties;
 use milena_auth::properties::write_entry;
 use milena_client::admin::generated_password;
 use milena_cluster::configs::broker_keys;
-use milena_replication::config::{ADMINISTRATOR, ClientCa, Config, HostPort, Secret, SecureFiles};
-use milena_replication::system::local_hosts::local_hosts;
-use milena_replication::system::private_file;
+use milena_runtime::config::{ADMINISTRATOR, ClientCa, Config, HostPort, Secret, SecureFiles};
+use milena_runtime::system::local_hosts::local_hosts;
+use milena_runtime::system::private_file;
 
 use super::error::AuthorityFileError;
 use super::protocol::MAX_HOSTS;

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::ca_key_fingerprint;
 use milena_auth::join_token::{JoinSecret, JoinToken, MAX_LIFETIME};
-use milena_replication::config::{HostPort, SecureFiles, parse_properties};
+use milena_runtime::config::{HostPort, SecureFiles, parse_properties};
 
 use super::error::AuthorityFileError;
 use super::identity_files::IdentityFiles;

@@ -13,10 +13,10 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::api::Request;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_replication::config::{Config, HostPort};
 use milena_replication::peers::{NodeDialer, PeerPurpose};
-use milena_replication::system::erased::Erased;
-use milena_replication::system::log_suppressor::LogSuppressor;
+use milena_runtime::config::{Config, HostPort};
+use milena_runtime::system::erased::Erased;
+use milena_runtime::system::log_suppressor::LogSuppressor;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

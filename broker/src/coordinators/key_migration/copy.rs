@@ -13,14 +13,14 @@ use milena_coordinators::key_migration::{
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Sequence};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
-use milena_replication::config::Config;
 use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::error_codes::produce_code;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
-use milena_replication::system::clock::WallClock;
-use milena_replication::system::erased;
+use milena_runtime::config::Config;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::erased;
 use tokio::time::timeout;
 
 use super::super::load;

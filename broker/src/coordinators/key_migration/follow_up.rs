@@ -9,8 +9,8 @@ use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_replication::replicas::partition::{Partition, TxnMarker};
-use milena_replication::system::clock::WallClock;
-use milena_replication::system::tasks;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::tasks;
 
 use super::super::shard::CoordinatorShard;
 use super::copy::PartitionMigration;

@@ -14,7 +14,7 @@ use milena_protocol::record::run::Batches;
 use milena_replication::peers::BrokerConnector;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::erased;
+use milena_runtime::system::erased;
 use milena_storage::ReadLimit;
 use tokio::time::{Instant, sleep};
 

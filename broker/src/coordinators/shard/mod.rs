@@ -18,16 +18,16 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Sequence};
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
-use milena_replication::metadata::MetadataCache;
 use milena_replication::replicas::error_codes::produce_code;
 use milena_replication::replicas::partition::{
     AckRequirement, AppendReceipt, NotAcknowledged, Partition,
 };
-use milena_replication::system::blocking::run_in_place_if;
-use milena_replication::system::clock::WallClock;
-use milena_replication::system::tasks;
-use milena_replication::system::yielding_lock::YieldingMutex;
-use milena_replication::telemetry::stages;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::blocking::run_in_place_if;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::tasks;
+use milena_runtime::system::yielding_lock::YieldingMutex;
+use milena_runtime::telemetry::stages;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 

@@ -14,8 +14,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_replication::replicas::event_digest::PartitionEvent;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::system::erased;
-use milena_replication::telemetry::stages;
+use milena_runtime::system::erased;
+use milena_runtime::telemetry::stages;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 

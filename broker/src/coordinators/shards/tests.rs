@@ -10,8 +10,8 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord, TopicRecord};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
-use milena_replication::metadata::MetadataCache;
 use milena_replication::replicas::ReplicaManager;
+use milena_runtime::metadata::MetadataCache;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
 
 use super::super::shard::tests::EchoMachine;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime};
 
-use milena_replication::telemetry::stalls::Stall;
 use milena_reports::format::duration::format_seconds;
+use milena_runtime::telemetry::stalls::Stall;
 
 /// Smaller clock corrections do not count as a jump.
 const JUMP: Duration = Duration::from_secs(1);

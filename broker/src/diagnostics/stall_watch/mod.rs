@@ -13,11 +13,11 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::system::threads::{ThreadState, threads_of, waiting_for_devices};
-use milena_replication::system::{service_manager, tasks, thread_work};
-use milena_replication::telemetry::metrics::Metrics;
-use milena_replication::telemetry::stalls::Stall;
 use milena_reports::format::names::with_names;
+use milena_runtime::system::threads::{ThreadState, threads_of, waiting_for_devices};
+use milena_runtime::system::{service_manager, tasks, thread_work};
+use milena_runtime::telemetry::metrics::Metrics;
+use milena_runtime::telemetry::stalls::Stall;
 use tokio::time::timeout;
 
 use self::clocks::{ClockWatch, Clocks};

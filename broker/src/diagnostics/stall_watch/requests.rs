@@ -7,9 +7,9 @@ use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::telemetry::stalls::Stall;
 use milena_reports::format::counts::counted;
 use milena_reports::format::names::{Name, NameKind};
+use milena_runtime::telemetry::stalls::Stall;
 
 use crate::diagnostics::flight_recorder::{OpenRequest, Stage};
 

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use milena_base::sort::StableSort;
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::system::thread_work::{self, ThreadWork, Work, WorkKind};
-use milena_replication::system::threads::waits_for_device;
-use milena_replication::telemetry::stalls::Stall;
 use milena_reports::format::counts::counted;
 use milena_reports::format::names::{Name, NameKind};
+use milena_runtime::system::thread_work::{self, ThreadWork, Work, WorkKind};
+use milena_runtime::system::threads::waits_for_device;
+use milena_runtime::telemetry::stalls::Stall;
 
 /// A lock is normally held for microseconds, so one that is still held at the next check has
 /// stalled.

@@ -10,10 +10,10 @@ use milena_protocol::api::ApiKey;
 use milena_protocol::api::execute_command::{ExecuteCommandRequest, ExecuteCommandResponse};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
 use milena_reports::command::Command;
 use milena_reports::command::legacy::{self, LegacyRequest};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::backup::restore_topic;
 use crate::broker::forward::try_forward;

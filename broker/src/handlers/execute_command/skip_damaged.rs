@@ -9,9 +9,9 @@ use milena_cluster::controller::ControllerError;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::partition::TopicIdPartition;
-use milena_replication::security::AclResourceType;
-use milena_replication::security::audit::{self, AuditedChange};
 use milena_reports::command::SkipDamaged;
+use milena_runtime::security::AclResourceType;
+use milena_runtime::security::audit::{self, AuditedChange};
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};

@@ -20,17 +20,17 @@ use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
-use milena_replication::limits::quota_meters::ClientQuota;
 use milena_replication::replicas::fetch_session::{
     FetchContext, FetchPartitionKey, FetchSessionRequest, IdlePartitions, PartitionFetchParams,
     WantedPartition,
 };
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::sweep::max_follower_sweep_interval;
-use milena_replication::request::tracer::FetchTimes;
-use milena_replication::request::{ListenerScope, RequestContext, ResponseAccounting};
-use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::telemetry::otlp::span::OpenSpan;
+use milena_runtime::limits::quota_meters::ClientQuota;
+use milena_runtime::request::tracer::FetchTimes;
+use milena_runtime::request::{ListenerScope, RequestContext, ResponseAccounting};
+use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::telemetry::otlp::span::OpenSpan;
 use milena_storage::{Access, FileView};
 use tokio::time::Instant;
 

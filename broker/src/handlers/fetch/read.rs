@@ -6,7 +6,7 @@ use milena_cluster::replica::FollowerFetch;
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_cluster::replica::read_replica::rack_aware;
 use milena_replication::replicas::error_codes::read_code;
-use milena_replication::system::blocking;
+use milena_runtime::system::blocking;
 use milena_storage::{AbortedTransaction, LogOffsets, ReadError, ReadLimit, ReadSlice};
 
 use super::throttled::{ResponseBudget, ThrottleDecision};

@@ -3,7 +3,7 @@
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_replication::replicas::fetch_session::{FetchSession, SentOffsets, WatchedLists};
 use milena_replication::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
-use milena_replication::system::task_timer;
+use milena_runtime::system::task_timer;
 use milena_storage::LogOffsets;
 
 use super::read::ReadAttempt;

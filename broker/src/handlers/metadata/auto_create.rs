@@ -9,8 +9,8 @@ use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 use milena_protocol::codec::Text;
 use milena_protocol::message::Message;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::handlers::create_topics;

@@ -10,7 +10,7 @@
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_replication::request::ConnectionPeer;
+use milena_runtime::request::ConnectionPeer;
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;

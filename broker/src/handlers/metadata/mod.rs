@@ -20,10 +20,10 @@ use milena_protocol::api::metadata::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
-use milena_replication::metadata::MetadataCache;
 use milena_replication::replicas::unreachable_leaders::UnreachableLeaders;
-use milena_replication::request::RequestContext;
-use milena_replication::security::AclOperation;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::AclOperation;
 
 use crate::broker::{Broker, resolve};
 

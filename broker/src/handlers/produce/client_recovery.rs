@@ -12,7 +12,7 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::expected_offset::OffsetConflict;
 use milena_replication::replicas::error_codes::AppendFault;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::request::ClientSoftware;
+use milena_runtime::request::ClientSoftware;
 
 pub(super) fn is_offset_conflict(fault: &AppendFault) -> bool {
     let message = fault.message.as_deref().unwrap_or_default();

@@ -33,11 +33,11 @@ use milena_replication::replicas::error_codes::{AppendFault, append_fault};
 use milena_replication::replicas::partition::{
     AckRequirement, AppendReceipt, NotAcknowledged, Partition, ProduceError,
 };
-use milena_replication::request::{ConnectionPeer, RequestContext};
-use milena_replication::security::AclOperation;
-use milena_replication::system::blocking::{run_blocking_in_place, run_in_place_if};
-use milena_replication::system::task_timer;
-use milena_replication::telemetry::stages;
+use milena_runtime::request::{ConnectionPeer, RequestContext};
+use milena_runtime::security::AclOperation;
+use milena_runtime::system::blocking::{run_blocking_in_place, run_in_place_if};
+use milena_runtime::system::task_timer;
+use milena_runtime::telemetry::stages;
 use milena_storage::{Access, AppendError, ContentCheck, StorageError};
 use schema_checks::{SchemaChecks, SchemaVerdict};
 use tokio::time::Instant;

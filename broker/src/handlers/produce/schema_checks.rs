@@ -5,7 +5,7 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::schema_validation::SchemaValidation;
 use milena_protocol::record::validate::{Invalid, Rules, Scratch, Validated};
 use milena_replication::replicas::partition::{AppendReceipt, ProduceError};
-use milena_replication::system::blocking::run_in_place_if;
+use milena_runtime::system::blocking::run_in_place_if;
 use milena_storage::{AppendError, ContentCheck};
 
 use super::batches::plain_bytes;

@@ -21,9 +21,9 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::Batch;
 use milena_replication::replicas::partition::Partition;
-use milena_replication::request::RequestContext;
-use milena_replication::security::{AclOperation, AclResource};
-use milena_replication::telemetry::stages;
+use milena_runtime::request::RequestContext;
+use milena_runtime::security::{AclOperation, AclResource};
+use milena_runtime::telemetry::stages;
 
 use super::batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches};
 use crate::broker::resolve::{self, TopicKey};

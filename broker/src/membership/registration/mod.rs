@@ -19,11 +19,11 @@ use milena_cluster::wire::broker_epoch;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
-use milena_replication::config::{is_cordoned, unknown_cordoned_dirs};
-use milena_replication::metadata::MetadataCache;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::planted::DurabilityBug;
-use milena_replication::telemetry::names::TruncatedList;
+use milena_runtime::config::{is_cordoned, unknown_cordoned_dirs};
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::telemetry::names::TruncatedList;
 use milena_storage::{LogDirectory, SpaceState, StorageError};
 use tokio::time::{Instant, timeout, timeout_at};
 

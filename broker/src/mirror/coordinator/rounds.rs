@@ -11,8 +11,8 @@ use milena_cluster::mirror::ledger::LedgerRevision;
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::metadata::MetadataRequest;
-use milena_replication::system::clock::WallClock;
 use milena_reports::mirror::CoordinatorReport;
+use milena_runtime::system::clock::WallClock;
 use tokio::time::{Instant, timeout};
 
 use super::super::source::{self, EndReading, LinkageReading, STARTUP_GRACE, sentence};

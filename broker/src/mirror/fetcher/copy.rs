@@ -11,7 +11,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::planted::MirrorBug;
-use milena_replication::system::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking::run_blocking_in_place;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 

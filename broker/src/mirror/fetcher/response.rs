@@ -12,7 +12,7 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::batch::BatchError;
 use milena_replication::replicas::partition::ProduceError;
 use milena_replication::replicas::partition::mirror::MirrorAppend;
-use milena_replication::system::blocking::run_in_place_if;
+use milena_runtime::system::blocking::run_in_place_if;
 use milena_storage::{AppendError, StorageError};
 use tokio::time::Instant;
 

@@ -18,7 +18,7 @@ use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
 use milena_replication::peers::SourceConnector;
 use milena_replication::replicas::planted::MirrorBug;
-use milena_replication::system::blocking;
+use milena_runtime::system::blocking;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -7,10 +7,10 @@ use milena_cluster::configs::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::release;
-use milena_replication::system::named_task::TaskState;
-use milena_replication::system::thread_work::{self, ThreadWork, WorkKind};
 use milena_reports::format::duration::format_duration;
 use milena_reports::format::names::{Name, NameKind};
+use milena_runtime::system::named_task::TaskState;
+use milena_runtime::system::thread_work::{self, ThreadWork, WorkKind};
 use serde::{Deserialize, Serialize};
 
 use crate::broker::Broker;

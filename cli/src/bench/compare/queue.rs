@@ -8,9 +8,8 @@ use milena_client::client::Client;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions, SharedRecord};
 use milena_protocol::ids::PartitionIndex;
+use milena_runtime::system::entropy::new_uuid;
 use tokio::time::Instant;
-
-use milena_broker::os::new_uuid;
 
 /// The size of a record's value, in bytes.
 pub const QUEUED_RECORD_BYTES: usize = 1024;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use clap::Args;
-use milena_broker::os::new_uuid;
+use milena_runtime::system::entropy::new_uuid;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::load::{RECORD_BYTES, ToolKind};

@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 
-use milena_broker::os::{ThreadState, UNINTERRUPTIBLE};
+use milena_runtime::system::threads::{ThreadState, UNINTERRUPTIBLE};
 use nix::errno::Errno;
 use nix::sys::ptrace;
 use nix::sys::signal::Signal;

@@ -9,7 +9,7 @@ mod program;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::collect::CollectBTree;
-use milena_broker::os::ThreadState;
+use milena_runtime::system::threads::ThreadState;
 
 pub use self::capture::NoStacks;
 use self::program::Program;
@@ -65,7 +65,7 @@ fn functions(places: &[u64], names: &BTreeMap<u64, String>) -> Vec<String> {
 mod tests {
     use std::process::{Child, Command, Stdio};
 
-    use milena_broker::os::threads_of;
+    use milena_runtime::system::threads::threads_of;
 
     use super::*;
 

@@ -8,7 +8,9 @@ use std::time::Instant;
 use axum::extract::OriginalUri;
 use axum::http::header::HOST;
 use axum::http::request::Parts;
-use milena_broker::os::tasks;
+use milena_broker::access::{AclOperation, AclResource, Requester};
+use milena_broker::admission::{HeldResponse, MIN_COUNTED_BYTES};
+use milena_broker::api::{Broker, ConnectionPeer, ListenerScope, RequestContext, metadata};
 use milena_client::admin::{ClusterDescription, DescribedBroker};
 use milena_client::metadata::host_and_port;
 use milena_protocol::api;
@@ -16,15 +18,13 @@ use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, Meta
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
+use milena_runtime::system::tasks;
 use tokio::sync::Notify;
 
 use crate::context::connection::{Caller, ClientConnection, LISTENER};
 use crate::context::error::Failure;
 use crate::context::known_nodes::KnownNodes;
 use crate::context::schema_cache::SchemaCache;
-use milena_broker::access::{AclOperation, AclResource, Requester};
-use milena_broker::admission::{HeldResponse, MIN_COUNTED_BYTES};
-use milena_broker::api::{Broker, ConnectionPeer, ListenerScope, RequestContext, metadata};
 
 /// A second prefix of all `/v3` paths, as in Confluent Cloud.
 pub const CLOUD_PREFIX: &str = "/kafka";

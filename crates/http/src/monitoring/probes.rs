@@ -10,11 +10,11 @@ use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::monitoring::{
     ExpositionFormat, LabelFilter, Metrics, NodeState, directories, node_state,
 };
-use milena_broker::os::blocking;
 use milena_cluster::reachability;
 use milena_protocol::ids::NodeId;
 use milena_reports::format::counts::counted;
 use milena_reports::health::{Finding, OfflineStorage, full_disks};
+use milena_runtime::system::blocking;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;

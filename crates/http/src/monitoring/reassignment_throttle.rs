@@ -12,11 +12,12 @@ use milena_admin::reassignment::{
 use milena_base::collect::CollectBTree;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::PeerPurpose;
-use milena_broker::os::{LogSuppressor, tasks};
 use milena_client::admin::{Admin, Resource};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
+use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::tasks;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::context::error::Failure;

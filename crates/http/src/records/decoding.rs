@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use milena_broker::os::blocking;
+use milena_runtime::system::blocking;
 use milena_schemas::decoder::{Decoded, Decoder, Encoded, EncodedJson};
 use milena_schemas::lookup::SchemaQuery;
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER};

@@ -10,7 +10,6 @@ use axum::http::StatusCode;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::admission::MEMORY_WAIT_TIMEOUT;
 use milena_broker::api::fetch;
-use milena_broker::os::blocking;
 use milena_client::consumer::Isolation;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
@@ -24,6 +23,7 @@ use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_protocol::record::Batch;
 use milena_protocol::record::run::Batches;
 use milena_reports::format::timestamp;
+use milena_runtime::system::blocking;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 

@@ -12,8 +12,8 @@ use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use milena_broker::admission::MemoryReservation;
 use milena_broker::api::Broker;
-use milena_broker::os::blocking::run_in_place_if;
 use milena_protocol::release;
+use milena_runtime::system::blocking::run_in_place_if;
 use milena_schemas::registry::{HttpRequest, MAX_BODY_BYTES, RegistryError};
 
 use super::media_types;

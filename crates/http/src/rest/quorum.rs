@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use axum::Json;
 use milena_admin::voters::{VoterChange, check_changeable, observer_to_add, voter_to_remove};
-use milena_broker::settings::HostPort;
 use milena_client::admin::{Listener, QuorumReplica, QuorumStatus};
 use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_runtime::config::HostPort;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::ToSchema;

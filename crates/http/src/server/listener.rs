@@ -16,6 +16,17 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use milena_broker::access::Sessions;
+use milena_broker::admission::{
+    ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
+    EVICTED, RejectedClients, is_disconnect,
+};
+use milena_broker::api::Broker;
+use milena_broker::server::Node;
+use milena_runtime::config::{HttpListener, ListenerSecurity};
+use milena_runtime::system::descriptors::{self, DescriptorAllocation};
+use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::system::tasks;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -25,16 +36,6 @@ use crate::context::error::Failure;
 use crate::server::authentication::Logins;
 use crate::server::routes;
 use crate::server::tls::{self, HttpStream, OpenError, OpenStream};
-use milena_broker::access::Sessions;
-use milena_broker::admission::{
-    ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
-    EVICTED, RejectedClients, is_disconnect,
-};
-use milena_broker::api::Broker;
-use milena_broker::os::descriptors::{self, DescriptorAllocation};
-use milena_broker::os::{LogSuppressor, tasks};
-use milena_broker::server::Node;
-use milena_broker::settings::{HttpListener, ListenerSecurity};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for receiving a request head, counted from the end of the previous response.

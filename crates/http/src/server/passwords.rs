@@ -8,8 +8,8 @@ use milena_auth::sasl::SaslError;
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
 use milena_broker::access::{Credential, SaslSettings, scram_credential, user_decoy};
 use milena_broker::api::Broker;
-use milena_broker::os::blocking;
 use milena_protocol::ids::Offset;
+use milena_runtime::system::blocking;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 

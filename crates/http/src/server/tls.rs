@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use milena_auth::rustls::ServerConfig;
 use milena_auth::tls::subject;
+use milena_broker::access::{Credential, Principal};
+use milena_runtime::config::ListenerSecurity;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-
-use milena_broker::access::{Credential, Principal};
-use milena_broker::settings::ListenerSecurity;
 
 /// The first byte of a TLS connection: the content type of a handshake record.
 const HANDSHAKE: u8 = 0x16;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_protocol::ids::NodeId;
+use milena_runtime::system::tasks;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::oneshot;
 
 use super::batched_request::BatchedRequest;
 use super::broker_connector::BrokerConnector;
-use crate::system::tasks;
 
 /// The maximum number of items per request.
 const MAX_BATCH_ITEMS: usize = 500;

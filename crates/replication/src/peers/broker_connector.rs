@@ -9,11 +9,11 @@ use milena_client::metadata::host_and_port;
 use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
+use milena_runtime::config::Config;
+use milena_runtime::metadata::MetadataCache;
 
 use super::dialer::NodeDialer;
 use super::purpose::PeerPurpose;
-use crate::config::Config;
-use crate::metadata::MetadataCache;
 
 /// Connects to brokers at the endpoints that they have registered.
 #[derive(Clone, Debug)]

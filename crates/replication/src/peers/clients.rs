@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use milena_runtime::config::Config;
+use milena_runtime::metadata::MetadataCache;
+
 use super::broker_connector::BrokerConnector;
 use super::connection_pool::BrokerConnectionPool;
 use super::purpose::PeerPurpose;
 use super::record_forwarder::RecordForwarder;
-use crate::config::Config;
-use crate::metadata::MetadataCache;
 
 /// The connections of a broker to other brokers. Requests that may wait at the other broker have
 /// connections of their own, so that others do not wait behind them.

@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
+use milena_runtime::config::Config;
 use parking_lot::Mutex;
-
-use crate::config::Config;
 
 /// The timeouts of one dialer, by address.
 #[derive(Debug)]

@@ -10,14 +10,14 @@ use milena_cluster::quorum::ReplicaKey;
 use milena_cluster::trust::NodeStanding;
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_runtime::config::Config;
+use milena_runtime::security::NodeDirectory;
+use milena_runtime::system::log_suppressor::LogSuppressor;
 use parking_lot::Mutex;
 
 use super::connect_timeouts::ConnectTimeouts;
 use super::identity::{PeerIdentity, identify_controller};
 use super::purpose::PeerPurpose;
-use crate::config::Config;
-use crate::security::NodeDirectory;
-use crate::system::log_suppressor::LogSuppressor;
 
 /// Opens connections to other nodes for one purpose. Clones share what they learn about addresses.
 #[derive(Clone, Debug)]
@@ -154,8 +154,9 @@ impl NodeDialer {
 mod tests {
     use std::time::Instant;
 
+    use milena_runtime::config::{ConfigSources, Secret};
+
     use super::*;
-    use crate::config::{ConfigSources, Secret};
 
     /// A node that accepts connections but never responds must not block callers for the whole
     /// request timeout.

@@ -11,8 +11,7 @@ use milena_client::client::{Client, Topics};
 use milena_client::producer::Producer;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
-
-use crate::metadata::MetadataCache;
+use milena_runtime::metadata::MetadataCache;
 
 /// How often the client's metadata is refreshed for one change: the broker that serves the refresh
 /// may learn of the change later than this one.

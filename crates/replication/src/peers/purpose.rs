@@ -8,8 +8,7 @@ use std::time::Duration;
 use milena_client::connection::{ConnectionOptions, Transport};
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::NodeId;
-
-use crate::config::Config;
+use milena_runtime::config::Config;
 
 /// A quorum fetch returns a chunk of the log or of a snapshot, plus at most one batch.
 const MAX_QUORUM_RESPONSE_BYTES: usize = 64 << 20;

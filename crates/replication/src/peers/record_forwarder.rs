@@ -9,12 +9,12 @@ use milena_client::producer::{
     AppendAtError, Delivered, Delivery, NewRecord, Producer, ProducerOptions,
 };
 use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::tasks;
 use tokio::sync::Mutex;
 
 use super::broker_connector::BrokerConnector;
 use super::former_leaders::leave_former_leaders;
-use crate::metadata::MetadataCache;
-use crate::system::tasks;
 
 /// The delivery timeout of a record: longer than it takes to fence an unresponsive broker and elect
 /// new leaders for its partitions.

@@ -9,9 +9,8 @@ use milena_client::security::Security;
 use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::mirror::settings::LinkSettings;
-
-use crate::config::Config;
-use crate::system::blocking;
+use milena_runtime::config::Config;
+use milena_runtime::system::blocking;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

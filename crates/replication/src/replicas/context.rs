@@ -9,6 +9,8 @@ use milena_cluster::replica::IsrProposal;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::system::blocking;
+use milena_runtime::system::clock::SteadyClock;
 use milena_storage::GroupCommit;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -17,8 +19,6 @@ use super::event_digest::PartitionEventDigest;
 use super::replication_quotas::ReplicationQuotas;
 use super::tier_link::TierChanges;
 use super::unreachable_leaders::UnreachableLeaders;
-use crate::system::blocking;
-use crate::system::clock::SteadyClock;
 
 /// The epoch of an unregistered broker, which neither fetches nor proposes.
 const UNREGISTERED: i64 = -1;

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::system::log_suppressor::LogSuppressor;
+use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{
     IncompleteLog, Log, LogConfig, LogDirectory, OpenLogError, StorageError, locate_log,
 };
@@ -16,8 +18,6 @@ use tokio::time::Instant;
 
 use super::disk_failures::DiskFailures;
 use super::full_disks::watch_space;
-use crate::system::log_suppressor::LogSuppressor;
-use crate::telemetry::names::PartitionName;
 
 /// The log of the metadata, which belongs to no topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -310,10 +310,10 @@ impl DataDirectories {
 mod tests {
     use std::fs::{self, File};
 
+    use milena_runtime::telemetry::logging::{self, LogFormat};
     use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
     use super::*;
-    use crate::telemetry::logging::{self, LogFormat};
 
     #[tokio::test(start_paused = true)]
     async fn exhaustion_is_logged_once_with_its_cause() {

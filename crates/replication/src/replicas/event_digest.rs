@@ -5,10 +5,9 @@ use std::fmt;
 use std::time::Duration;
 
 use milena_protocol::ids::NodeId;
+use milena_runtime::telemetry::names::TruncatedList;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::telemetry::names::TruncatedList;
 
 /// Events of the same kind within this window are logged together.
 const MOMENT: Duration = Duration::from_millis(500);
@@ -83,10 +82,10 @@ impl fmt::Display for PartitionEvent {
 mod tests {
     use std::io::Seek;
 
+    use milena_runtime::telemetry::logging::{LogFormat, subscriber};
     use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
     use super::*;
-    use crate::telemetry::logging::{LogFormat, subscriber};
 
     /// The death of a broker with thousands of partitions must not flood the other brokers' logs.
     #[tokio::test(start_paused = true)]

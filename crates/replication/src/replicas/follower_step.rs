@@ -13,12 +13,12 @@ use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::Batch;
+use milena_runtime::system::blocking::run_blocking_in_place;
+use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{AppendError, Log, StorageError};
 
 use super::event_digest::PartitionEvent;
 use super::role::{FollowerState, ReplicaFetch, position};
-use crate::system::blocking::run_blocking_in_place;
-use crate::telemetry::names::PartitionName;
 
 thread_local! {
     /// An empty list for the outputs of a step, which all partitions reuse.

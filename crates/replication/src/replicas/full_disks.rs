@@ -48,12 +48,12 @@ mod tests {
     use std::fs::{self, File};
 
     use milena_protocol::ids::NodeId;
+    use milena_runtime::telemetry::logging::{self, LogFormat};
     use milena_storage::DirectoryOptions;
     use milena_storage::disk::FaultDisk;
     use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
     use super::*;
-    use crate::telemetry::logging::{self, LogFormat};
 
     #[test]
     fn a_full_disk_is_logged_once() {

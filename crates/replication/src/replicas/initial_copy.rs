@@ -5,9 +5,8 @@ use milena_cluster::replica::tombstones::{
 };
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::record::run::Batches;
+use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_storage::{CopySource, Log, StorageError};
-
-use crate::system::blocking::run_blocking_in_place;
 
 /// The state of a follower's initial copy, read from its log before the first append.
 #[derive(Debug, Default)]

@@ -13,6 +13,7 @@ use milena_cluster::replica::{
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset, ProducerId};
+use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::Log;
 
 use super::context::{PartitionProposal, ReplicaContext};
@@ -21,7 +22,6 @@ use super::pending_acks::PendingAcks;
 use super::role::{FollowerState, LeaderState, ReplicaRole};
 use super::stable_offset::StableOffsetTracker;
 use super::transaction_gate::TransactionGate;
-use crate::telemetry::names::PartitionName;
 
 thread_local! {
     /// An empty list for the outputs of a step, which all partitions reuse.

@@ -13,11 +13,11 @@ use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic}
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::telemetry::names::PartitionName;
 use tokio::time::timeout;
 
 use super::replica_positions::{FETCH_VERSION, position_query};
 use crate::peers::BrokerConnectionPool;
-use crate::telemetry::names::PartitionName;
 
 /// The fetch offset that requests a sync.
 pub const SYNC_OFFSET: Offset = Offset(i64::MAX);

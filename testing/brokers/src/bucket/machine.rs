@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_broker::server::{Node, NodeEnvironment, ThreadingMode};
-use milena_broker::settings::Config;
+use milena_runtime::config::Config;
 use milena_storage::{Disk, WriteOptions};
 use tokio::sync::Notify;
 use tokio::time::sleep;

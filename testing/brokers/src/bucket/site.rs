@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_broker::os::new_uuid;
-use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_nemesis::operator::{CopyKind, Failure, Plan, Site, StoreFault};
+use milena_runtime::config::{Config, ConfigSources, Secret};
+use milena_runtime::system::entropy::new_uuid;
 use milena_storage::disk::FaultDisk;
 use milena_tier::backup::{RestoreMode, RestorePlan, prepare_restore};
 use milena_tier::store::Store;

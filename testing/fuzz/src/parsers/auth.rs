@@ -10,7 +10,7 @@ use milena_auth::redact;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
 use milena_auth::tls::PrincipalRules;
 use milena_auth::token::AccessToken;
-use milena_replication::security::Principal;
+use milena_runtime::security::Principal;
 
 use crate::parser::{Harness, TextParser, unchanged};
 

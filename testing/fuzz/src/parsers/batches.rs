@@ -9,7 +9,7 @@ use milena_protocol::record::expansion::estimate_plain_bytes;
 use milena_protocol::record::expected_offset::{EXPECTED_OFFSET_HEADER, expected_base_offset};
 use milena_protocol::record::outline::{Outlines, Scratch};
 use milena_protocol::record::rebuild::stream::{rebuild, visit_records};
-use milena_replication::telemetry::otlp::trace_parent::trace_parents;
+use milena_runtime::telemetry::otlp::trace_parent::trace_parents;
 use milena_storage::{ProducerSnapshot, remote_batches};
 
 use crate::parser::{Harness, Outcome, unchanged};

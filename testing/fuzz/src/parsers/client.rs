@@ -6,7 +6,7 @@ use milena_client::consumer::{ConsumedRecord, TimestampKind};
 use milena_client::dead_letters::{Origin, SentRanges};
 use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
-use milena_replication::telemetry::otlp::response::{error_message, partial_success};
+use milena_runtime::telemetry::otlp::response::{error_message, partial_success};
 
 use super::batches::NOW;
 use crate::parser::{Harness, TextParser, unchanged};

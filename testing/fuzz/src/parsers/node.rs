@@ -11,7 +11,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use milena_broker::server::{Node, ServeError};
-use milena_broker::settings::{Config, ConfigSources, Secret};
+use milena_runtime::config::{Config, ConfigSources, Secret};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;

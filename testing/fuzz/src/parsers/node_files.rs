@@ -11,7 +11,7 @@ use milena_broker::tools::BootstrapRecord;
 use milena_protocol::ids::NodeId;
 use milena_replication::replicas::directory_moves::parse_requested_moves;
 use milena_replication::replicas::parse_removed_logs;
-use milena_replication::security::initial_users;
+use milena_runtime::security::initial_users;
 
 use super::storage::open_directory;
 use crate::parser::Harness;

@@ -16,13 +16,13 @@ use milena_protocol::api::incremental_alter_configs::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 use milena_protocol::record::expected_offset::OffsetConflict;
-use milena_replication::config::{Config, ConfigSources, HostPort};
-use milena_replication::telemetry::levels::LoggerLevels;
-use milena_replication::telemetry::scrape::ExpositionFormat;
 use milena_reports::command::legacy::command_in_setting;
 use milena_reports::format::duration::{format_duration, parse_duration};
 use milena_reports::format::setting::{parse_quota, parse_size, remove_unit, with_unit};
 use milena_reports::format::timestamp;
+use milena_runtime::config::{Config, ConfigSources, HostPort};
+use milena_runtime::telemetry::levels::LoggerLevels;
+use milena_runtime::telemetry::scrape::ExpositionFormat;
 use milena_tier::store::StoreUrl;
 
 use crate::parser::{Harness, Outcome, TextParser, unchanged};

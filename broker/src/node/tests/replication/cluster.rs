@@ -27,9 +27,6 @@ use milena_protocol::metadata_record::{
     TopicRecord,
 };
 use milena_protocol::record::{Batch, BatchBuilder, BatchOptions};
-use milena_replication::config::Config;
-use milena_replication::limits::ClientLimits;
-use milena_replication::metadata::MetadataCache;
 use milena_replication::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
 use milena_replication::replicas::fetch_session::FetchSessionCache;
 use milena_replication::replicas::fetcher::FetchRules;
@@ -39,10 +36,13 @@ use milena_replication::replicas::fetcher::network::{
 use milena_replication::replicas::isr_changes::ControllerChannel;
 use milena_replication::replicas::partition::{AppendReceipt, Partition};
 use milena_replication::replicas::{ReplicaManager, fetcher, isr_changes};
-use milena_replication::request::{ConnectionPeer, ListenerScope, RequestContext};
-use milena_replication::security::SecurityState;
-use milena_replication::system::clock::WallClock;
-use milena_replication::telemetry::metrics::Metrics;
+use milena_runtime::config::Config;
+use milena_runtime::limits::ClientLimits;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_runtime::security::SecurityState;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::telemetry::metrics::Metrics;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;

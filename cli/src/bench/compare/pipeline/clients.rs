@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use clap::Args;
-use milena_broker::os::new_uuid;
 use milena_client::client::Client;
 use milena_client::consumer::Key;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::PartitionIndex;
+use milena_runtime::system::entropy::new_uuid;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 

@@ -14,11 +14,11 @@ use milena_admin::reassignment::{
 };
 use milena_base::collect::CollectBTree;
 use milena_broker::access::{AclResource, RequestedApi};
-use milena_broker::os::random_u64;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use milena_reports::format::duration::format_duration;
+use milena_runtime::system::entropy::random_u64;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 

@@ -9,7 +9,7 @@
 //! | `value_id` | The id of the schema from which the fields were generated |
 
 use maud::{Markup, html};
-use milena_broker::os::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::codec::{RecordCodec, RecordForm};
 use milena_schemas::json_tokens::{compact, indent};
 

@@ -1,7 +1,7 @@
 //! The list of subjects.
 
 use maud::{Markup, html};
-use milena_broker::os::blocking::run_in_place_if;
+use milena_runtime::system::blocking::run_in_place_if;
 use milena_schemas::registry::{Deleted, Registry, Version};
 
 use super::header::{availability_notice, deleted_badge, subject_path};

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::Response as HttpResponse;
 use milena_broker::access::AclOperation;
-use milena_broker::os::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::difference::readable;
 use milena_schemas::registry::{Change, SchemaBody};
 use milena_schemas::schema::SchemaType;

@@ -1,7 +1,7 @@
 //! Renders a schema's text, and the difference between two.
 
 use maud::{Markup, html};
-use milena_broker::os::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::difference::{DiffLine, compare, readable};
 use milena_schemas::registry::StoredSchema;
 use milena_schemas::schema::SchemaType;

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use milena_broker::access::AclResource;
-use milena_broker::os::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_schemas::registry::Deleted;
 
 use super::header::{SubjectTab, availability_notice, subject_page, subject_path};

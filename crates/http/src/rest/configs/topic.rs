@@ -3,7 +3,9 @@
 use axum::Json;
 use axum::response::Response;
 use futures_util::stream::{self, StreamExt};
+use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::NewTopic;
+use milena_runtime::system::entropy::new_uuid;
 
 use super::alter::{Alteration, Alterations, Altered, NewValue};
 use super::describe::Config;
@@ -12,8 +14,6 @@ use crate::context::body::JsonBody;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, TopicConfigPath, TopicPath};
 use crate::context::resource::List;
-use milena_broker::access::{AclOperation, AclResource};
-use milena_broker::os::new_uuid;
 
 fn topic(name: &str) -> ConfigTarget {
     ConfigTarget::Topic(name.to_owned())

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::telemetry::state::DirectoryMovesState;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::replica_move::ReplicaMove;
-use crate::telemetry::state::DirectoryMovesState;
 
 /// Move counters since startup.
 #[derive(Debug, Default)]

@@ -9,6 +9,12 @@ use milena_protocol::api::fetch::{FetchPartitionResponse, FetchReplicaState, Fet
 use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::ids::{NodeId, Offset, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::config::Config;
+use milena_runtime::request::tracer::Tracer;
+use milena_runtime::system::blocking::run_in_place_if;
+use milena_runtime::system::clock::{SteadyClock, WallClock};
+use milena_runtime::telemetry::otlp::span::{OpenSpan, SpanKind};
+use milena_runtime::telemetry::stages;
 use tokio::task::JoinSet;
 
 use super::super::context::ReplicaContext;
@@ -19,12 +25,6 @@ use super::lanes::{FetcherLane, FetcherManager};
 use super::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
 use super::plan::FetchPlan;
 use super::session::FetchSessionHandler;
-use crate::config::Config;
-use crate::request::tracer::Tracer;
-use crate::system::blocking::run_in_place_if;
-use crate::system::clock::{SteadyClock, WallClock};
-use crate::telemetry::otlp::span::{OpenSpan, SpanKind};
-use crate::telemetry::stages;
 
 /// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
 /// the thread's other tasks to another one.

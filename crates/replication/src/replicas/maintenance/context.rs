@@ -7,13 +7,13 @@ use futures_util::future::BoxFuture;
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{NodeId, Offset};
+use milena_runtime::config::Config;
+use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::telemetry::metrics::Metrics;
 
-use crate::config::Config;
-use crate::metadata::MetadataCache;
 use crate::replicas::partition::Partition;
 use crate::replicas::replica_manager::ReplicaManager;
-use crate::system::clock::WallClock;
-use crate::telemetry::metrics::Metrics;
 
 /// The remote tier, as a source of repairs. Tiering depends on this module, so it is a trait.
 pub trait UploadedCopies: Send + Sync {

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
+use milena_runtime::system::blocking;
 use milena_storage::{IoThrottle, MoveError, ReadError, StorageError};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -17,7 +18,6 @@ use tokio::time::Instant;
 
 use super::context::MaintenanceContext;
 use crate::replicas::directory_moves::ReplicaMove;
-use crate::system::blocking;
 
 /// Bounds on the bytes copied per step. Within them, a step copies one second's worth.
 const MOST_STEP_BYTES: usize = 4 << 20;

@@ -17,6 +17,8 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::replica::tombstones::{self, ReplicatedEnd, SafeTombstoneRules};
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::system::blocking;
+use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{
     CompactError, CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats,
     IoThrottle, StorageError,
@@ -29,8 +31,6 @@ use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use crate::replicas::partition::Partition;
 use crate::replicas::replica_positions::query_replica_positions;
 use crate::replicas::replica_syncs::sync_replica;
-use crate::system::blocking;
-use crate::telemetry::names::PartitionName;
 
 /// The largest number of threads.
 const MAX_THREADS: usize = 64;

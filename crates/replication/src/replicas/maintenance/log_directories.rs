@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_cluster::replica::follower::LeaderAndEpoch;
+use milena_runtime::system::blocking;
 use milena_storage::LogDirectory;
 use tokio::time::{Instant, timeout};
 
@@ -13,7 +14,6 @@ use super::context::MaintenanceContext;
 use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use crate::replicas::partition::Partition;
 use crate::replicas::replica_syncs::sync_replica;
-use crate::system::blocking;
 
 /// How often directories without threads of their own are synced, as those threads would.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::Uuid;
+use milena_runtime::system::blocking;
+use milena_runtime::telemetry::names::TruncatedList;
 use milena_storage::SpaceState;
 use tokio::time::Instant;
 
 use super::context::MaintenanceContext;
-use crate::system::blocking;
-use crate::telemetry::names::TruncatedList;
 
 /// How often retention is applied to logs on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);

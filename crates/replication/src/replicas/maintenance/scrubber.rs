@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_runtime::system::blocking;
 use milena_storage::{DamagedRange, LogReader, OffsetComparison, SegmentScrub, StorageError};
 use tokio::time::{Instant, sleep};
 
 use super::context::MaintenanceContext;
 use super::log_repair::adopted_offsets::compare_offsets;
-use crate::system::blocking;
 
 /// The delay between startup and the first pass, unless the interval is shorter.
 const FIRST_PASS_DELAY: Duration = Duration::from_secs(30);

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use milena_runtime::system::named_task::TaskBoard;
+
 use super::context::MaintenanceContext;
 use super::{directory_moves, log_cleaner, log_directories, log_repair, retention};
-use crate::system::named_task::TaskBoard;
 
 /// Starts all maintenance tasks except the scrubber, which also runs on a node without the broker
 /// role.

@@ -8,11 +8,11 @@ use milena_cluster::replica::sync_duty::SyncReason;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
+use milena_runtime::system::thread_work::Work;
 use milena_storage::SyncListener;
 
 use super::super::planted::DurabilityBug;
 use super::{AckRequirement, NotAcknowledged, Partition};
-use crate::system::thread_work::Work;
 
 impl Partition {
     /// Returns the condition for acknowledging everything now in the log.

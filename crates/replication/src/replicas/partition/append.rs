@@ -8,6 +8,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{
     ActiveProducer, AppendContext, AppendError, AppendOrigin, ContentCheck, Log, single_batch,
 };
@@ -15,7 +16,6 @@ use milena_storage::{
 use super::super::partition_waiters::PartitionWaiters;
 use super::super::transaction_gate::TransactionalWrite;
 use super::{AckRequirement, AppendReceipt, Partition, ProduceError, TxnMarker};
-use crate::system::thread_work::Work;
 
 /// The value of `acks` for appends that are acknowledged once every in-sync replica has them.
 const ALL_REPLICAS: i16 = -1;

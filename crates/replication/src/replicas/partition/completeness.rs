@@ -8,13 +8,13 @@ use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX
 use milena_cluster::replica::follower::{LeaderAndEpoch, LogPosition};
 use milena_cluster::replica::incomplete::{FormerEnd, OwnLog};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{IncompleteLog, Log, StorageError};
 
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole, position};
 use super::{NextLeader, Partition};
-use crate::system::clock::WallClock;
-use crate::system::thread_work::Work;
 
 /// Ends the line of a loss that concerns the partition, and not only this replica.
 const LOST_EVERYWHERE: &str = "no replica had them";

@@ -3,12 +3,12 @@
 use milena_cluster::replica::LeaderInput;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{StartHandle, StorageError};
 
 use super::super::partition_waiters::WaiterRegistration;
 use super::Partition;
-use crate::system::clock::WallClock;
-use crate::system::thread_work::Work;
 
 /// Why records were not deleted.
 #[derive(Debug)]

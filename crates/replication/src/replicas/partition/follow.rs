@@ -7,6 +7,8 @@ use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::Batch;
+use milena_runtime::system::blocking;
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{Log, NotSynced, StorageError};
 
 use super::super::follower_step::{FetchFollowUp, FetchResponseTiming, FollowerStep, records_of};
@@ -14,8 +16,6 @@ use super::super::planted::DurabilityBug;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{NextFetch, ReplicaFetch, ReplicaRole};
 use super::Partition;
-use crate::system::blocking;
-use crate::system::thread_work::Work;
 
 /// The backoff after a sync that could not start.
 const SYNC_AGAIN: Duration = Duration::from_millis(100);

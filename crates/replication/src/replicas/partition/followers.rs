@@ -10,11 +10,11 @@ use milena_cluster::replica::{CommittedIsr, FollowerFetch, LeaderInput, Proposal
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
+use milena_runtime::system::thread_work::Work;
+use milena_runtime::system::watched_lock::WatchedGuard;
 
 use super::super::replica_state::ReplicaState;
 use super::Partition;
-use crate::system::thread_work::Work;
-use crate::system::watched_lock::WatchedGuard;
 
 /// A partition as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

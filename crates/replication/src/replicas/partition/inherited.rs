@@ -12,11 +12,11 @@ use milena_coordinators::key_migration::is_copy;
 use milena_coordinators::transaction::TransactionFate;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{ActiveProducer, Log};
 
 use super::super::planted::{DurabilityBug, MirrorBug};
 use super::{AppendReceipt, Partition, ProduceError, TxnMarker};
-use crate::system::thread_work::Work;
 
 /// An open transaction that began under an earlier leader, with its producer's state at one time.
 #[derive(Clone, Copy, Debug)]

@@ -2,10 +2,10 @@
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
+use milena_runtime::system::thread_work::Work;
 use milena_storage::NotSynced;
 
 use super::Partition;
-use crate::system::thread_work::Work;
 
 impl Partition {
     /// Waits until this replica's records below `end` are on its disk.

@@ -12,6 +12,8 @@ use milena_cluster::replica::follower::{EpochEnd, LeaderAndEpoch};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::record::Batch;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{AppendError, ReadLimit, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
@@ -19,8 +21,6 @@ use super::super::planted::MirrorBug;
 use super::super::promotion::switch_offset;
 use super::super::role::{FollowerState, ReplicaRole, position};
 use super::{Partition, ProduceError};
-use crate::system::clock::WallClock;
-use crate::system::thread_work::Work;
 
 /// Where a mirror's leader expects to append.
 #[derive(Clone, Copy, Debug)]

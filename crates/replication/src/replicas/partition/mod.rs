@@ -42,10 +42,10 @@ use super::replica_state::ReplicaState;
 use super::stable_offset::UndecidedFrom;
 use super::tier_link::TierLink;
 pub use super::transaction_gate::TxnMarker;
-use crate::system::thread_work::Work;
-use crate::system::watched_lock::WatchedLock;
-use crate::telemetry::metrics::{Metrics, TopicCounters};
-use crate::telemetry::names::PartitionName;
+use milena_runtime::system::thread_work::Work;
+use milena_runtime::system::watched_lock::WatchedLock;
+use milena_runtime::telemetry::metrics::{Metrics, TopicCounters};
+use milena_runtime::telemetry::names::PartitionName;
 
 mod acknowledge;
 mod append;

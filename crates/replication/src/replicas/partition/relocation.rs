@@ -1,10 +1,10 @@
 //! Switches a partition to its log copy in another directory.
 
 use milena_protocol::ids::{Timestamp, Uuid};
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{LogRelocation, MoveError};
 
 use super::Partition;
-use crate::system::thread_work::Work;
 
 impl Partition {
     /// Replaces the log with its copy in this directory. Returns false if too much was appended

@@ -5,6 +5,8 @@ use milena_cluster::replica::LeaderInput;
 use milena_cluster::tier::PendingSwitchOff;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{
     ActiveProducer, AppendContext, AppendError, AppendOrigin, EpochEntry, Log, LogConfig, LogCut,
     StartHandle, StorageError,
@@ -15,8 +17,6 @@ use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole, is_blank};
 use super::super::tier_link::TierLink;
 use super::Partition;
-use crate::system::clock::WallClock;
-use crate::system::thread_work::Work;
 
 impl Partition {
     /// The flags that it shares with its tiering task.

@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering;
 use milena_cluster::replica::follower::{FollowerInput, LeaderAndEpoch, PartitionFollower};
 use milena_cluster::replica::{LeaderInput, LeaderSettings, LeadershipStart, PartitionEpochState};
 use milena_protocol::ids::{LeaderEpoch, NodeId};
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::thread_work::Work;
 use milena_storage::{AppendError, LogConfig, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
@@ -14,8 +16,6 @@ use super::super::promotion::finish_promotion;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole};
 use super::Partition;
-use crate::system::clock::WallClock;
-use crate::system::thread_work::Work;
 
 impl Partition {
     /// Becomes the leader, or updates the leader's state from the metadata. Blocks if the log must

@@ -10,6 +10,7 @@ use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{
     FailureScope, LogDirectory, OpenLogError, StorageError, StorageFailure, UndeliveredRecords,
 };
@@ -17,7 +18,6 @@ use milena_storage::{
 use super::super::disk_failures::log_failure;
 use super::super::full_disks::watch_space;
 use super::ReplicaManager;
-use crate::telemetry::names::PartitionName;
 
 impl ReplicaManager {
     /// Adds the data directories that could not be opened at start, and logs them.

@@ -12,14 +12,14 @@ use milena_cluster::replica::incomplete::{
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::ReplicaLosses;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{Log, StorageError};
 
 use super::super::context::PartitionProposal;
 use super::super::incomplete_replicas::TrackedReplica;
 use super::super::partition::{NextLeader, Partition};
 use super::ReplicaManager;
-use crate::system::clock::WallClock;
-use crate::telemetry::names::PartitionName;
 
 /// The pause before a proposal that had no effect is repeated.
 const PROPOSAL_INTERVAL: Duration = Duration::from_secs(1);

@@ -17,6 +17,7 @@ use milena_cluster::replica::incomplete::IncompleteAction;
 use milena_cluster::replica::sync_duty::{is_synced_topic, replaces_replica};
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::system::blocking;
 use milena_storage::{OpenLogError, StorageError};
 
 use super::super::data_directories::OpenedLog;
@@ -28,7 +29,6 @@ use super::super::partition::{Partition, PartitionIdentity};
 use super::super::partition_throttle::ThrottledRoles;
 use super::super::planted::DurabilityBug;
 use super::ReplicaManager;
-use crate::system::blocking;
 
 /// The number of threads that open logs in parallel.
 const OPENERS: usize = 2;

@@ -13,13 +13,13 @@ use std::time::Duration;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::{DamageReport, UndecidedTransaction};
+use milena_runtime::system::blocking;
 use milena_storage::{DamagedRange, LogRepair, StorageError, inspect_damage};
 use sources::{RepairOutcome, RepairSources};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::context::MaintenanceContext;
 use crate::replicas::partition::Partition;
-use crate::system::blocking;
 
 /// The initial backoff after a failed attempt. It doubles with each further failure.
 const FIRST_RETRY: Duration = Duration::from_millis(100);

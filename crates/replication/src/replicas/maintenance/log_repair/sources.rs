@@ -14,12 +14,12 @@ use milena_protocol::api::fetch::FetchReplicaState;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
+use milena_runtime::system::blocking;
 use milena_storage::{DamagedRange, LogMerge, LogRepair, RepairError};
 
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::maintenance::context::MaintenanceContext;
 use crate::replicas::partition::Partition;
-use crate::system::blocking;
 
 /// The debugging replica id, which may read any replica up to its log end offset.
 const DEBUGGING_REPLICA: NodeId = NodeId(-2);

@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn every_log_line_belongs_to_a_listed_logger() {
         let mut unlisted = BTreeSet::new();
-        for folder in ["src", "../../broker/src"] {
+        for folder in ["src", "../replication/src", "../../broker/src"] {
             let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
             for (file, code) in product_code(&source) {
                 let path = file.strip_prefix(&source).unwrap().to_str().unwrap();

@@ -27,7 +27,7 @@ pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> Joi
 }
 
 /// As [`spawn`], for work that is boxed already.
-pub(crate) fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
+pub fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
     if milena_client::simulation::is_active() {
         return super::tasks::spawn(async move { run() });
     }

@@ -1,7 +1,7 @@
-//! The log macros of this crate and `milena_broker`: those of `tracing`, with stable targets.
+//! The log macros of the crates of a node: those of `tracing`, with stable targets.
 //!
 //! Logger names are a released interface. A line's target is `milena_broker::` and the path of its
-//! module in either crate. A file that moves keeps its former path through a row of `MOVED`.
+//! module in its crate. A file that moves keeps its former path through a row of `MOVED`.
 
 /// Modules that have moved, each with the path under which it logs.
 const MOVED: &[(&str, &str)] = &[
@@ -180,8 +180,8 @@ mod tests {
     fn every_row_names_a_module() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         for (module, _) in MOVED {
-            let paths =
-                ["src", "../../broker/src"].map(|it| root.join(it).join(module.replace("::", "/")));
+            let paths = ["src", "../replication/src", "../../broker/src"]
+                .map(|it| root.join(it).join(module.replace("::", "/")));
             let exists = paths.iter().any(|it| it.is_dir() || it.with_extension("rs").exists());
             assert!(exists, "{module} has moved");
         }
