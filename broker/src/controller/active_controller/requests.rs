@@ -9,7 +9,7 @@ use milena_protocol::api::create_topics::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::BrokerEpoch;
-use milena_replication::replicas::isr_changes::ControllerChannel;
+use milena_replication::replicas::leader::isr_changes::ControllerChannel;
 use milena_runtime::system::entropy::new_uuid;
 
 use super::ActiveController;

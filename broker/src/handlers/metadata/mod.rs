@@ -20,7 +20,7 @@ use milena_protocol::api::metadata::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
-use milena_replication::replicas::unreachable_leaders::UnreachableLeaders;
+use milena_replication::replicas::follower::unreachable_leaders::UnreachableLeaders;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;

@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::event_digest::PartitionEventDigest;
-use super::replication_quotas::ReplicationQuotas;
 use super::tier_link::TierChanges;
-use super::unreachable_leaders::UnreachableLeaders;
+use crate::replicas::follower::unreachable_leaders::UnreachableLeaders;
+use crate::replicas::throttle::replication_quotas::ReplicationQuotas;
 
 /// The epoch of an unregistered broker, which neither fetches nor proposes.
 const UNREGISTERED: i64 = -1;

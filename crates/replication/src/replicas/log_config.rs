@@ -20,7 +20,7 @@ use milena_storage::{
 };
 
 use super::planted::DurabilityBug;
-use super::replication_quotas::ThrottledReplicaCache;
+use crate::replicas::throttle::replication_quotas::ThrottledReplicaCache;
 
 /// The local retention of a log whose tiering is being switched off.
 pub(super) const KEEP_ON_DISK: LocalRetention = LocalRetention { bytes: -1, ms: -1 };

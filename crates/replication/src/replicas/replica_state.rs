@@ -18,10 +18,10 @@ use milena_storage::Log;
 
 use super::context::{PartitionProposal, ReplicaContext};
 use super::event_digest::PartitionEvent;
-use super::pending_acks::PendingAcks;
 use super::role::{FollowerState, LeaderState, ReplicaRole};
-use super::stable_offset::StableOffsetTracker;
-use super::transaction_gate::TransactionGate;
+use crate::replicas::leader::pending_acks::PendingAcks;
+use crate::replicas::leader::stable_offset::StableOffsetTracker;
+use crate::replicas::leader::transaction_gate::TransactionGate;
 
 thread_local! {
     /// An empty list for the outputs of a step, which all partitions reuse.

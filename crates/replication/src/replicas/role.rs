@@ -10,7 +10,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_storage::Log;
 
-use super::initial_copy::InitialCopyState;
+use crate::replicas::follower::initial_copy::InitialCopyState;
 
 /// The role of this broker in a partition.
 #[derive(Debug)]

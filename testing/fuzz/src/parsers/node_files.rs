@@ -9,7 +9,7 @@ use milena_auth::text;
 use milena_broker::parsers::{FormationBallot, KnownVoters, parse_used_token};
 use milena_broker::tools::BootstrapRecord;
 use milena_protocol::ids::NodeId;
-use milena_replication::replicas::directory_moves::parse_requested_moves;
+use milena_replication::replicas::disks::directory_moves::parse_requested_moves;
 use milena_replication::replicas::parse_removed_logs;
 use milena_runtime::security::initial_users;
 

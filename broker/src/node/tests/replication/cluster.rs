@@ -33,9 +33,10 @@ use milena_replication::replicas::fetcher::FetchRules;
 use milena_replication::replicas::fetcher::network::{
     LeaderChannel, LeaderConnector, LeaderUnreachable,
 };
-use milena_replication::replicas::isr_changes::ControllerChannel;
+use milena_replication::replicas::leader::isr_changes;
+use milena_replication::replicas::leader::isr_changes::ControllerChannel;
 use milena_replication::replicas::partition::{AppendReceipt, Partition};
-use milena_replication::replicas::{ReplicaManager, fetcher, isr_changes};
+use milena_replication::replicas::{ReplicaManager, fetcher};
 use milena_runtime::config::Config;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::metadata::MetadataCache;

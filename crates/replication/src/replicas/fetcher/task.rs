@@ -18,13 +18,13 @@ use milena_runtime::telemetry::stages;
 use tokio::task::JoinSet;
 
 use super::super::context::ReplicaContext;
-use super::super::follower_step::{FetchFollowUp, is_costly, records_of};
 use super::super::partition::Partition;
 use super::super::role::ReplicaFetch;
 use super::lanes::{FetcherLane, FetcherManager};
 use super::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
 use super::plan::FetchPlan;
 use super::session::FetchSessionHandler;
+use crate::replicas::follower::follower_step::{FetchFollowUp, is_costly, records_of};
 
 /// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
 /// the thread's other tasks to another one.

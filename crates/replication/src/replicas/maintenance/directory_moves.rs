@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::context::MaintenanceContext;
-use crate::replicas::directory_moves::ReplicaMove;
+use crate::replicas::disks::directory_moves::ReplicaMove;
 
 /// Bounds on the bytes copied per step. Within them, a step copies one second's worth.
 const MOST_STEP_BYTES: usize = 4 << 20;

@@ -14,8 +14,8 @@ use milena_storage::{
 };
 
 use super::super::partition_waiters::PartitionWaiters;
-use super::super::transaction_gate::TransactionalWrite;
 use super::{AckRequirement, AppendReceipt, Partition, ProduceError, TxnMarker};
+use crate::replicas::leader::transaction_gate::TransactionalWrite;
 
 /// The value of `acks` for appends that are acknowledged once every in-sync replica has them.
 const ALL_REPLICAS: i16 = -1;

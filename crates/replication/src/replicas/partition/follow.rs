@@ -11,11 +11,13 @@ use milena_runtime::system::blocking;
 use milena_runtime::system::thread_work::Work;
 use milena_storage::{Log, NotSynced, StorageError};
 
-use super::super::follower_step::{FetchFollowUp, FetchResponseTiming, FollowerStep, records_of};
 use super::super::planted::DurabilityBug;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{NextFetch, ReplicaFetch, ReplicaRole};
 use super::Partition;
+use crate::replicas::follower::follower_step::{
+    FetchFollowUp, FetchResponseTiming, FollowerStep, records_of,
+};
 
 /// The backoff after a sync that could not start.
 const SYNC_AGAIN: Duration = Duration::from_millis(100);

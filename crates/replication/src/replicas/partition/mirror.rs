@@ -18,9 +18,9 @@ use milena_storage::{AppendError, ReadLimit, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
 use super::super::planted::MirrorBug;
-use super::super::promotion::switch_offset;
 use super::super::role::{FollowerState, ReplicaRole, position};
 use super::{Partition, ProduceError};
+use crate::replicas::leader::promotion::switch_offset;
 
 /// Where a mirror's leader expects to append.
 #[derive(Clone, Copy, Debug)]

@@ -12,10 +12,10 @@ use milena_storage::{AppendError, LogConfig, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
 use super::super::planted::MirrorBug;
-use super::super::promotion::finish_promotion;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole};
 use super::Partition;
+use crate::replicas::leader::promotion::finish_promotion;
 
 impl Partition {
     /// Becomes the leader, or updates the leader's state from the metadata. Blocks if the log must

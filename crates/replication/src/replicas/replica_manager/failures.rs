@@ -15,9 +15,9 @@ use milena_storage::{
     FailureScope, LogDirectory, OpenLogError, StorageError, StorageFailure, UndeliveredRecords,
 };
 
-use super::super::disk_failures::log_failure;
-use super::super::full_disks::watch_space;
 use super::ReplicaManager;
+use crate::replicas::disks::disk_failures::log_failure;
+use crate::replicas::disks::full_disks::watch_space;
 
 impl ReplicaManager {
     /// Adds the data directories that could not be opened at start, and logs them.

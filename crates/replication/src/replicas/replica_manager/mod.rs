@@ -22,16 +22,16 @@ use milena_storage::{LogDirectory, RecordValidation, StorageError};
 use parking_lot::{Mutex, RwLock};
 
 use super::context::ReplicaContext;
-use super::data_directories::DataDirectories;
-use super::directory_moves::{ActiveMoves, RequestedDirectories};
 use super::fetcher::FetcherManager;
 use super::incomplete_replicas::IncompleteReplicas;
 use super::log_config::TopicConfigs;
-use super::opening_queue::OpeningQueue;
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
-use super::removed_logs::RemovedLogs;
-use super::replication_quotas::ThrottleRates;
+use crate::replicas::disks::data_directories::DataDirectories;
+use crate::replicas::disks::directory_moves::{ActiveMoves, RequestedDirectories};
+use crate::replicas::disks::opening_queue::OpeningQueue;
+use crate::replicas::disks::removed_logs::RemovedLogs;
+use crate::replicas::throttle::replication_quotas::ThrottleRates;
 
 mod failures;
 mod incomplete;

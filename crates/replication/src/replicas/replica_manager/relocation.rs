@@ -10,9 +10,9 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::fits_future_name;
 
-use super::super::directory_moves::{ActiveMoves, ReplicaMove};
 use super::super::partition::Partition;
 use super::ReplicaManager;
+use crate::replicas::disks::directory_moves::{ActiveMoves, ReplicaMove};
 
 impl ReplicaManager {
     /// The moves between directories that are under way.

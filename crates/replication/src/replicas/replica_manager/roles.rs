@@ -20,15 +20,15 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::blocking;
 use milena_storage::{OpenLogError, StorageError};
 
-use super::super::data_directories::OpenedLog;
 use super::super::event_digest::PartitionEvent;
-use super::super::initial_copy;
 use super::super::log_config::TopicConfig;
-use super::super::opening_queue::UnopenedLogs;
 use super::super::partition::{Partition, PartitionIdentity};
-use super::super::partition_throttle::ThrottledRoles;
 use super::super::planted::DurabilityBug;
 use super::ReplicaManager;
+use crate::replicas::disks::data_directories::OpenedLog;
+use crate::replicas::disks::opening_queue::UnopenedLogs;
+use crate::replicas::follower::initial_copy;
+use crate::replicas::throttle::partition_throttle::ThrottledRoles;
 
 /// The number of threads that open logs in parallel.
 const OPENERS: usize = 2;

@@ -16,8 +16,8 @@ use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitio
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, PartitionIndex, Uuid};
 
-use super::ReplicaManager;
-use super::context::{PartitionProposal, ReplicaContext};
+use crate::replicas::ReplicaManager;
+use crate::replicas::context::{PartitionProposal, ReplicaContext};
 
 /// The shortest time between two checks of the leaders' deadlines.
 const MIN_TICK: Duration = Duration::from_millis(50);

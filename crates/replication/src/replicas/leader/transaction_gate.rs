@@ -25,25 +25,25 @@ pub struct TxnMarker {
 
 /// A batch in its producer's transaction.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TransactionalWrite {
-    pub(super) producer: ProducerIdentity,
+pub(crate) struct TransactionalWrite {
+    pub(crate) producer: ProducerIdentity,
     /// The sequence of its first record.
-    pub(super) base_sequence: Sequence,
+    pub(crate) base_sequence: Sequence,
     /// The sequence with which the producer may start if the partition does not know it.
-    pub(super) start: InitialSequence,
+    pub(crate) start: InitialSequence,
     /// The verification guard; `None` if the transaction was already open.
-    pub(super) guard: Option<VerificationGuard>,
+    pub(crate) guard: Option<VerificationGuard>,
 }
 
 /// A partition's pending verifications, by producer.
 #[derive(Debug, Default)]
-pub(super) struct TransactionGate {
+pub(crate) struct TransactionGate {
     guards: VerificationGuards,
 }
 
 impl TransactionGate {
     /// Returns a verification guard, or `None` if the transaction is open here.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         log: &Log,
         producer: ProducerIdentity,
@@ -53,7 +53,7 @@ impl TransactionGate {
     }
 
     /// Whether the coordinator's verification under this guard is still valid.
-    pub(super) fn holds(&self, producer: ProducerIdentity, guard: VerificationGuard) -> bool {
+    pub(crate) fn holds(&self, producer: ProducerIdentity, guard: VerificationGuard) -> bool {
         self.guards.holds(producer, Some(guard))
     }
 
@@ -62,7 +62,7 @@ impl TransactionGate {
     /// # Errors
     /// INVALID_TXN_STATE if the transaction ended after the verification; `OutOfOrderSequence` if
     /// an unknown producer must start at 0 and does not.
-    pub(super) fn check(&self, log: &Log, write: &TransactionalWrite) -> Result<(), ProduceError> {
+    pub(crate) fn check(&self, log: &Log, write: &TransactionalWrite) -> Result<(), ProduceError> {
         let TransactionalWrite { producer, base_sequence, start, guard } = *write;
         if log.has_open_transaction(producer.id, producer.epoch) {
             return Ok(());
@@ -84,12 +84,12 @@ impl TransactionGate {
     }
 
     /// Records that a batch has opened the producer's transaction in the log.
-    pub(super) fn opened(&mut self, producer: ProducerIdentity) {
+    pub(crate) fn opened(&mut self, producer: ProducerIdentity) {
         self.guards.opened(producer);
     }
 
     /// Records that a marker has ended the producer's transaction in the log.
-    pub(super) fn ended(&mut self, producer: ProducerIdentity, is_epoch_raised: bool) {
+    pub(crate) fn ended(&mut self, producer: ProducerIdentity, is_epoch_raised: bool) {
         self.guards.marked(producer, is_epoch_raised);
     }
 }

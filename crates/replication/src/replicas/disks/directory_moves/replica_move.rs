@@ -9,7 +9,7 @@ use milena_storage::{LogDirectory, LogRelocation, MoveError, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::super::partition::Partition;
+use crate::replicas::partition::Partition;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MoveProgress {

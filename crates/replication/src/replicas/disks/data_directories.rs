@@ -25,32 +25,32 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 const EXHAUSTED_FOR: Duration = Duration::from_secs(10);
 
 /// A partition's log, and the directory that holds it.
-pub(super) struct OpenedLog {
-    pub(super) log: Log,
-    pub(super) directory_id: Uuid,
+pub(crate) struct OpenedLog {
+    pub(crate) log: Log,
+    pub(crate) directory_id: Uuid,
     /// It is a copy whose original is lost, and may lack the newest records.
-    pub(super) is_orphan: bool,
+    pub(crate) is_orphan: bool,
 }
 
 /// A broker's data directories; there is at least one.
-pub(super) struct DataDirectories {
+pub(crate) struct DataDirectories {
     all: Vec<Arc<LogDirectory>>,
     /// Notified when one of them gets low or full, or has space again.
-    pub(super) space_changed: Arc<Notify>,
+    pub(crate) space_changed: Arc<Notify>,
     exhaustion: Mutex<LogSuppressor>,
     last_exhaustion: Mutex<Option<(Instant, StorageError)>>,
-    pub(super) failures: DiskFailures,
+    pub(crate) failures: DiskFailures,
     /// The directory of the metadata log, if it is not one of `all`. It gets no partitions.
-    pub(super) of_metadata: Option<Arc<LogDirectory>>,
+    pub(crate) of_metadata: Option<Arc<LogDirectory>>,
     /// Unopened logs whose length nothing here records.
     unrecorded: Mutex<HashSet<TopicIdPartition>>,
     /// Whether a log could not be deleted or quarantined for a reason that may pass.
-    pub(super) has_leftovers: AtomicBool,
+    pub(crate) has_leftovers: AtomicBool,
 }
 
 impl DataDirectories {
     /// Wraps directories that are already open.
-    pub(super) fn new(all: Vec<Arc<LogDirectory>>) -> Self {
+    pub(crate) fn new(all: Vec<Arc<LogDirectory>>) -> Self {
         let failures = DiskFailures::watch(&all);
         let space_changed = Arc::default();
         all.iter().for_each(|directory| watch_space(directory, &space_changed));
@@ -70,7 +70,7 @@ impl DataDirectories {
     /// Notes a replica that the start expects in the directory `named`. If that directory or
     /// its marks are gone and the log is missing, [`Self::open_log`] marks it as having lost an
     /// unknown number of records.
-    pub(super) fn note_expected(&self, log: TopicIdPartition, named: Option<Uuid>) {
+    pub(crate) fn note_expected(&self, log: TopicIdPartition, named: Option<Uuid>) {
         let is_unrecorded = match named.and_then(|id| self.find(id)) {
             Some(directory) => directory.lacks_marks(),
             None => self.is_gone(named) || self.all.iter().all(|it| it.lacks_marks()),
@@ -92,25 +92,25 @@ impl DataDirectories {
         }
     }
 
-    pub(super) fn all(&self) -> &[Arc<LogDirectory>] {
+    pub(crate) fn all(&self) -> &[Arc<LogDirectory>] {
         &self.all
     }
 
     /// Limits all logs together to `files` open files.
-    pub(super) fn share_descriptors(&self, files: usize) {
+    pub(crate) fn share_descriptors(&self, files: usize) {
         for directory in &self.all {
             directory.set_descriptor_budget(files / self.all.len());
         }
     }
 
     /// The error with which records were just rejected for lack of descriptors, maps or memory.
-    pub(super) fn recent_exhaustion(&self) -> Option<StorageError> {
+    pub(crate) fn recent_exhaustion(&self) -> Option<StorageError> {
         let last = self.last_exhaustion.lock().clone();
         last.filter(|(at, _)| at.elapsed() < EXHAUSTED_FOR).map(|(_, error)| error)
     }
 
     /// Records that a client's records were rejected for lack of descriptors, maps or memory.
-    pub(super) fn note_exhausted(&self, error: &StorageError) {
+    pub(crate) fn note_exhausted(&self, error: &StorageError) {
         *self.last_exhaustion.lock() = Some((Instant::now(), error.clone()));
         if self.exhaustion.lock().is_news() {
             warn!(
@@ -122,7 +122,7 @@ impl DataDirectories {
     }
 
     /// Looks up a directory by its id.
-    pub(super) fn find(&self, id: Uuid) -> Option<&Arc<LogDirectory>> {
+    pub(crate) fn find(&self, id: Uuid) -> Option<&Arc<LogDirectory>> {
         self.all.iter().find(|directory| directory.id() == id)
     }
 
@@ -130,7 +130,7 @@ impl DataDirectories {
     /// directory `named`, or else in the one with the fewest logs, as in Apache Kafka. A cordoned
     /// directory (KIP-1066) is the last choice. With `is_expected` the replica predates this
     /// process, so a newly created log is incomplete.
-    pub(super) fn open_log(
+    pub(crate) fn open_log(
         &self,
         named: Option<Uuid>,
         is_cordoned: impl Fn(Uuid) -> bool,
@@ -253,12 +253,12 @@ impl DataDirectories {
     }
 
     /// Returns the directory that holds a future log, the partial copy from a move.
-    pub(super) fn find_copy(&self, topic: &str, id: Uuid, index: PartitionIndex) -> Option<Uuid> {
+    pub(crate) fn find_copy(&self, topic: &str, id: Uuid, index: PartitionIndex) -> Option<Uuid> {
         let has_copy = |it: &&Arc<LogDirectory>| it.has_future_log(topic, id, index);
         self.all.iter().find(has_copy).map(|found| found.id())
     }
 
-    pub(super) fn delete_log(&self, id: Uuid, topic: &str, index: PartitionIndex) {
+    pub(crate) fn delete_log(&self, id: Uuid, topic: &str, index: PartitionIndex) {
         let deleted = self.find(id).map(|directory| directory.delete_log(topic, index));
         if let Some(Err(error)) = deleted {
             let partition = PartitionName(topic, index);
@@ -268,7 +268,7 @@ impl DataDirectories {
     }
 
     /// Deletes the log of a partition that is not open, in the directories that have one.
-    pub(super) fn delete_unopened_log(&self, topic: &str, index: PartitionIndex) {
+    pub(crate) fn delete_unopened_log(&self, topic: &str, index: PartitionIndex) {
         for directory in &self.all {
             self.delete_log(directory.id(), topic, index);
         }
@@ -276,7 +276,7 @@ impl DataDirectories {
 
     /// Quarantines the unopened logs that this broker does not keep. They are deleted later if the
     /// metadata log proves their removal.
-    pub(super) fn quarantine_stray_logs(&self, is_kept: impl Fn(&str, PartitionIndex) -> bool) {
+    pub(crate) fn quarantine_stray_logs(&self, is_kept: impl Fn(&str, PartitionIndex) -> bool) {
         self.seal_marks_if_all_recorded();
         for directory in &self.all {
             for (name, index) in directory.unopened() {

@@ -19,14 +19,14 @@ pub struct AckRequirement {
     pub must_flush: bool,
     /// The first epoch of this broker's leadership at the time of the append. Once another broker
     /// has led, other records may have these offsets.
-    pub(super) leading_since: LeaderEpoch,
+    pub(crate) leading_since: LeaderEpoch,
 }
 
 impl AckRequirement {
     /// Whether the log has what the acknowledgement needs. The high watermark is not enough: if
     /// `flush.messages` became 1 after the first attempt, the high watermark may have passed
     /// records that are not synced.
-    pub(super) fn is_reached(&self, offsets: LogOffsets) -> bool {
+    pub(crate) fn is_reached(&self, offsets: LogOffsets) -> bool {
         offsets.high_watermark >= self.end
             && (!self.must_flush || offsets.flushed_offset >= self.end)
     }
@@ -61,7 +61,7 @@ const SWEEP_FROM: usize = 256;
 
 /// The requests that wait for their acknowledgement.
 #[derive(Debug, Default)]
-pub(super) struct PendingAcks {
+pub(crate) struct PendingAcks {
     /// By the high watermark that each waits for, ascending.
     queue: VecDeque<(Offset, oneshot::Sender<AckResult>)>,
     sweep_at: usize,
@@ -69,7 +69,7 @@ pub(super) struct PendingAcks {
 
 impl PendingAcks {
     /// Waits until the high watermark is at `end`.
-    pub(super) fn join(&mut self, end: Offset) -> oneshot::Receiver<AckResult> {
+    pub(crate) fn join(&mut self, end: Offset) -> oneshot::Receiver<AckResult> {
         if self.queue.len() >= self.sweep_at.max(SWEEP_FROM) {
             self.queue.retain(|(_, waiter)| !waiter.is_closed());
             self.sweep_at = self.queue.len() * 2;
@@ -82,7 +82,7 @@ impl PendingAcks {
     }
 
     /// Completes the requests that wait for this high watermark or a lower one.
-    pub(super) fn reached(&mut self, high_watermark: Offset) {
+    pub(crate) fn reached(&mut self, high_watermark: Offset) {
         while self.queue.front().is_some_and(|(end, _)| *end <= high_watermark) {
             if let Some((_, waiter)) = self.queue.pop_front() {
                 // The request may have been cancelled.
@@ -92,7 +92,7 @@ impl PendingAcks {
     }
 
     /// Fails all waiting requests.
-    pub(super) fn reject(&mut self, code: ErrorCode) {
+    pub(crate) fn reject(&mut self, code: ErrorCode) {
         for (_, waiter) in std::mem::take(&mut self.queue) {
             // The request may have been cancelled.
             let _ = waiter.send(Err(code));

@@ -10,18 +10,18 @@ use tokio::sync::Notify;
 
 /// The failures that the open data directories do not keep track of themselves.
 #[derive(Debug, Default)]
-pub(super) struct DiskFailures {
+pub(crate) struct DiskFailures {
     /// Directories of `log.dirs` that could not be opened at start.
-    pub(super) unusable_directories: Vec<StorageFailure>,
+    pub(crate) unusable_directories: Vec<StorageFailure>,
     /// Logs that could not be opened in a directory that works.
-    pub(super) unopened_logs: Mutex<BTreeMap<TopicIdPartition, StorageFailure>>,
+    pub(crate) unopened_logs: Mutex<BTreeMap<TopicIdPartition, StorageFailure>>,
     /// Notified when an open log goes offline on its own.
-    pub(super) log_failed: Arc<Notify>,
+    pub(crate) log_failed: Arc<Notify>,
 }
 
 impl DiskFailures {
     /// Starts to log the failures of these directories.
-    pub(super) fn watch(directories: &[Arc<LogDirectory>]) -> Self {
+    pub(crate) fn watch(directories: &[Arc<LogDirectory>]) -> Self {
         let failures = Self::default();
         for directory in directories {
             let log_failed = Arc::clone(&failures.log_failed);
@@ -37,7 +37,7 @@ impl DiskFailures {
 }
 
 /// Writes the one ERROR line of a failure.
-pub(super) fn log_failure(failure: &StorageFailure) {
+pub(crate) fn log_failure(failure: &StorageFailure) {
     let StorageFailure { scope, path, operation, cause } = failure;
     let path = path.display();
     match scope {

@@ -15,14 +15,14 @@ const UNBOUNDED: Offset = Offset(i64::MAX);
 
 /// The offset of the first undecided record, readable without the partition lock.
 #[derive(Clone, Debug)]
-pub(super) struct UndecidedFrom(Arc<AtomicI64>);
+pub(crate) struct UndecidedFrom(Arc<AtomicI64>);
 
 impl UndecidedFrom {
-    pub(super) fn cell(&self) -> &AtomicI64 {
+    pub(crate) fn cell(&self) -> &AtomicI64 {
         &self.0
     }
 
-    pub(super) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
+    pub(crate) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         Offset(self.0.load(Ordering::Acquire)).min(high_watermark)
     }
 }
@@ -37,7 +37,7 @@ struct HeldOffset {
 
 /// Tracks a log's transactions and publishes the last stable offset.
 #[derive(Debug)]
-pub(super) struct StableOffsetTracker {
+pub(crate) struct StableOffsetTracker {
     /// Where the oldest open transaction begins.
     open_from: Offset,
     /// Both offsets ascend.
@@ -47,20 +47,20 @@ pub(super) struct StableOffsetTracker {
 
 impl StableOffsetTracker {
     /// Creates a tracker for a log whose oldest open transaction starts at `open_from`.
-    pub(super) fn new(open_from: Option<Offset>) -> Self {
+    pub(crate) fn new(open_from: Option<Offset>) -> Self {
         let open_from = open_from.unwrap_or(UNBOUNDED);
         let published = UndecidedFrom(Arc::new(AtomicI64::new(open_from.0)));
         Self { open_from, held: VecDeque::new(), published }
     }
 
     /// Returns the handle for readers.
-    pub(super) fn published(&self) -> UndecidedFrom {
+    pub(crate) fn published(&self) -> UndecidedFrom {
         self.published.clone()
     }
 
     /// Records that the log now ends at `end` and its oldest open transaction starts at
     /// `open_from`. Must be called before the high watermark moves.
-    pub(super) fn log_changed(&mut self, open_from: Option<Offset>, end: Offset) {
+    pub(crate) fn log_changed(&mut self, open_from: Option<Offset>, end: Offset) {
         // Truncated markers decide nothing, and the high watermark may never reach them.
         self.held.retain(|held| held.released_at <= end);
         let open_from = open_from.unwrap_or(UNBOUNDED);
@@ -71,7 +71,7 @@ impl StableOffsetTracker {
         self.open_from = open_from;
     }
 
-    pub(super) fn publish(&mut self, high_watermark: Offset) {
+    pub(crate) fn publish(&mut self, high_watermark: Offset) {
         while self.held.front().is_some_and(|held| held.released_at <= high_watermark) {
             self.held.pop_front();
         }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::data_directories::DataDirectories;
-use super::partition::Partition;
+use crate::replicas::partition::Partition;
 
 const FILE: &str = "removed-logs";
 
@@ -42,7 +42,7 @@ struct WaitingLogs {
 
 /// The logs that wait to be deleted.
 #[derive(Default)]
-pub(super) struct RemovedLogs {
+pub(crate) struct RemovedLogs {
     /// Never held during IO. A log stays here until its name is free.
     waiting: Mutex<WaitingLogs>,
     deleting: Mutex<()>,
@@ -52,14 +52,14 @@ pub(super) struct RemovedLogs {
 
 impl RemovedLogs {
     /// Queues the log of a retired partition.
-    pub(super) fn add(&self, partition: Arc<Partition>) {
+    pub(crate) fn add(&self, partition: Arc<Partition>) {
         let (name, topic_id) =
             ((partition.topic().clone(), partition.index()), partition.topic_id());
         self.insert(name, RemovedLog { topic_id, partition: Some(partition) });
     }
 
     /// Queues the log of a partition that is not open, in whichever directories have it.
-    pub(super) fn add_unopened(&self, topic: &Text, key: TopicIdPartition) {
+    pub(crate) fn add_unopened(&self, topic: &Text, key: TopicIdPartition) {
         let log = RemovedLog { topic_id: key.topic_id, partition: None };
         self.insert((topic.clone(), key.partition), log);
     }
@@ -74,12 +74,12 @@ impl RemovedLogs {
     }
 
     /// Waits until there is work for [`Self::delete_next`].
-    pub(super) async fn added(&self) {
+    pub(crate) async fn added(&self) {
         self.added.notified().await;
     }
 
     /// Deletes up to `count` logs, and returns whether more may be waiting. Blocks.
-    pub(super) fn delete_next(&self, directories: &DataDirectories, count: usize) -> bool {
+    pub(crate) fn delete_next(&self, directories: &DataDirectories, count: usize) -> bool {
         for _ in 0..count {
             self.write_file(directories);
             let next = self.waiting.lock().by_name.keys().next().cloned();
@@ -90,7 +90,7 @@ impl RemovedLogs {
     }
 
     /// Deletes the waiting log of this name, if there is one. Blocks only then.
-    pub(super) fn delete(&self, directories: &DataDirectories, name: &LogName) {
+    pub(crate) fn delete(&self, directories: &DataDirectories, name: &LogName) {
         let find = || self.waiting.lock().by_name.get(name).cloned();
         if find().is_none() {
             return;
@@ -113,7 +113,7 @@ impl RemovedLogs {
     }
 
     /// Lists the waiting logs for the next start, unless that is done. Blocks, but does not sync.
-    pub(super) fn write_file(&self, directories: &DataDirectories) {
+    pub(crate) fn write_file(&self, directories: &DataDirectories) {
         let _writing = self.writing.lock();
         let mut waiting = self.waiting.lock();
         if !std::mem::take(&mut waiting.is_file_outdated) {
@@ -135,7 +135,7 @@ impl RemovedLogs {
 
     /// Deletes the logs that the previous process had listed, except those of replicas that have
     /// returned. Call it before any log is opened. Blocks.
-    pub(super) fn delete_leftovers(
+    pub(crate) fn delete_leftovers(
         &self,
         directories: &DataDirectories,
         is_hosted: impl Fn(TopicIdPartition) -> bool,

@@ -13,7 +13,7 @@ use milena_cluster::replica::quota::QuotaAllowance;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Offset;
 
-use super::context::ReplicaContext;
+use crate::replicas::context::ReplicaContext;
 
 /// The roles in which a broker's replica of a partition is throttled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

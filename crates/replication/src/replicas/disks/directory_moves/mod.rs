@@ -7,6 +7,6 @@ mod requested_moves;
 
 pub use active_moves::ActiveMoves;
 pub use replica_move::ReplicaMove;
-pub(super) use requested_moves::RequestedDirectories;
+pub(crate) use requested_moves::RequestedDirectories;
 #[doc(hidden)]
 pub use requested_moves::parse as parse_requested_moves;

@@ -9,17 +9,17 @@ use milena_protocol::record::batch::patch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::{ActiveProducer, AppendError, Log};
 
-use super::planted::MirrorBug;
+use crate::replicas::planted::MirrorBug;
 
 /// Where the source's records end in a log that has begun `promoted` or a later epoch. It is the
 /// log start once they have expired.
-pub(super) fn switch_offset(log: &Log, promoted: LeaderEpoch) -> Option<Offset> {
+pub(crate) fn switch_offset(log: &Log, promoted: LeaderEpoch) -> Option<Offset> {
     log.reader().end_offset_for_epoch(LeaderEpoch(promoted.0 - 1)).map(|(_, end)| end)
 }
 
 /// Ends the source's open transactions, clears the producers whose ids a local one may have, and
 /// extends the log to the source's end. The log has begun `epoch`. May block.
-pub(super) fn finish_promotion(
+pub(crate) fn finish_promotion(
     log: &mut Log,
     duties: PromotionDuties,
     epoch: LeaderEpoch,

@@ -72,12 +72,12 @@ impl Leadership {
 
     /// Records the start offset of this broker's next leader epoch. Must be called before
     /// [`Self::set`].
-    pub(super) fn begin_epoch(&self, start: Offset) {
+    pub(crate) fn begin_epoch(&self, start: Offset) {
         self.epoch_start.store(start.0, Ordering::Release);
     }
 
     /// Sets a new leader or a new epoch. Returns whether this broker is or was the leader.
-    pub(super) fn set(&self, node: NodeId, leadership: LeaderAndEpoch) -> bool {
+    pub(crate) fn set(&self, node: NodeId, leadership: LeaderAndEpoch) -> bool {
         let LeaderAndEpoch { leader, epoch } = leadership;
         let (was_own, is_own) = (self.is_own(), leader == node);
         self.leader.store(leader.0, Ordering::Release);

@@ -10,14 +10,14 @@ use milena_storage::{CopySource, Log, StorageError};
 
 /// The state of a follower's initial copy, read from its log before the first append.
 #[derive(Debug, Default)]
-pub(super) struct InitialCopyState {
+pub(crate) struct InitialCopyState {
     is_loaded: bool,
     copy: Option<InitialCopy>,
 }
 
 impl InitialCopyState {
     /// Returns whether fetched records may be appended. If not, the log has to be emptied.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &mut self,
         log: &mut Log,
         leader: NodeId,
@@ -55,7 +55,7 @@ impl InitialCopyState {
 
 /// Marks a compacted log that other replicas may not have waited for: it may have lost
 /// records, or is left from an earlier assignment. Blocks.
-pub(super) fn mark_outdated(log: &mut Log) -> Result<(), StorageError> {
+pub(crate) fn mark_outdated(log: &mut Log) -> Result<(), StorageError> {
     let has_records = log.local_start_offset() < log.log_end_offset();
     if has_records && log.config().cleanup.compact && log.copy_source().is_none() {
         log.set_copy_source(Some(CopySource::default()))?;

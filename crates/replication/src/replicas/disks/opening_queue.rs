@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 /// The logs that are not open, and the order in which they are opened.
 #[derive(Debug, Default)]
-pub(super) struct OpeningQueue {
+pub(crate) struct OpeningQueue {
     unopened: Mutex<UnopenedLogs>,
     /// Queued partitions that clients have requested. They are opened next.
     wanted: Mutex<BTreeSet<TopicIdPartition>>,
@@ -21,31 +21,31 @@ pub(super) struct OpeningQueue {
 
 impl OpeningQueue {
     /// Locks the queue. The partitions of the broker change only under this lock.
-    pub(super) fn lock(&self) -> UnopenedGuard<'_> {
+    pub(crate) fn lock(&self) -> UnopenedGuard<'_> {
         UnopenedGuard { queue: self, logs: self.unopened.lock() }
     }
 
     /// How many logs wait for their turn.
-    pub(super) fn waiting_count(&self) -> usize {
+    pub(crate) fn waiting_count(&self) -> usize {
         self.waiting_count.load(Ordering::Relaxed)
     }
 
     /// Records that a client has requested a partition that is not open.
-    pub(super) fn want(&self, partition: TopicIdPartition) {
+    pub(crate) fn want(&self, partition: TopicIdPartition) {
         if self.waiting_count() > 0 {
             self.wanted.lock().insert(partition);
         }
     }
 
     /// Waits until logs are added to the queue.
-    pub(super) async fn grew(&self) {
+    pub(crate) async fn grew(&self) {
         self.grew.notified().await;
     }
 }
 
 /// The logs that are not open.
 #[derive(Debug, Default)]
-pub(super) struct UnopenedLogs {
+pub(crate) struct UnopenedLogs {
     waiting: BTreeSet<TopicIdPartition>,
     deferred: BTreeSet<TopicIdPartition>,
     /// The waiting logs of replicas that were assigned during this process.
@@ -54,38 +54,38 @@ pub(super) struct UnopenedLogs {
 
 impl UnopenedLogs {
     /// Adds logs that wait for their turn.
-    pub(super) fn wait(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
+    pub(crate) fn wait(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
         self.waiting.extend(partitions);
     }
 
     /// Records that waiting logs have never existed, so that they have lost nothing.
-    pub(super) fn mark_new(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
+    pub(crate) fn mark_new(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
         self.new.extend(partitions);
     }
 
     /// Whether a log was marked as new. That lasts until [`Self::remove`].
-    pub(super) fn is_new(&self, partition: &TopicIdPartition) -> bool {
+    pub(crate) fn is_new(&self, partition: &TopicIdPartition) -> bool {
         self.new.contains(partition)
     }
 
     /// Adds logs that could not be opened for a reason that may pass.
-    pub(super) fn defer(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
+    pub(crate) fn defer(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
         self.deferred.extend(partitions);
     }
 
     /// Requeues the deferred logs for another attempt.
-    pub(super) fn retry_deferred(&mut self) {
+    pub(crate) fn retry_deferred(&mut self) {
         self.waiting.append(&mut self.deferred);
     }
 
     /// Removes a log. Returns whether it was there.
-    pub(super) fn remove(&mut self, partition: &TopicIdPartition) -> bool {
+    pub(crate) fn remove(&mut self, partition: &TopicIdPartition) -> bool {
         self.new.remove(partition);
         // Remove from both sets; a log is in at most one of them.
         self.waiting.remove(partition) | self.deferred.remove(partition)
     }
 
-    pub(super) fn remove_topic(&mut self, topic_id: Uuid) -> Vec<TopicIdPartition> {
+    pub(crate) fn remove_topic(&mut self, topic_id: Uuid) -> Vec<TopicIdPartition> {
         let key = |index| TopicIdPartition::new(topic_id, PartitionIndex(index));
         let all = key(i32::MIN)..=key(i32::MAX);
         let found = self.waiting.range(all.clone()).chain(self.deferred.range(all));
@@ -118,14 +118,14 @@ impl UnopenedLogs {
 }
 
 /// The locked queue.
-pub(super) struct UnopenedGuard<'a> {
+pub(crate) struct UnopenedGuard<'a> {
     queue: &'a OpeningQueue,
     logs: MutexGuard<'a, UnopenedLogs>,
 }
 
 impl UnopenedGuard<'_> {
     /// Takes up to `count` logs, starting with those that clients have requested.
-    pub(super) fn take_next(&mut self, count: usize) -> Vec<TopicIdPartition> {
+    pub(crate) fn take_next(&mut self, count: usize) -> Vec<TopicIdPartition> {
         self.logs.take_next(&mut self.queue.wanted.lock(), count)
     }
 }

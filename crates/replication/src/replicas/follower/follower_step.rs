@@ -17,8 +17,8 @@ use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{AppendError, Log, StorageError};
 
-use super::event_digest::PartitionEvent;
-use super::role::{FollowerState, ReplicaFetch, position};
+use crate::replicas::event_digest::PartitionEvent;
+use crate::replicas::role::{FollowerState, ReplicaFetch, position};
 
 thread_local! {
     /// An empty list for the outputs of a step, which all partitions reuse.
@@ -55,7 +55,7 @@ pub fn is_costly(responded: &FetchPartitionResponse) -> bool {
 }
 
 /// Returns the bytes of a response's batches.
-pub(super) fn records_of(responded: &FetchPartitionResponse) -> &[u8] {
+pub(crate) fn records_of(responded: &FetchPartitionResponse) -> &[u8] {
     responded.records.as_ref().map(|records| &records.0[..]).unwrap_or_default()
 }
 
@@ -95,12 +95,12 @@ fn fetch_result(
 
 /// The timing parameters for applying a response.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct FetchResponseTiming {
-    pub(super) appended_at: Timestamp,
+pub(crate) struct FetchResponseTiming {
+    pub(crate) appended_at: Timestamp,
     /// The monotonic time, for the follower's backoff.
-    pub(super) now: MonotonicTime,
+    pub(crate) now: MonotonicTime,
     /// The follower's maximum backoff after an error.
-    pub(super) longest_rest: Duration,
+    pub(crate) longest_rest: Duration,
 }
 
 /// Why a step ends before all outputs are executed.
@@ -113,7 +113,7 @@ enum StepEnd {
 }
 
 /// The processing of one fetch response on a follower's log.
-pub(super) struct FollowerStep<'a> {
+pub(crate) struct FollowerStep<'a> {
     log: &'a mut Log,
     following: &'a mut FollowerState,
     records: &'a [u8],
@@ -128,7 +128,7 @@ impl<'a> FollowerStep<'a> {
     /// Applies the leader's response to a fetch. Returns the remaining work and the events to log.
     /// A response to an outdated fetch is ignored: another fetcher may have taken over the
     /// partition.
-    pub(super) fn take(
+    pub(in crate::replicas) fn take(
         log: &'a mut Log,
         following: &'a mut FollowerState,
         (fetch, responded): (&ReplicaFetch, &'a FetchPartitionResponse),

@@ -9,7 +9,7 @@ use milena_storage::{DirectorySpace, LogDirectory, SpaceState};
 use tokio::sync::Notify;
 
 /// Logs the changes of a directory's state from now on, and notifies `changed` of them.
-pub(super) fn watch_space(directory: &LogDirectory, changed: &Arc<Notify>) {
+pub(crate) fn watch_space(directory: &LogDirectory, changed: &Arc<Notify>) {
     let (path, changed) = (directory.path().to_owned(), Arc::clone(changed));
     directory.on_space_change(move |space| {
         log_space(&path, space);
