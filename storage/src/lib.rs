@@ -10,7 +10,10 @@
 //! |---|---|
 //! | `config`, `error`, `planted` | settings, errors, and the bugs that a simulation plants |
 //! | `disk` | system calls, mapped files (the only unsafe code), small files |
-//! | `environment` | what the logs of a data directory share: checkpoints, health, free space, write buffer |
+//! | `failure`, `health`, `space` | the failures and the free space of a data directory |
+//! | `marks` | how far each log is durable |
+//! | `fast_writes` | the write buffer and the sync journal |
+//! | `environment` | what the logs of a data directory share: the above, checkpoints and work queues |
 //! | `index` | indexes, leader epochs and producer state |
 //! | `inspect` | the content of those files, for tools |
 //! | `segment` | one file with its indexes, and whether its batches are intact |
@@ -30,16 +33,21 @@ mod directory;
 pub mod disk;
 mod environment;
 mod error;
+mod failure;
+mod fast_writes;
 mod group_commit;
+mod health;
 mod index;
 pub mod inspect;
 mod log;
+mod marks;
 mod mirrored;
 mod planted;
 mod recovery;
 mod relocation;
 mod repair;
 mod segment;
+mod space;
 
 pub use compaction::{
     CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats, DetachedCompaction,
@@ -62,12 +70,11 @@ pub use disk::map::arenas::limit_allocator_arenas;
 pub use disk::map::footprint::{Access, Footprint, FootprintRecorder};
 pub use disk::map::views::{ensure_intact, is_intact, send_views};
 pub use disk::{Disk, RealDisk};
-pub use environment::failure::{FailureScope, StorageFailure};
-pub use environment::space::{DirectorySpace, MetadataReserve, Shortage, SpaceState};
-pub use environment::write_options::WriteOptions;
 pub use error::{
     AppendError, CompactError, OpenDirectoryError, OpenLogError, ReadError, StorageError,
 };
+pub use failure::{FailureScope, StorageFailure};
+pub use fast_writes::write_options::WriteOptions;
 pub use group_commit::{GroupCommit, LogSyncs, NotSynced, SyncJob, SyncListener};
 pub use index::AbortedTransaction;
 pub use index::leader_epochs::EpochEntry;
@@ -94,3 +101,4 @@ pub use repair::offset_comparison::{DisputedBatch, OffsetComparison};
 pub use repair::scrub::{SegmentScrub, inspect_damage};
 pub use repair::{LogMerge, LogRepair, RepairError, RepairRules, SafeRepairRules, SkipPlan};
 pub use segment::batch_check::{DamageKind, DamagedRange};
+pub use space::{DirectorySpace, MetadataReserve, Shortage, SpaceState};

@@ -16,13 +16,13 @@ use super::expiry::delete_horizon;
 use super::walk::{IoPacer, SegmentPosition};
 use crate::disk::OpenMode;
 use crate::disk::paths::with_suffix;
-use crate::environment::space::Purpose;
 use crate::error::{CompactError, StorageError};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 use crate::log::state::LogState;
 use crate::segment::gap_witness::{GapFinder, GapWitness};
 use crate::segment::replacement::{self, CLEANED_SUFFIX};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
+use crate::space::Purpose;
 
 /// A segment that is being written.
 pub(super) struct SegmentWriter<'s> {

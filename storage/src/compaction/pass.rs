@@ -30,7 +30,6 @@ use super::walk::{IoPacer, visit_segment_batches};
 use crate::config::LogConfig;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::checkpoint_store::CheckpointFile;
-use crate::environment::space::Purpose;
 use crate::error::{CompactError, StorageError};
 use crate::index::producers::LastTrace;
 use crate::log::derived::aborted::AbortedSearch;
@@ -39,6 +38,7 @@ use crate::log::state::{LogState, SegmentList};
 use crate::segment::manifest::ManifestEntry;
 use crate::segment::replacement;
 use crate::segment::{Segment, SegmentFileKind};
+use crate::space::Purpose;
 
 /// Statistics of a compaction pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

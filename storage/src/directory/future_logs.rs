@@ -15,10 +15,10 @@ use crate::config::LogConfig;
 use crate::directory::move_progress::{self, MoveMark};
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::checkpoint_store::{CheckpointFile, LogCheckpoints};
-use crate::environment::marks::StoredMarks;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::state::LogState;
 use crate::log::writer::Log;
+use crate::marks::StoredMarks;
 use crate::recovery::{self, RecoveryTarget, SafeRecoveryRules};
 
 /// The length of a future log's name after the topic and partition, in bytes.

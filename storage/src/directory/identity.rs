@@ -14,8 +14,8 @@ use rustix::io::Errno;
 use crate::disk::Disk;
 use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
 use crate::disk::state_file::{Frame, is_same_id, keep_damaged};
-use crate::environment::file_witness::{is_guard_version, update_guards, without_guard};
 use crate::error::OpenDirectoryError;
+use crate::fast_writes::file_witness::{is_guard_version, update_guards, without_guard};
 
 const META: &str = "meta.properties";
 /// The ids again, with a checksum. `meta.properties` is Kafka's and has none.

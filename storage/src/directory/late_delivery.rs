@@ -9,8 +9,8 @@ use milena_protocol::partition::TopicPartition;
 
 use super::LogDirectory;
 use super::replay::undelivered::UndeliveredRecords;
-use crate::environment::health;
 use crate::error::OpenLogError;
+use crate::health;
 
 impl LogDirectory {
     /// Lists the files with records of a previous process that their logs do not have yet.

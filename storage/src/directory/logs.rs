@@ -18,14 +18,14 @@ use crate::disk::OpenMode;
 use crate::disk::paths::broken_link;
 use crate::disk::state_file::is_same_id;
 use crate::environment::checkpoint_store::TailMark;
-use crate::environment::health;
-use crate::environment::marks::StoredMarks;
-use crate::environment::space::Purpose;
 use crate::error::{OpenLogError, StorageError};
+use crate::health;
 use crate::log::evidence::ReachedOffset;
 use crate::log::state::PARTITION_METADATA;
 use crate::log::writer::Log;
+use crate::marks::StoredMarks;
 use crate::recovery::{self, RecoveryRules, RecoveryTarget, SafeRecoveryRules};
+use crate::space::Purpose;
 
 impl LogDirectory {
     /// Fails if the files of another log would use a share of the reserve that is not theirs.

@@ -26,14 +26,14 @@ use crate::disk::map::budget::excess_maps;
 use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::read_ahead::ReadAheadRequest;
-use crate::environment::space::Purpose;
-use crate::environment::space::SpaceState;
 use crate::environment::{
     DirectoryEnvironment, LogNumber, PageRequest, PopulateRequest, SYNC_INTERVAL, SyncCall,
 };
 use crate::error::StorageError;
 use crate::log::state::{LogState, URGENT_BYTES};
 use crate::log::tail_checkpoint::SaveScope;
+use crate::space::Purpose;
+use crate::space::SpaceState;
 
 /// Ticks between two writes of the synced checkpoint files.
 const CHECKPOINT_TICKS: u32 = 5;

@@ -11,7 +11,7 @@ use crate::disk::Disk;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::verified_writes::is_full;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
-use crate::environment::marks::{LogMark, MarkStore};
+use crate::marks::{LogMark, MarkStore};
 
 /// Whether Apache Kafka or an earlier release was the last to use the directory.
 pub(super) fn follows_other_program(

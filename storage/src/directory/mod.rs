@@ -45,12 +45,12 @@ use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
-use crate::environment::failure::StorageFailure;
-use crate::environment::file_witness::add_mirror_guard;
-use crate::environment::marks::LogMark;
-use crate::environment::space::{DirectorySpace, MetadataReserve, SpaceMonitor};
-use crate::environment::write_options::WriteOptions;
 use crate::error::{OpenDirectoryError, StorageError};
+use crate::failure::StorageFailure;
+use crate::fast_writes::file_witness::add_mirror_guard;
+use crate::fast_writes::write_options::WriteOptions;
+use crate::marks::LogMark;
+use crate::space::{DirectorySpace, MetadataReserve, SpaceMonitor};
 
 mod adoption;
 pub mod future_logs;

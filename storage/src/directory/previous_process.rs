@@ -11,7 +11,7 @@ use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::{DamagedFile, Frame};
 use crate::disk::{Disk, MountIdentity};
 use crate::environment::checkpoint_store::KernelIdentity;
-use crate::environment::marks::PageCache;
+use crate::marks::PageCache;
 
 /// A record left by the previous process, from which this one determines whether pages were lost.
 ///

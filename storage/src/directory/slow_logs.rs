@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::environment::sync_journal::JournalUse;
 use crate::environment::{DirectoryEnvironment, LogNumber};
 use crate::error::StorageError;
+use crate::fast_writes::sync_journal::JournalUse;
 use crate::log::flush::{StagedEntry, write_to_journal};
 use crate::log::state::LogState;
 

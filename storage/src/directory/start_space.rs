@@ -18,11 +18,11 @@ use milena_protocol::record::batch::{HEADER_BYTES, LOG_OVERHEAD_BYTES};
 use super::names::{is_deleted_name, parse_log_name};
 use crate::disk::aligned::BLOCK_BYTES;
 use crate::disk::{Disk, OpenMode};
-use crate::environment::space::{ReserveFile, SpaceMonitor};
-use crate::environment::sync_journal::file as journal;
-use crate::environment::write_buffer::files as buffer;
+use crate::fast_writes::sync_journal::file as journal;
+use crate::fast_writes::write_buffer::files as buffer;
 use crate::planted::SpaceBug;
 use crate::segment::SegmentFileKind;
+use crate::space::{ReserveFile, SpaceMonitor};
 
 /// A start replaces its small files one at a time, and may begin a segment.
 const START_INODES: u64 = 4;

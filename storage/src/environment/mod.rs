@@ -17,28 +17,19 @@ use crate::disk::Disk;
 use crate::disk::descriptors::DescriptorCache;
 use crate::disk::map::SegmentMap;
 use crate::environment::checkpoint_store::CheckpointStore;
-use crate::environment::health::DirectoryHealth;
-use crate::environment::marks::MarkStore;
 use crate::environment::read_ahead::ReadAheadQueue;
-use crate::environment::space::{Purpose, SpaceMonitor};
 use crate::environment::suspected_logs::SuspectedLogs;
-use crate::environment::sync_journal::SyncJournal;
-use crate::environment::write_buffer::WriteBuffer;
-use crate::environment::write_options::WriteOptions;
 use crate::error::StorageError;
+use crate::fast_writes::sync_journal::SyncJournal;
+use crate::fast_writes::write_buffer::WriteBuffer;
+use crate::fast_writes::write_options::WriteOptions;
+use crate::health::DirectoryHealth;
+use crate::marks::MarkStore;
+use crate::space::{Purpose, SpaceMonitor};
 
 pub(crate) mod checkpoint_store;
-pub(crate) mod failure;
-pub(crate) mod file_witness;
-pub(crate) mod health;
-pub(crate) mod marks;
 pub(crate) mod read_ahead;
-pub(crate) mod segment_address;
-pub(crate) mod space;
 pub(crate) mod suspected_logs;
-pub(crate) mod sync_journal;
-pub(crate) mod write_buffer;
-pub(crate) mod write_options;
 
 /// The name of the metadata log's topic.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -14,14 +14,14 @@ use milena_protocol::record::batch::{Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES}
 use crate::disk::map::{MapError, MapWriter};
 use crate::disk::paths::create_segment_file;
 use crate::environment::LogNumber;
-use crate::environment::health;
-use crate::environment::space::Purpose;
 use crate::error::{AppendError, StorageError};
+use crate::health;
 use crate::log::admission::{self, AdmittedBatch, AppendOrigin, ContentCheck};
 use crate::log::buffering::AppendTarget;
 use crate::log::evidence::ReachedOffset;
 use crate::log::state::{LogState, LogTail, SegmentList};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
+use crate::space::Purpose;
 
 /// Batches from this size on are written to the file instead of copied into the map.
 pub(crate) const WRITE_FROM_BYTES: usize = 8 << 10;

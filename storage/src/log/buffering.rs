@@ -14,8 +14,8 @@ use crate::disk::aligned::needs_larger_blocks;
 use crate::disk::map::{MapError, MapWriter, SegmentMap};
 use crate::disk::verified_writes::is_full;
 use crate::environment::DirectoryEnvironment;
-use crate::environment::segment_address::SegmentAddress;
-use crate::environment::write_buffer::{BufferedSegment, Chunk, ReadActivity};
+use crate::fast_writes::segment_address::SegmentAddress;
+use crate::fast_writes::write_buffer::{BufferedSegment, Chunk, ReadActivity};
 use crate::segment::{Segment, SegmentFileKind};
 
 /// How long a log uses the page cache after a reader had to go to the disk for recent records.

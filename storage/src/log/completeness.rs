@@ -12,12 +12,12 @@ use crate::disk::OpenMode;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::Frame;
 use crate::environment::checkpoint_store::LogCheckpoints;
-use crate::environment::health;
-use crate::environment::marks::StoredMarks;
 use crate::error::StorageError;
+use crate::health;
 use crate::log::evidence::{FileEnding, IncompleteLog, LOST_RECORDS, LOST_UNSYNCED, ReachedOffset};
 use crate::log::reader::ReadLimit;
 use crate::log::writer::Log;
+use crate::marks::StoredMarks;
 
 impl Log {
     /// Compares a newly recovered log with the extent recorded in its marks, checkpoints and files.

@@ -23,7 +23,7 @@ use milena_protocol::record::batch::LOG_OVERHEAD_BYTES;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::{self, DamagedFile, Frame};
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
-use crate::environment::health::is_exhaustion;
+use crate::health::is_exhaustion;
 
 pub(crate) const REACHED_OFFSET: &str = "reached-offset";
 pub(crate) const INCOMPLETE: &str = "incomplete";

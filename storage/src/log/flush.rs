@@ -20,14 +20,14 @@ use parking_lot::{MutexGuard, RwLockReadGuard};
 
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::map::{self, SegmentMap};
-use crate::environment::marks::LogMark;
-use crate::environment::segment_address::SegmentAddress;
-use crate::environment::space::Purpose;
-use crate::environment::sync_journal::{JournalGroup, JournalUse, JournaledSegment, SyncJournal};
 use crate::error::StorageError;
+use crate::fast_writes::segment_address::SegmentAddress;
+use crate::fast_writes::sync_journal::{JournalGroup, JournalUse, JournaledSegment, SyncJournal};
 use crate::log::current_location::LogPlace;
 use crate::log::state::{LogState, SegmentSync};
+use crate::marks::LogMark;
 use crate::segment::{Segment, SegmentFileKind, manifest};
+use crate::space::Purpose;
 
 /// A handle that makes a log's records durable. Cheap to clone. Its methods block.
 #[derive(Clone, Debug)]

@@ -6,10 +6,10 @@
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use crate::disk::checkpoint::DurabilityLevel;
-use crate::environment::marks::{LogMark, StoredMarks};
 use crate::error::StorageError;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::log::state::{LogState, LogTail};
+use crate::marks::{LogMark, StoredMarks};
 
 impl LogMark {
     /// The mark of a log that ends at `position` of a segment, which is offset `end`, with nothing

@@ -17,12 +17,12 @@ use std::path::{Path, PathBuf};
 use milena_protocol::ids::{Offset, Timestamp};
 
 use crate::disk::{Disk, OpenMode};
-use crate::environment::health;
-use crate::environment::space::Purpose;
 use crate::error::StorageError;
+use crate::health;
 use crate::log::state::LogState;
 use crate::log::writer::Log;
 use crate::segment::SegmentFileKind;
+use crate::space::Purpose;
 
 pub(crate) const COMMITTED_SUFFIX: &str = ".quarantined";
 const UNCONFIRMED_SUFFIX: &str = ".unconfirmed.quarantined";

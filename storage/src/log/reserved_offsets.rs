@@ -5,8 +5,8 @@ use milena_protocol::ids::Offset;
 
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::Frame;
-use crate::environment::health;
 use crate::error::StorageError;
+use crate::health;
 use crate::log::evidence::RESERVED_OFFSETS;
 use crate::log::writer::Log;
 

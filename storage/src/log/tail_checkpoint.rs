@@ -15,8 +15,8 @@ use parking_lot::MutexGuard;
 
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::environment::checkpoint_store::TailMark;
-use crate::environment::health;
 use crate::error::StorageError;
+use crate::health;
 use crate::index::producers::{ProducerStateManager, window};
 use crate::log::derived::transaction_check;
 use crate::log::state::{LogState, SavedSnapshots, SegmentList};

@@ -25,9 +25,8 @@ use crate::disk::paths::with_suffix;
 use crate::disk::verified_writes::is_full;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::CheckpointFile;
-use crate::environment::health;
-use crate::environment::marks::LogMark;
 use crate::error::{ReadError, StorageError};
+use crate::health;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::{ProducerStateManager, window};
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
@@ -36,6 +35,7 @@ use crate::log::evidence::ReachedOffset;
 use crate::log::intact_batches::scan_segment;
 use crate::log::producer_replay;
 use crate::log::state::{LogState, LogTail, SegmentList};
+use crate::marks::LogMark;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
 /// Waiting for readers is worthwhile if it avoids copying at least this many bytes.

@@ -15,7 +15,6 @@ use milena_protocol::record::batch::{Batch, HEADER_BYTES, patch};
 use milena_protocol::record::expected_offset::OffsetConflict;
 
 use crate::config::{LogConfig, LogTimestamps};
-use crate::environment::space::Purpose;
 use crate::error::{AppendError, StorageError};
 use crate::index::producers::{ActiveProducer, ProducerChange, ProducerWrite};
 use crate::log::admission::{self, AdmittedBatch, AppendOrigin, StoredForm};
@@ -29,6 +28,7 @@ use crate::log::retention::RemovedSegment;
 use crate::log::start_offset::StartHandle;
 use crate::log::state::{LogState, LogTail};
 use crate::planted::SpaceBug;
+use crate::space::Purpose;
 
 /// The parameters of a leader append.
 #[derive(Clone, Copy, Debug)]

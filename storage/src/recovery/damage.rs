@@ -20,11 +20,11 @@ use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 use crate::environment::DirectoryEnvironment;
-use crate::environment::marks::{LogMark, StoredMarks};
 use crate::error::StorageError;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::log::derived::epochs_check::ProvenEpochs;
 use crate::log::intact_batches;
+use crate::marks::{LogMark, StoredMarks};
 use crate::segment::batch_check::{BatchPrefix, DamagedRange};
 use crate::segment::file_scan::boundaries::Boundaries;
 use crate::segment::gap_witness::GapWitnesses;

@@ -20,7 +20,6 @@ use super::scan_start::ScanStart;
 use super::target::RecoveryTarget;
 use crate::disk::paths::{broken_link, create_segment_file};
 use crate::environment::DirectoryEnvironment;
-use crate::environment::marks::{LogMark, PageCache, StoredMarks};
 use crate::error::{OpenLogError, StorageError};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
@@ -34,6 +33,7 @@ use crate::log::growth_rate::{GrowthPace, NextSegment};
 use crate::log::producer_replay::SavedProducers;
 use crate::log::remote_bounds::RemoteBounds;
 use crate::log::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
+use crate::marks::{LogMark, PageCache, StoredMarks};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, holes};
 
 /// Opens a log whose directory exists.

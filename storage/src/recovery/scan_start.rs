@@ -13,8 +13,8 @@ use super::target::RecoveryTarget;
 use crate::disk::map::SegmentMap;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::TailMark;
-use crate::environment::marks::{LogMark, PageCache, StoredMarks};
 use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::marks::{LogMark, PageCache, StoredMarks};
 use crate::segment::{Segment, SegmentFileKind};
 
 /// The length field of an empty batch.

@@ -8,7 +8,7 @@ use milena_protocol::partition::TopicIdPartition;
 
 use crate::config::LogConfig;
 use crate::environment::checkpoint_store::LogCheckpoints;
-use crate::environment::marks::StoredMarks;
+use crate::marks::StoredMarks;
 
 /// Which log to open.
 pub(crate) struct RecoveryTarget {

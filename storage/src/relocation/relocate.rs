@@ -16,15 +16,15 @@ use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::{Disk, OpenMode};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::{LogCheckpoints, TailMark};
-use crate::environment::health;
-use crate::environment::space::Purpose;
 use crate::error::StorageError;
+use crate::health;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::log::reader::LogReader;
 use crate::log::state::{LogState, PARTITION_METADATA, SegmentList};
 use crate::log::writer::Log;
 use crate::segment::SegmentFileKind;
 use crate::segment::manifest;
+use crate::space::Purpose;
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 

@@ -10,7 +10,7 @@ use milena_protocol::ids::Offset;
 
 use crate::disk::paths::with_suffix;
 use crate::disk::{Disk, OpenMode};
-use crate::environment::health;
+use crate::health;
 use crate::segment::{Segment, SegmentFileKind};
 
 /// The suffix of an incomplete file. Opening a log removes such files.

@@ -5,14 +5,14 @@ use std::path::Path;
 
 use super::error::{MoveError, log_error};
 use crate::disk::checkpoint::{self, DurabilityLevel};
-use crate::environment::health;
-use crate::environment::space::Purpose;
+use crate::health;
 use crate::log::copy_source;
 use crate::log::evidence::{LOST_RECORDS, RESERVED_OFFSETS};
 use crate::log::quarantine;
 use crate::log::state::LogState;
 use crate::log::synced_mark;
 use crate::repair::offset_comparison::UNCONFIRMED_OFFSETS;
+use crate::space::Purpose;
 
 /// Copies the quarantined records that only an operator may delete. They may be large.
 pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(), MoveError> {

@@ -21,7 +21,6 @@ use super::error::RepairError;
 use crate::disk::OpenMode;
 use crate::disk::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
 use crate::disk::paths::{unused_name, with_suffix};
-use crate::environment::space::Purpose;
 use crate::error::StorageError;
 use crate::index::producers::{ProducerChange, ProducerStateManager};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
@@ -34,6 +33,7 @@ use crate::segment::gap_witness::{GapWitness, GapWitnesses};
 use crate::segment::holes::{self, REPAIR_SUFFIX};
 use crate::segment::manifest::ManifestEntry;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
+use crate::space::Purpose;
 
 /// The files of a repaired segment, in the order in which they are swapped in.
 const KINDS: [SegmentFileKind; 4] = [

@@ -18,8 +18,8 @@ use super::{Segment, SegmentFileKind};
 use crate::disk::OpenMode;
 use crate::disk::map::{self, MapWriter, SegmentMap};
 use crate::environment::DirectoryEnvironment;
-use crate::environment::health;
 use crate::error::StorageError;
+use crate::health;
 
 impl Segment {
     /// Fails if something read from `map` so far may not have been the file's content.

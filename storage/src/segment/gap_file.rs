@@ -15,8 +15,9 @@ use super::gap_witness::{GapWitness, GapWitnesses, WITNESS_BYTES};
 use super::{Segment, SegmentFileKind, open_or_create};
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
-use crate::environment::{DirectoryEnvironment, health};
+use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
+use crate::health;
 
 impl GapFileState {
     fn close(&mut self, environment: &DirectoryEnvironment) {

@@ -27,7 +27,7 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, CRC_POSITION, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
 
 use crate::disk::map::SegmentMap;
-use crate::environment::health;
+use crate::health;
 use crate::segment::batch_check::{
     BatchCursor, BatchRules, DamageKind, LAST_OFFSET_DELTA_POSITION,
 };

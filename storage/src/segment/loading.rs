@@ -9,8 +9,9 @@ use super::{Segment, SegmentFileKind};
 use crate::disk::OpenMode;
 use crate::disk::map::SegmentMap;
 use crate::disk::map::page_cache::{self, LOAD_BLOCK_BYTES};
-use crate::environment::{DirectoryEnvironment, health};
+use crate::environment::DirectoryEnvironment;
 use crate::error::ReadError;
+use crate::health;
 use crate::segment::verified::VERIFIED_SLACK_BYTES;
 
 /// The size of an active segment's tail that is assumed to be in memory.

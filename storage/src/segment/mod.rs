@@ -20,9 +20,9 @@ use parking_lot::Mutex;
 use crate::disk::OpenMode;
 use crate::disk::descriptors::FileId;
 use crate::disk::map::SegmentMap;
-use crate::environment::health;
 use crate::environment::{DirectoryEnvironment, LogNumber};
 use crate::error::{ReadError, StorageError};
+use crate::health;
 use crate::index::{
     IndexVerification, OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex,
 };

@@ -19,8 +19,8 @@ use crate::directory::topic_id::id_of;
 use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::disk::paths::unused_name;
 use crate::disk::{Disk, OpenMode};
-use crate::environment::marks::LogMark;
-use crate::environment::write_buffer::files::DamagedChunk;
+use crate::fast_writes::write_buffer::files::DamagedChunk;
+use crate::marks::LogMark;
 use crate::segment::SegmentFileKind;
 use crate::segment::batch_check::BatchPrefix;
 

@@ -25,7 +25,7 @@ use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::disk::paths::unused_name;
 use crate::disk::verified_writes::{VerifiedWriter, pieces};
 use crate::disk::{Disk, OpenMode};
-use crate::environment::health::as_data_loss;
+use crate::health::as_data_loss;
 use crate::log::quarantine;
 use crate::segment::SegmentFileKind;
 use crate::segment::batch_walk::{batch_end, intact_batch};

@@ -15,7 +15,7 @@ use super::delivery::{Entry, Trust, deliver};
 use crate::directory::topic_id::id_of;
 use crate::disk::Disk;
 use crate::disk::file_window::{FileWindow, ReadSource};
-use crate::environment::write_buffer::files::DamagedChunk;
+use crate::fast_writes::write_buffer::files::DamagedChunk;
 use crate::repair::flipped_bit::{CRC_32, flip_back};
 use crate::segment::SegmentFileKind;
 

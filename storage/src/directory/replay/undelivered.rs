@@ -20,8 +20,8 @@ use crate::directory::names::parse_log_name;
 use crate::disk::Disk;
 use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
 use crate::disk::paths::with_suffix;
-use crate::environment::file_witness::update_guards;
-use crate::environment::health::as_data_loss;
+use crate::fast_writes::file_witness::update_guards;
+use crate::health::as_data_loss;
 use crate::log::evidence::{INCOMPLETE, IncompleteLog, LOST_RECORDS};
 
 const SUFFIX: &str = ".undelivered";

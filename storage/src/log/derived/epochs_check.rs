@@ -13,8 +13,8 @@ use milena_protocol::ids::Offset;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::Frame;
 use crate::disk::{Disk, OpenMode};
-use crate::environment::marks::{LogMark, StoredMarks};
 use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::marks::{LogMark, StoredMarks};
 
 const FILE_NAME: &str = "leader-epoch-checkpoint.crc";
 

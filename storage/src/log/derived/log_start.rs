@@ -14,8 +14,8 @@ use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::{DamagedFile, Frame};
 use crate::environment::DirectoryEnvironment;
-use crate::environment::health::is_exhaustion;
 use crate::error::StorageError;
+use crate::health::is_exhaustion;
 
 pub(crate) const FILE_NAME: &str = "milena-log-start";
 pub(crate) const TIER_FILE_NAME: &str = "milena-tier-start";

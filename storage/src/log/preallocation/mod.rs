@@ -18,13 +18,13 @@ use crate::config::LogConfig;
 use crate::disk::OpenMode;
 use crate::disk::map::MapWriter;
 use crate::disk::paths::with_suffix;
-use crate::environment::space::Purpose;
 use crate::environment::{PageRequest, PopulateRequest};
 use crate::error::StorageError;
 use crate::log::append::WRITE_FROM_BYTES;
 use crate::log::growth_rate::{AHEAD, NextSegment, PreparedSegment};
 use crate::log::state::{LogState, LogTail};
 use crate::segment::{Segment, SegmentFileKind};
+use crate::space::Purpose;
 
 /// A file grows by a quarter of its size, within these bounds, unless the log needs more than that
 /// in ten seconds.

@@ -22,7 +22,7 @@ use milena_protocol::record::batch::{
 use milena_protocol::record::record::Records;
 
 use super::{FileScan, LARGE_BATCH_BYTES};
-use crate::environment::health::is_exhaustion;
+use crate::health::is_exhaustion;
 use crate::segment::SegmentFileKind;
 use crate::segment::batch_check::{BatchPrefix, PREFIX_BYTES};
 use crate::segment::gap_witness::GapWitness;

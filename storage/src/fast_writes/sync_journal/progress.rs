@@ -6,7 +6,7 @@ use std::path::Path;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
-use crate::environment::marks::{LogMark, MarkStore};
+use crate::marks::{LogMark, MarkStore};
 
 /// The key of the slot. No log has it.
 pub(super) const SLOT: TopicIdPartition =

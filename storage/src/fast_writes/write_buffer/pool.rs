@@ -20,11 +20,11 @@ use crate::disk::descriptors::FileId;
 use crate::disk::map::SegmentMap;
 use crate::disk::map::buffer::FreeSlot;
 use crate::disk::{Disk, is_unsupported};
-use crate::environment::health::DirectoryHealth;
-use crate::environment::segment_address::SegmentAddress;
-use crate::environment::space::{Purpose, SpaceMonitor};
-use crate::environment::write_options::WriteOptions;
 use crate::error::StorageError;
+use crate::fast_writes::segment_address::SegmentAddress;
+use crate::fast_writes::write_options::WriteOptions;
+use crate::health::DirectoryHealth;
+use crate::space::{Purpose, SpaceMonitor};
 
 /// The smallest useful buffer.
 const MIN_CHUNKS: usize = 16;

@@ -24,11 +24,11 @@ use super::segments::{JournaledSegment, JournaledSegments};
 use super::{inherited, progress};
 use crate::disk::verified_writes::is_full;
 use crate::disk::{Disk, OpenMode, is_unsupported};
-use crate::environment::health::{DirectoryHealth, is_exhaustion};
-use crate::environment::marks::{MarkSlot, MarkStore};
-use crate::environment::segment_address::SegmentAddress;
-use crate::environment::write_options::WriteOptions;
 use crate::error::StorageError;
+use crate::fast_writes::segment_address::SegmentAddress;
+use crate::fast_writes::write_options::WriteOptions;
+use crate::health::{DirectoryHealth, is_exhaustion};
+use crate::marks::{MarkSlot, MarkStore};
 
 /// The largest entry, in bytes. Writing more twice would cost more than syncing the segment.
 const MAX_ENTRY_BYTES: u64 = 128 << 10;

@@ -23,9 +23,9 @@ use crate::disk::aligned::{BLOCK_BYTES, copy_aligned};
 use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::disk::paths::unused_name;
 use crate::disk::{Disk, OpenMode};
-use crate::environment::file_witness::FileWitness;
-use crate::environment::health::as_data_loss;
-use crate::environment::segment_address::SegmentAddress;
+use crate::fast_writes::file_witness::FileWitness;
+use crate::fast_writes::segment_address::SegmentAddress;
+use crate::health::as_data_loss;
 
 const NAME: &str = "sync-journal";
 const MAGIC: &[u8; 4] = b"MSJ1";

@@ -12,9 +12,9 @@ use milena_protocol::ids::{Offset, Uuid};
 use crate::disk::aligned::{BLOCK_BYTES, Block};
 use crate::disk::map::buffer::{self, ENTRY_BYTES, FREE_WORD, FreeSlot, MappedBuffer, WORD_BYTES};
 use crate::disk::{Disk, OpenMode};
-use crate::environment::file_witness::FileWitness;
-use crate::environment::segment_address::SegmentAddress;
-use crate::environment::write_options::WriteOptions;
+use crate::fast_writes::file_witness::FileWitness;
+use crate::fast_writes::segment_address::SegmentAddress;
+use crate::fast_writes::write_options::WriteOptions;
 
 const CHUNKS: &str = "write-buffer";
 const TABLE: &str = "write-buffer-table";

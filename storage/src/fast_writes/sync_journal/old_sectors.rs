@@ -11,7 +11,7 @@ use std::io;
 use milena_protocol::ids::{Offset, Uuid};
 
 use crate::disk::file_window::FileWindow;
-use crate::environment::segment_address::SegmentAddress;
+use crate::fast_writes::segment_address::SegmentAddress;
 
 /// The unit that a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;

@@ -26,8 +26,8 @@ use crate::disk::descriptors::FileId;
 use crate::disk::map::MapError;
 use crate::disk::map::buffer::{FreeSlot, SlotReader, SlotWriter};
 use crate::disk::verified_writes::is_full;
-use crate::environment::health::DirectoryHealth;
 use crate::error::StorageError;
+use crate::health::DirectoryHealth;
 
 pub(super) const OPEN: u8 = 0;
 pub(super) const CLOSED: u8 = 1;

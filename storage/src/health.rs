@@ -19,8 +19,8 @@ use parking_lot::RwLock;
 use rustix::io::Errno;
 
 use crate::disk::Disk;
-use crate::environment::failure::{FailureScope, StorageFailure, describe_cause};
 use crate::error::StorageError;
+use crate::failure::{FailureScope, StorageFailure, describe_cause};
 
 /// A callback that runs once for each failure.
 struct FailureListener(Box<dyn Fn(&StorageFailure) + Send + Sync>);
