@@ -11,10 +11,7 @@
 #[macro_use]
 extern crate milena_runtime;
 
-mod backup;
-mod balancer;
 mod broker;
-mod ca;
 mod client_stream;
 mod controller;
 mod coordinators;
@@ -22,15 +19,11 @@ mod diagnostics;
 mod handlers;
 mod in_process;
 mod membership;
-mod mirror;
 mod network;
 mod node;
-mod registry;
 mod reports;
-mod share;
+mod services;
 mod status;
-mod tiering;
-mod zookeeper;
 
 #[warn(missing_docs)]
 pub mod embedded;
@@ -41,7 +34,7 @@ pub mod server {
         BoundHttpListener, Node, SecureError, ServeError, StartError, StartupBanner, check_secure,
         make_secure, make_secure_by_token, restore_secure_files,
     };
-    pub use crate::tiering::TieringBug;
+    pub use crate::services::tiering::TieringBug;
     pub use milena_replication::replicas::planted::{DurabilityBug, MirrorBug};
     pub use milena_runtime::system::environment::{NodeEnvironment, ThreadingMode};
 }
@@ -54,7 +47,7 @@ pub mod api {
     pub use crate::handlers::{fetch, metadata, produce};
     pub use crate::in_process::{Reach, client, with_caller};
     pub use crate::network::dispatch;
-    pub use crate::registry::{RegistrySnapshot, SchemaRegistry};
+    pub use crate::services::registry::{RegistrySnapshot, SchemaRegistry};
     pub use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
     pub use milena_replication::replicas::partition::Partition;
     pub use milena_runtime::request::{
@@ -89,8 +82,8 @@ pub mod admission {
 
 /// Logging, metrics, and what a node observes about itself and its clients.
 pub mod monitoring {
-    pub use crate::balancer::{balance_report, hide_in_balance};
     pub use crate::reports::query_status;
+    pub use crate::services::balancer::{balance_report, hide_in_balance};
     pub use crate::status::group_lag::{local_range, read_age};
     pub use crate::status::marker_lag::clear_marker_lags;
     pub use crate::status::offset_ranges::OffsetRanges;
@@ -112,24 +105,24 @@ pub mod monitoring {
 /// What the command line needs beyond the Kafka protocol: a node's files, its debug socket, and
 /// the built-in CA.
 pub mod tools {
-    pub use crate::ca::identity::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
-    pub use crate::ca::identity::{
-        IssuedToken, NewAdministrator, SHARED_JOIN_PROTOCOL, admit_key, issue_token,
-    };
-    pub use crate::ca::{CaStatus, CaStatusQuery};
     pub use crate::controller::metadata_log::DIRECTORY;
     pub use crate::controller::{FatalError, OfflineMetadata};
     pub use crate::membership::BootstrapRecord;
     pub use crate::node::debug::{NodeReport, Section, socket};
+    pub use crate::services::ca::identity::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
+    pub use crate::services::ca::identity::{
+        IssuedToken, NewAdministrator, SHARED_JOIN_PROTOCOL, admit_key, issue_token,
+    };
+    pub use crate::services::ca::{CaStatus, CaStatusQuery};
 }
 
 /// Private parsers, for the fuzzer.
 #[doc(hidden)]
 pub mod parsers {
-    pub use crate::ca::identity::shared_join::parse_line as parse_used_token;
     pub use crate::controller::known_voters::KnownVoters;
     pub use crate::membership::FormationBallot;
-    pub use crate::zookeeper::messages::{
+    pub use crate::services::ca::identity::shared_join::parse_line as parse_used_token;
+    pub use crate::services::zookeeper::messages::{
         ClientInput, read_inputs, read_outputs, write_counters, write_input, write_output,
     };
 }

@@ -17,14 +17,14 @@ use milena_runtime::telemetry::topic_rates::{
     RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery,
 };
 
-use crate::backup::flush_report;
-use crate::balancer::{self, LoadQuery};
 use crate::broker::Broker;
-use crate::ca::{CaStatus, CaStatusQuery};
-use crate::mirror;
+use crate::services::backup::flush_report;
+use crate::services::balancer::{self, LoadQuery};
+use crate::services::ca::{CaStatus, CaStatusQuery};
+use crate::services::mirror;
+use crate::services::tiering;
+use crate::services::zookeeper;
 use crate::status::{health_report, observations, visibility};
-use crate::tiering;
-use crate::zookeeper;
 
 /// A query with a row in the table. `name` is the topic, group or client that it is about.
 pub trait ServedQuery: StatusQuery {

@@ -19,7 +19,7 @@ use super::groups;
 use super::leader_hint::LeaderHints;
 use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
-use crate::share::sessions::ShareMember;
+use crate::services::share::sessions::ShareMember;
 
 /// The result for each partition that had acknowledgements.
 pub type AcknowledgeResults = BTreeMap<TopicIdPartition, Result<(), ErrorCode>>;

@@ -27,15 +27,15 @@ use milena_runtime::telemetry::metrics::Metrics;
 
 use super::advertised_endpoints::AdvertisedEndpoints;
 use super::readiness::Readiness;
-use crate::balancer::Balancer;
 use crate::controller::Controllers;
 use crate::coordinators::Coordinators;
 use crate::diagnostics::Diagnostics;
-use crate::mirror::Mirrors;
-use crate::registry::SchemaRegistry;
-use crate::share::ShareGroups;
-use crate::tiering::{TierSources, Tiering};
-use crate::zookeeper::ZooKeeperService;
+use crate::services::balancer::Balancer;
+use crate::services::mirror::Mirrors;
+use crate::services::registry::SchemaRegistry;
+use crate::services::share::ShareGroups;
+use crate::services::tiering::{TierSources, Tiering};
+use crate::services::zookeeper::ZooKeeperService;
 
 /// One broker. It dereferences to its `Subsystems`.
 ///

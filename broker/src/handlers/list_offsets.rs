@@ -20,7 +20,7 @@ use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
-use crate::tiering::{TimestampSearch, Wanted};
+use crate::services::tiering::{TimestampSearch, Wanted};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

@@ -20,7 +20,7 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
 use crate::broker::{Broker, throttle};
-use crate::share::sessions::{FINAL_EPOCH, FIRST_EPOCH, ShareSessionRequest};
+use crate::services::share::sessions::{FINAL_EPOCH, FIRST_EPOCH, ShareSessionRequest};
 
 /// Applies the acknowledgements, and responds once they are stored.
 pub async fn handle(

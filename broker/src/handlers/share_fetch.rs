@@ -33,11 +33,11 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
 use crate::broker::{Broker, groups, throttle};
-use crate::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
-use crate::share::sessions::{
+use crate::services::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
+use crate::services::share::sessions::{
     FINAL_EPOCH, FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest,
 };
-use crate::share::wait::ShareWaiterRegistration;
+use crate::services::share::wait::ShareWaiterRegistration;
 
 /// The backoff before retrying a share partition whose state could not be read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -29,7 +29,7 @@ use milena_runtime::security::{AclOperation, AclResource};
 use tokio::time::{Instant, sleep};
 
 use crate::broker::{Broker, client_change};
-use crate::ca;
+use crate::services::ca;
 
 /// How long a change waits for the previous one, or for the new voter to catch up. It is short
 /// because forwarded requests wait for each other.

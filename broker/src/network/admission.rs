@@ -32,8 +32,8 @@ use super::dispatch;
 use super::frame::{BadFrame, FrameBuffer};
 use super::node_gate::NodeGate;
 use crate::broker::Broker;
-use crate::ca::identity::protocol::MAX_MESSAGE_BYTES;
 use crate::client_stream::{ClientStream, TlsServerStream, is_temporary};
+use crate::services::ca::identity::protocol::MAX_MESSAGE_BYTES;
 
 /// The timeout for the TLS handshake and authentication together.
 const TIME_LIMIT: Duration = Duration::from_secs(10);

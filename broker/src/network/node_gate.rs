@@ -18,9 +18,9 @@ use milena_runtime::system::tasks;
 use tokio::time::timeout;
 
 use crate::broker::Broker;
-use crate::ca::identity::protocol::{CA_PROTOCOL, CaResponse};
-use crate::ca::identity::{SHARED_JOIN_PROTOCOL, admitted_key};
-use crate::ca::{self, CaCaller};
+use crate::services::ca::identity::protocol::{CA_PROTOCOL, CaResponse};
+use crate::services::ca::identity::{SHARED_JOIN_PROTOCOL, admitted_key};
+use crate::services::ca::{self, CaCaller};
 
 /// How long a node waits for the registration of a key that was just certified.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);

@@ -17,7 +17,7 @@ use super::listener::BoundListener;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::client_stream::{ClientStream, TlsServerStream};
-use crate::zookeeper::connection::{self, NewConnection};
+use crate::services::zookeeper::connection::{self, NewConnection};
 
 /// The name of these listeners in logs and audit events.
 pub const LISTENER_NAME: &str = "ZOOKEEPER";

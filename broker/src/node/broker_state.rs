@@ -19,7 +19,6 @@ use milena_runtime::system::clock::WallClock;
 use milena_runtime::telemetry::metrics::Metrics;
 
 use super::resources::NodeResources;
-use crate::balancer::Balancer;
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
@@ -28,11 +27,12 @@ use crate::controller::metadata_publisher::PublishTargets;
 use crate::controller::{ControllerHandle, Controllers};
 use crate::coordinators::{CoordinatorResources, Coordinators};
 use crate::diagnostics::Diagnostics;
-use crate::mirror::Mirrors;
-use crate::registry::SchemaRegistry;
-use crate::share::{ShareGroups, state_changes};
-use crate::tiering::Tiering;
-use crate::zookeeper::ZooKeeperService;
+use crate::services::balancer::Balancer;
+use crate::services::mirror::Mirrors;
+use crate::services::registry::SchemaRegistry;
+use crate::services::share::{ShareGroups, state_changes};
+use crate::services::tiering::Tiering;
+use crate::services::zookeeper::ZooKeeperService;
 
 /// Memory for requests on all connections where `queued.max.request.bytes` sets no limit.
 const DEFAULT_REQUEST_BUDGET_BYTES: usize = 1 << 30;

@@ -8,10 +8,10 @@ use milena_runtime::request::ListenerScope;
 use super::error::StartError;
 use super::ports::endpoints;
 use super::resources::known_property;
-use crate::ca::identity::IdentityFiles;
 use crate::membership::removal_notice::RemovalNotice;
 use crate::membership::{self, BootstrapRecord, JoinContext};
 use crate::network::listener::BoundListener;
+use crate::services::ca::identity::IdentityFiles;
 
 /// Fails if an operator has removed the node from its cluster.
 pub(super) fn check_not_removed(config: &Config) -> Result<(), StartError> {

@@ -26,14 +26,14 @@ use milena_runtime::system::private_file;
 
 use super::startup_banner::LoginOptions;
 use crate::broker::Broker;
-use crate::ca::identity::{
-    self, AuthorityFileError, IdentityFiles, KeystoreState, NewAdministrator, TokenJoinError,
-};
 use crate::controller::has_several_voters;
 use crate::handlers::alter_user_scram_credentials;
 use crate::membership::BootstrapRecord;
 use crate::network::advertised_address::advertised_address;
 use crate::network::listener::BoundListener;
+use crate::services::ca::identity::{
+    self, AuthorityFileError, IdentityFiles, KeystoreState, NewAdministrator, TokenJoinError,
+};
 
 /// The SCRAM iteration count for the administrator's password.
 const ITERATIONS: u32 = 8192;

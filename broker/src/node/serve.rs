@@ -33,9 +33,7 @@ use super::secure;
 use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use super::{audit_topic, client_metrics_export, set_aside};
-use crate::backup;
 use crate::broker::Broker;
-use crate::ca::{certificates, rotation};
 use crate::controller::active_controller::ActiveController;
 use crate::controller::directory_assignments::publish_directory_assignments;
 use crate::controller::failure_detection::{PeerWatch, watch_peers};
@@ -44,9 +42,11 @@ use crate::controller::{broker_liveness, decoy_secret};
 use crate::diagnostics::stall_watch::{self, WatchedNode};
 use crate::membership::registration::{BrokerLifecycle, EndOfLife};
 use crate::membership::{self, reachability, removal_notice::RemovalNotice};
-use crate::mirror;
 use crate::network::listener::{self, BoundListener};
 use crate::network::{truststores, zookeeper};
+use crate::services::backup;
+use crate::services::ca::{certificates, rotation};
+use crate::services::mirror;
 use crate::status;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
@@ -359,7 +359,10 @@ fn start_background_tasks(
     tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
     maintenance::spawn_tasks(logs, tasks);
     let peers = broker.peers.questions.apart();
-    tasks.spawn("tiering", crate::tiering::drive_partitions(broker.tiering.clone(), peers));
+    tasks.spawn(
+        "tiering",
+        crate::services::tiering::drive_partitions(broker.tiering.clone(), peers),
+    );
     let reporter = broker.clone();
     tasks.spawn("directory assignments", async move {
         let (replicas, controller) = (&reporter.replicas, &reporter.controllers.active);

@@ -34,8 +34,6 @@ use super::ports::{BoundHttpListener, NodePorts, controller_listener};
 use super::quorum_member::{QuorumMember, own_voter, restore};
 use super::resources::{NodeResources, restore_identities};
 use crate::broker::Broker;
-use crate::ca::certificates::begin_with_valid_certificates;
-use crate::ca::identity::IdentityFiles;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::{MetadataPublisher, PublishTargets};
 use crate::controller::quorum_network::QuorumNetwork;
@@ -43,7 +41,9 @@ use crate::controller::{ControllerDriver, ControllerHandle, LostPartitionCheck, 
 use crate::membership::VoterLocator;
 use crate::membership::registration::BrokerLifecycle;
 use crate::network::listener::BoundListener;
-use crate::tiering::Tiering;
+use crate::services::ca::certificates::begin_with_valid_certificates;
+use crate::services::ca::identity::IdentityFiles;
+use crate::services::tiering::Tiering;
 
 /// A node that holds its ports and its data. It serves clients from [`Node::serve_until`] on.
 pub struct Node {

@@ -14,7 +14,7 @@ use milena_storage::{LogDirectory, SpaceState};
 use tokio::time::timeout;
 
 use crate::broker::Broker;
-use crate::tiering::tier_problems;
+use crate::services::tiering::tier_problems;
 
 /// Builds this node's report, waiting at most `transactions_timeout` for its coordinators.
 pub async fn health_report(broker: &Broker, transactions_timeout: Duration) -> BrokerReport {

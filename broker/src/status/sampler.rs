@@ -17,7 +17,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use super::blocked_consumers::BlockedConsumers;
 use super::group_samples::sample_groups;
 use crate::broker::Broker;
-use crate::ca::certificates::expiring_certificates;
+use crate::services::ca::certificates::expiring_certificates;
 
 /// Takes samples until the runtime shuts down.
 pub async fn sample(broker: Arc<Broker>) {

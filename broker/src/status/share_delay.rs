@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::offset_ranges::{LARGEST, LATEST, request_offsets};
 use crate::broker::Broker;
-use crate::tiering::{TimestampSearch, Wanted};
+use crate::services::tiering::{TimestampSearch, Wanted};
 
 /// How long to wait for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);

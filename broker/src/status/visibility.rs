@@ -7,7 +7,7 @@ use milena_reports::history::Samples;
 use milena_runtime::security::{AclResource, Visibility, rename_keys};
 use milena_runtime::telemetry::client_metrics::{ClientDetails, ClientSummary};
 
-use crate::tiering::hide_in_tier_problems;
+use crate::services::tiering::hide_in_tier_problems;
 
 /// Hides the names in a health report, and adds the hidden partitions that are degraded.
 pub fn hide_in_health(view: &mut Visibility<'_>, report: &mut BrokerReport) {

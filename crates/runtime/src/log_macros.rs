@@ -5,12 +5,12 @@
 
 /// Modules that have moved, each with the path under which it logs.
 const MOVED: &[(&str, &str)] = &[
-    ("backup::metadata", "background::backup"),
-    ("backup::restore", "background::backup"),
+    ("services::backup::metadata", "background::backup"),
+    ("services::backup::restore", "background::backup"),
     ("broker::forward", "handlers::forward"),
-    ("ca::certificates", "background::certificates"),
-    ("ca::identity::shared_join", "authority::shared_join"),
-    ("ca::rotation", "background::node_identity"),
+    ("services::ca::certificates", "background::certificates"),
+    ("services::ca::identity::shared_join", "authority::shared_join"),
+    ("services::ca::rotation", "background::node_identity"),
     ("controller::active_controller", "drivers::active_controller"),
     ("controller::copy_repair", "drivers::controller::lost_metadata"),
     ("controller::decisions", "drivers::controller::decisions"),
@@ -68,13 +68,15 @@ const MOVED: &[(&str, &str)] = &[
     ("replicas::maintenance::log_repair", "background::log_repair"),
     ("replicas::maintenance::retention", "background::retention"),
     ("replicas::maintenance::scrubber", "background::scrubber"),
-    ("share::coordinators", "drivers::coordinator::share_states"),
-    ("share::dead_letter_recovery", "background::left_letters"),
-    ("share::state_changes", "background::share_states"),
+    ("services::share::coordinators", "drivers::coordinator::share_states"),
+    ("services::share::dead_letter_recovery", "background::left_letters"),
+    ("services::share::state_changes", "background::share_states"),
     ("telemetry::broker_loggers", "handlers::broker_loggers"),
 ];
 
 const PREFIX: &str = "milena_broker::";
+/// A service logs under its own name, without this folder.
+const SERVICES: &str = "services::";
 const MAX_NAME_BYTES: usize = 96;
 
 /// The target of a module's log lines, computed at compile time.
@@ -116,7 +118,10 @@ const fn former_path(module: &str) -> &str {
         }
         rows = rest;
     }
-    module
+    match module.split_at_checked(SERVICES.len()) {
+        Some((start, service)) if start.eq_ignore_ascii_case(SERVICES) => service,
+        _ => module,
+    }
 }
 
 /// The target of the calling module's log lines.

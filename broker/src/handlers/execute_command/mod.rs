@@ -15,10 +15,10 @@ use milena_reports::command::legacy::{self, LegacyRequest};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::backup::restore_topic;
 use crate::broker::forward::try_forward;
 use crate::broker::{Broker, client_change, resolve};
-use crate::{balancer, ca, mirror};
+use crate::services::backup::restore_topic;
+use crate::services::{balancer, ca, mirror};
 
 /// Executes a command here, or forwards it to the active controller.
 pub async fn handle(

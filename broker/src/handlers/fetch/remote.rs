@@ -11,7 +11,7 @@ use milena_replication::replicas::error_codes::read_code;
 use milena_storage::{LogOffsets, ReadLimit};
 
 use super::*;
-use crate::tiering::{RemoteRead, TieredSlice};
+use crate::services::tiering::{RemoteRead, TieredSlice};
 
 impl FetchOperation {
     /// Completes `found` from the remote tier, without waiting for it. Returns the local start if

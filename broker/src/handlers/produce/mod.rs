@@ -49,8 +49,8 @@ use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
-use crate::mirror::write_rejection;
-use crate::registry::{RegistryView, UNDECIDED};
+use crate::services::mirror::write_rejection;
+use crate::services::registry::{RegistryView, UNDECIDED};
 
 /// The client id that may write to Kafka's internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";

@@ -9,7 +9,7 @@ use milena_runtime::system::blocking::run_in_place_if;
 use milena_storage::{AppendError, ContentCheck};
 
 use super::batches::plain_bytes;
-use crate::registry::{RegistryView, SchemaRegistry, UNDECIDED};
+use crate::services::registry::{RegistryView, SchemaRegistry, UNDECIDED};
 
 /// Decoding this many bytes can take milliseconds, too long for a thread that serves connections.
 const COSTLY_DECODED_BYTES: usize = 64 << 10;

@@ -48,7 +48,6 @@ use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation}
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::balancer::Balancer;
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
@@ -58,8 +57,9 @@ use crate::coordinators::{CoordinatorResources, Coordinators};
 use crate::diagnostics::Diagnostics;
 use crate::handlers;
 use crate::network::listener;
-use crate::share::{ShareGroups, state_changes};
-use crate::zookeeper::ZooKeeperService;
+use crate::services::balancer::Balancer;
+use crate::services::share::{ShareGroups, state_changes};
+use crate::services::zookeeper::ZooKeeperService;
 
 pub const TOPIC: &str = "t";
 pub const TOPIC_ID: Uuid = Uuid::from_u128(9 << 64);
@@ -268,16 +268,22 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         controller: Arc::new(ActiveController::disconnected(node)),
     };
     let zookeeper = ZooKeeperService::new(node, &config, ground.clone());
-    let tiering = crate::tiering::Tiering::new(node, &config, replicas.clone()).unwrap();
+    let tiering = crate::services::tiering::Tiering::new(node, &config, replicas.clone()).unwrap();
     let share = ShareGroups::new(node, &config, &ground, tiering.clone());
     let change_states = state_changes::changer(share.states.clone());
     let coordinators = Coordinators::new(node, &config, ground.clone(), None, change_states);
     let (groups, audit) = (coordinators.groups.clone(), Default::default());
-    let registry =
-        crate::registry::SchemaRegistry::new(&config, ground, tiering.clone(), groups, &audit);
+    let registry = crate::services::registry::SchemaRegistry::new(
+        &config,
+        ground,
+        tiering.clone(),
+        groups,
+        &audit,
+    );
     let peers = InterBrokerClients::new(&config, &metadata);
     let balancer = Balancer::new(node, &config, &metadata, &replicas, &controller, &peers);
-    let mirrors = crate::mirror::Mirrors::new(node, "cluster", &config, &metadata, &replicas);
+    let mirrors =
+        crate::services::mirror::Mirrors::new(node, "cluster", &config, &metadata, &replicas);
     Broker::new(Subsystems {
         node_id: node,
         cluster_id: "cluster".into(),

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::prepared::PreparedSchemas;
 use crate::coordinators::{CoordinatorResources, CoordinatorShards};
-use crate::tiering::Tiering;
+use crate::services::tiering::Tiering;
 
 /// The number of requests that parse schemas at the same time, which bounds their memory.
 const MAX_WORKERS: usize = 4;

@@ -26,8 +26,8 @@ use super::identity::{
 };
 use super::token_key::{self, TokenKeyFile};
 use crate::broker::Broker;
-use crate::ca::{self, CaPeers, CaStatus};
 use crate::controller::QuorumView;
+use crate::services::ca::{self, CaPeers, CaStatus};
 
 /// The time between passes while nothing is pending.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);

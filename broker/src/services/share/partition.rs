@@ -28,7 +28,7 @@ use tokio::time::sleep_until;
 use super::context::ShareContext;
 use super::log_batches::LogBatches;
 use super::waiters::ShareWaiters;
-use crate::tiering::TieredSlice;
+use crate::services::tiering::TieredSlice;
 
 /// The size of a read if the size of the records is not known.
 const LEAST_READ_BYTES: usize = 256 << 10;

@@ -11,7 +11,7 @@ use milena_replication::replicas::partition::Partition;
 use milena_runtime::system::blocking;
 use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
-use crate::tiering::TieredSlice;
+use crate::services::tiering::TieredSlice;
 
 pub(super) struct LogBatches {
     records: Bytes,

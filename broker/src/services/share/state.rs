@@ -19,7 +19,7 @@ use super::partitions::SharePartitions;
 use super::persister::SharePersister;
 use super::sessions::ShareSessions;
 use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership, load_all};
-use crate::tiering::Tiering;
+use crate::services::tiering::Tiering;
 
 /// The state of share groups on a broker. Their membership belongs to the group coordinators.
 pub struct ShareGroups {

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::service::SchemaRegistry;
 use super::topic::{NO_LEADER, PARTITION, Placement};
-use crate::tiering::TieredSlice;
+use crate::services::tiering::TieredSlice;
 
 const CHUNK_BYTES: i32 = 1 << 20;
 /// The first version of Fetch with topic ids.

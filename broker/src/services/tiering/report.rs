@@ -15,7 +15,7 @@ use milena_tier::store::StoreCounts;
 
 use super::state::Tiering;
 use super::status::PartitionTierStatus;
-use crate::zookeeper::ZooKeeperService;
+use crate::services::zookeeper::ZooKeeperService;
 
 /// An upload is late when it has waited this much longer than twice the upload interval.
 const LATE_AFTER: Duration = Duration::from_secs(60);

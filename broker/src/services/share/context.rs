@@ -15,7 +15,7 @@ use milena_runtime::system::clock::{SteadyClock, WallClock};
 
 use super::dead_letter_writer::DeadLetterWriter;
 use super::persister::SharePersister;
-use crate::tiering::Tiering;
+use crate::services::tiering::Tiering;
 
 pub struct ShareContext {
     pub node: NodeId,

@@ -1,5 +1,5 @@
 //! The service's part in the backup. It works on the log, so it needs neither a listener nor a
-//! running server. `crate::backup` sends the requests to the bucket.
+//! running server. `crate::services::backup` sends the requests to the bucket.
 
 use std::sync::Arc;
 use std::time::Duration;

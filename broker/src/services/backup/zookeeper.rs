@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::metadata::upload_interval;
 use crate::broker::Broker;
-use crate::zookeeper::{Standby, TreeSave};
+use crate::services::zookeeper::{Standby, TreeSave};
 
 /// The longest pause between two saves of a small tree, and that until the bucket has all of it.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
