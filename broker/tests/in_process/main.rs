@@ -3,5 +3,6 @@
 mod directory_moves;
 mod embedded;
 mod monitoring;
+mod permissions;
 mod share_records;
 mod share_states;

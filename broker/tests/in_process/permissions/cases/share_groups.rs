@@ -23,8 +23,8 @@ use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 
 use super::{Case, GROUP, Names, PARTITION, Rejection, TOPIC, heartbeat};
-use crate::node::Client;
-use crate::response::error;
+use crate::permissions::node::Client;
+use crate::permissions::response::error;
 
 /// A share group without members that has an offset in the topic.
 fn idle(names: &Names) -> Text {

@@ -28,10 +28,10 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::message::Message;
 use milena_runtime::system::entropy::new_uuid;
 
-use crate::cases::Names;
-use crate::cases::records::{fetch, produce};
-use crate::node::{RunningNode, frame, new_topic};
-use crate::response::text;
+use crate::permissions::cases::Names;
+use crate::permissions::cases::records::{fetch, produce};
+use crate::permissions::node::{RunningNode, frame, new_topic};
+use crate::permissions::response::text;
 
 fn create(node: &RunningNode, names: &[&str]) -> Vec<Names> {
     names.iter().zip(node.create_topics(names, 2)).map(|(name, id)| topic_names(name, id)).collect()

@@ -26,7 +26,7 @@ use milena_protocol::api::sync_group::SyncGroupRequest;
 use super::{
     Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Rejection, TOPIC, TRANSACTION, heartbeat,
 };
-use crate::response::error;
+use crate::permissions::response::error;
 
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {

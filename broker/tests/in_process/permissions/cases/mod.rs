@@ -25,8 +25,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-use crate::node::{Client, Permission};
-use crate::response::{error, text};
+use crate::permissions::node::{Client, Permission};
+use crate::permissions::response::{error, text};
 
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;

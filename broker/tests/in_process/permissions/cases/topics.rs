@@ -20,8 +20,8 @@ use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::codec::Text;
 
 use super::{CLUSTER, Case, GROUP, Names, Rejection, TOPIC};
-use crate::node::new_topic;
-use crate::response::error;
+use crate::permissions::node::new_topic;
+use crate::permissions::response::error;
 
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
