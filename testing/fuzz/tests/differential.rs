@@ -4,11 +4,10 @@
 //! Both decode the same random message and encode it again. The results must be equal, and each
 //! must be able to decode the other's.
 
-mod sample;
-
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{self as theirs, ApiKey, RequestKind, ResponseKind};
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
+use milena_fuzz::sample;
 use milena_protocol::message::Shape;
 use milena_protocol::{api, consumer_protocol, control_record};
 use milena_seeds::{Rng, quick_or_long};
