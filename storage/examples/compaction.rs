@@ -1,9 +1,9 @@
 //! Measures compaction throughput, in bytes of log per CPU-second of the single cleaner thread.
 //!
-//! `cargo run --release -p milena-storage --example compaction -- DIRECTORY [MIB]`. Writes a log of
-//! MIB mebibytes (default 512) for several record sizes, uncompressed and compressed, in which most
-//! records are superseded, and compacts it in one pass. "In" counts the input once, although the
-//! dirty part, here the whole log, is read twice.
+//! `cargo run --release -p milena-storage -F long --example compaction -- DIRECTORY [MIB]`. Writes
+//! a log of MIB mebibytes (default 512) for several record sizes, uncompressed and compressed, in
+//! which most records are superseded, and compacts it in one pass. "In" counts the input once,
+//! although the dirty part, here the whole log, is read twice.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Log benchmarks, for comparison with the claims in `docs/internals/storage-format.md`.
 //!
-//! `cargo run --release -p milena-storage --example measurements -- DIRECTORY WHAT…` where WHAT is
-//! one of: `durable` (blocking syncs), `many` (creating, writing and reopening many partitions),
-//! `reopen` (10 GiB after a kill).
+//! `cargo run --release -p milena-storage -F long --example measurements -- DIRECTORY WHAT…` where
+//! WHAT is one of: `durable` (blocking syncs), `many` (creating, writing and reopening many
+//! partitions), `reopen` (10 GiB after a kill).
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,9 +1,11 @@
 //! The commands of `cargo xtask`, as a library so that `cargo test` can run them too.
 
 pub mod cycles;
+#[cfg(feature = "long")]
 pub mod dist;
 pub mod elections;
 pub mod mutants;
 pub mod sim;
 pub mod tidy;
+#[cfg(feature = "long")]
 pub mod upgrade;

@@ -73,13 +73,15 @@ fn tidy(root: &Path) -> ExitCode {
 /// Explores the models in a release build, since they visit many millions of states.
 fn models(root: &Path, arguments: &[String]) -> TaskResult {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root).args(["run", "--quiet", "--release", "-p", "milena-models", "--"]);
+    cargo.current_dir(root).args(["run", "--quiet", "--release", "-p", "milena-models"]);
+    cargo.args(["--features", "long", "--"]);
     run(cargo.args(arguments))
 }
 
 fn interop(root: &Path, arguments: &[String]) -> TaskResult {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root).args(["run", "--quiet", "-p", "milena-interop", "--"]);
+    cargo.current_dir(root).args(["run", "--quiet", "-p", "milena-interop"]);
+    cargo.args(["--features", "long", "--"]);
     run(cargo.args(arguments))
 }
 
@@ -100,7 +102,7 @@ fn nemesis(root: &Path, arguments: &[String]) -> TaskResult {
 /// Runs the whole of every test of which `cargo test` runs a sample, and the librdkafka tests.
 fn test_long(root: &Path, arguments: &[String]) -> TaskResult {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root).args(["test", "--workspace", "--features", "librdkafka"]);
+    cargo.current_dir(root).args(["test", "--workspace", "--features", "long,librdkafka"]);
     run(cargo.env("MILENA_LONG_TESTS", "1").args(arguments))
 }
 

@@ -107,7 +107,7 @@ fn run(root: &Path, suite: &MutationSuite, seeds: u64) -> Result<Vec<PlantedBugR
     let &MutationSuite { target, package, prefixes, .. } = suite;
     let mut command = Command::new("cargo");
     command
-        .args(["test", "--release", "-p", package, "--tests"])
+        .args(["test", "--release", "-p", package, "--features", "long", "--tests"])
         .args(["--", "--nocapture", "--test-threads=1"])
         .args(test_filters(target))
         .current_dir(root);
@@ -130,7 +130,6 @@ fn test_filters(target: &str) -> Vec<String> {
     match target {
         "brokers" => vec!["planted_bugs".to_owned()],
         "key_migration" => vec!["key_migration::tests::simulation::planted_bugs".to_owned()],
-        "share_sim" => vec!["group::share_sim::runs_of_share_groups".to_owned()],
         "group" => ["sim", "migration_sim", "streams_sim"]
             .map(|module| format!("group::{module}::planted_bugs"))
             .to_vec(),

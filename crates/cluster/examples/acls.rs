@@ -1,8 +1,8 @@
 //! Figures of access control lists: the time of a decision and of a change, and the memory of an
 //! entry.
 //!
-//! `cargo run --release -p milena-cluster --example acls -- 100000`, where the argument is the
-//! number of entries. Every tenth is a prefix and every hundredth denies. Each user has ten
+//! `cargo run --release -p milena-cluster -F long --example acls -- 100000`, where the argument is
+//! the number of entries. Every tenth is a prefix and every hundredth denies. Each user has ten
 //! entries, and each is for another topic.
 
 #![expect(clippy::disallowed_types, reason = "a benchmark measures real time")]

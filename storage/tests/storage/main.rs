@@ -1,4 +1,5 @@
 //! Tests of logs and data directories through the public API, on real files.
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "only the long tests plant bugs"))]
 
 #[macro_use]
 #[path = "../support/mod.rs"]

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use milena_fuzz::sample;
 use milena_protocol::message::Shape;
 use milena_protocol::{api, consumer_protocol, control_record};
-use milena_seeds::{Rng, quick_or_long};
+use milena_seeds::Rng;
 
 /// The number of random messages for each message type and version.
 const ROUNDS: u64 = 200;
@@ -27,7 +27,7 @@ fn compare(
         let written = shape.recode(bytes, version).map_err(|error| error.to_string())?;
         written.map_err(|error| error.to_string())
     };
-    for seed in 0..quick_or_long(40, ROUNDS) {
+    for seed in 0..ROUNDS {
         let mut random = Rng::from_state(seed << 16 | version as u64);
         let bytes = Bytes::from(sample::message(shape, version, &mut random));
         let one = ours(bytes.clone());

@@ -1,8 +1,6 @@
 //! Checks that the fuzzer finds planted bugs and is deterministic, and that wrong lengths cause no
 //! allocation.
 
-use std::process::Command;
-
 use bytes::Bytes;
 use milena_fuzz::input::FuzzInput;
 use milena_fuzz::runner::{replay, run};
@@ -13,11 +11,12 @@ use milena_protocol::api;
 use milena_protocol::codec::{MEMORY_FACTOR, MEMORY_SLACK_BYTES};
 use milena_seeds::Rng;
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     assert!(run(TargetKind::CanaryMemory, 1, 200_000).unwrap_err().what.contains("memory"));
     assert!(run(TargetKind::CanaryChange, 1, 200_000).is_err());
-    let output = Command::new(env!("CARGO_BIN_EXE_milena-fuzz"))
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_milena-fuzz"))
         .args(["--target", "canary-panic", "--execs", "200000", "--threads", "1"])
         .output()
         .unwrap();

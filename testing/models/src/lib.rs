@@ -14,6 +14,7 @@
 //!   response only while its epoch and log end offset match the request.
 //! - A record consists of its epoch and a number.
 //! - Some runs start with fixed steps that lead to the interesting states.
+#![cfg(feature = "long")]
 
 pub mod check;
 pub mod consensus;

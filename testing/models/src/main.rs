@@ -11,7 +11,7 @@ use serde_json::json;
 /// Explores the models of Milena's protocols, with both correct and faulty designs.
 #[derive(Parser)]
 struct Arguments {
-    /// Limit the correct designs to the small scope that `cargo test` uses.
+    /// Limit the correct designs to the small scope of the long tests.
     #[arg(long)]
     small: bool,
     /// Explore only models whose name, design and scope contain this text, such as "Correct: 3

@@ -20,7 +20,7 @@ use crate::transaction_syncs::{SyncDesign, SyncModel, SyncScope, TopicKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExplorationSize {
-    /// Takes seconds; for `cargo test`.
+    /// Takes seconds; for `cargo test --features long`.
     Quick,
     /// Takes a minute; for `cargo xtask test-long`.
     Small,

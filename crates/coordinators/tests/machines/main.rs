@@ -1,4 +1,5 @@
 //! Scenarios, models and seeded simulations of the coordinators.
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "only the long tests plant bugs"))]
 
 mod assignors;
 mod consumer_group;

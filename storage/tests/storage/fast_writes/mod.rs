@@ -7,6 +7,7 @@ pub mod fixture;
 mod journal;
 mod last_write;
 mod model;
+#[cfg(feature = "long")]
 mod planted_bugs;
 mod salvage;
 mod slow_logs;

@@ -2,5 +2,6 @@
 
 mod enumeration;
 mod marks;
+#[cfg(feature = "long")]
 mod planted_bugs;
 mod stopped_log;

@@ -312,6 +312,7 @@ impl RepairRules for SwapsDamagedFirst {
     }
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [
@@ -357,6 +358,7 @@ impl RepairRules for IgnoresCopyInProgress {
     }
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_in_the_repair_of_a_copy_are_found() {
     let found = [
@@ -392,6 +394,7 @@ impl RepairRules for LeavesAnyGap {
     }
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_in_the_repair_of_all_replicas_are_found() {
     let found = [

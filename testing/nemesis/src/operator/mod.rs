@@ -1,6 +1,6 @@
 //! An operator of a cluster with a bucket, whose actions are the faults. It writes records and
 //! takes the actions one at a time, while the brokers work in the background. The same operator
-//! runs real nodes ([`crate::bucket`]) and simulated ones (`testing/brokers`).
+//! runs real nodes (`crate::bucket`) and simulated ones (`testing/brokers`).
 //!
 //! | Module | Purpose |
 //! | --- | --- |
@@ -20,5 +20,6 @@ mod workload;
 
 pub use actions::operate;
 pub use plan::Plan;
+#[cfg(feature = "long")]
 pub(crate) use session::{retry, succeeded};
 pub use site::{CopyKind, Failure, Site, StoreFault, Transcript};

@@ -60,6 +60,7 @@ fn found<B: ControllerBugs>(name: &str) -> bool {
     simulation::finds("CONTROLLER", name, run::<B>)
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -37,6 +37,7 @@ fn found<R: DetectorRules>(name: &str, bug: DriverBug) -> bool {
     simulation::finds("LIVENESS", name, run::<R>(bug))
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -90,6 +90,7 @@ fn scripted(name: &str, scenario: impl Fn(u64) -> Result<(), String>) -> bool {
     script::finds("QUORUM", name, scenario)
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     use bugs::{EarlyVoterChange, OlderEpochCommits};

@@ -16,7 +16,6 @@ mod register;
 mod world;
 
 use bugs::Bug;
-use comparison::Evidence;
 use milena_cluster::replica::{KafkaReplicaRules, ReplicaRules};
 use milena_seeds::simulation;
 use milena_seeds::simulation::script;
@@ -108,8 +107,10 @@ fn scripted(name: &str, scenario: impl Fn(u64) -> Result<(), String>) -> bool {
     script::finds("REPLICA", name, scenario)
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
+    use comparison::Evidence;
     let found = [
         found::<KafkaReplicaRules>("truncate to the high watermark", Bug::TruncateToHighWatermark),
         found::<KafkaReplicaRules>("a fetch is not validated", Bug::UnvalidatedFetch),

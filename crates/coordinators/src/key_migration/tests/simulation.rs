@@ -1,5 +1,6 @@
 //! Random schedules of commits, deletions, transactions, crashes and compaction around a migration.
 //! The target must load the same offset as a log that got every request and never moved.
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "only the long tests plant bugs"))]
 
 use milena_seeds::{Rng, quick_or_long};
 
@@ -166,6 +167,7 @@ fn a_migrated_group_has_the_offset_of_one_that_never_moved() {
 
 /// Whether a bug is found. Prints the result for `cargo xtask mutants`, which sets the number of
 /// schedules; otherwise the first finding is enough.
+#[cfg(feature = "long")]
 fn finds(name: &str, bug: Bug) -> bool {
     let seeds = std::env::var("KEY_MIGRATION_BUG_SEEDS").ok().and_then(|it| it.parse().ok());
     let mut findings = (0..seeds.unwrap_or(SEEDS * 10))
@@ -179,6 +181,7 @@ fn finds(name: &str, bug: Bug) -> bool {
     true
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -60,6 +60,7 @@ fn found<R: ConsumerGroupRules>(name: &str) -> bool {
     simulation::finds("CONSUMER_GROUP", name, run::<R>)
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [

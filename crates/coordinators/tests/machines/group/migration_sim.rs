@@ -369,6 +369,7 @@ fn found(name: &str, bug: CoordinatorBug) -> bool {
     simulation::finds("MIGRATION", name, run(bug))
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -394,8 +394,13 @@ fn every_partition_of_a_share_group_has_a_reader_in_the_end() {
 }
 
 #[test]
-fn runs_of_share_groups_repeat_and_find_a_planted_bug() {
+fn a_seed_gives_the_same_run_again() {
     simulation::repeats(|seed, traced| run(seed, false, traced));
+}
+
+#[cfg(feature = "long")]
+#[test]
+fn planted_bugs_are_found() {
     let is_found = simulation::finds("SHARE_GROUP", "states are not created", |seed, traced| {
         run(seed, true, traced)
     });

@@ -274,6 +274,7 @@ fn found(name: &str, bug: CoordinatorBug) -> bool {
     simulation::finds("CLASSIC_GROUP", name, run(bug))
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [

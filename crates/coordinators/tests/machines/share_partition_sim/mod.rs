@@ -63,6 +63,7 @@ fn found<R: ShareRules>(name: &str) -> bool {
     simulation::finds("SHARE_PARTITION", name, run::<R>)
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -54,6 +54,7 @@ fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run);
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     for bug in [DriverBug::DeletesTooMuch, DriverBug::ForgetsTheLastRecord] {

@@ -71,6 +71,7 @@ fn found_in_partitions(name: &str, bug: PartitionBug) -> bool {
     simulation::finds("TRANSACTION", name, run::<KafkaTransactionRules>(bug))
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -16,7 +16,7 @@ use milena_coordinators::group::GroupCoordinator;
 use milena_seeds::simulation::{self, Outcome, quietly};
 
 use self::cluster::StreamsSimulation;
-use self::host::{PlantedGroup, StreamsHost};
+use self::host::StreamsHost;
 
 const SEEDS: u64 = 100;
 
@@ -67,8 +67,10 @@ fn found<H: StreamsHost>(name: &str) -> bool {
     simulation::finds("STREAMS_GROUP", name, run::<H>)
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn planted_bugs_of_streams_groups_are_found() {
+    use host::PlantedGroup;
     let found = [
         found::<PlantedGroup<bugs::ForgetsOwners>>("a task is given away too early"),
         found::<PlantedGroup<bugs::ForgetsProcesses>>("a process gets a task twice"),
