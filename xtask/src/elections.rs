@@ -3,7 +3,9 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
+
+use crate::long_build;
 
 /// The number of elections of each kind.
 const ELECTIONS: u64 = 10_000;
@@ -42,11 +44,10 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
             }
         }
     }
-    let mut child = Command::new(env!("CARGO"))
-        .args(["test", "--workspace", "--test", "machines", "quorum_sim::elections::"])
+    let mut child = long_build::cargo(root, "test")
+        .args(["--test", "machines", "quorum_sim::elections::"])
         .args(["--", "--nocapture"])
         .env("QUORUM_ELECTIONS", elections.to_string())
-        .current_dir(root)
         .stdout(Stdio::piped())
         .spawn()
         .map_err(|error| format!("cannot run cargo: {error}"))?;

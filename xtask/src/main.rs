@@ -7,12 +7,14 @@ use std::process::{Command, ExitCode};
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
-use xtask::{dist, elections, mutants, sim, tidy, upgrade};
+use xtask::{dist, elections, long_build, mutants, sim, tidy, upgrade};
 
 const USAGE: &str = "usage: cargo xtask COMMAND
 
   test-long  all tests with all their seeds, crash points and models, and with librdkafka
              [ARGUMENTS OF cargo test]
+  tool       a program of the long tests, optimized and with assertions
+             simulate-brokers|milena-fuzz|bucket-nemesis|mirror-nemesis [ARGUMENTS]
   tidy       rules of the source tree that a program can check
   models     all models at their larger scope, as a table
              [--small] [--only TEXT] [--threads N] [--json] [--paths]
@@ -27,9 +29,9 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   upgrade    five brokers under load: upgrade from each release, rollback, feature levels
              [--binary COMMIT=FILE]… [--python FILE] [--rate N] [COMMIT…]
   mutants    in how many schedules the simulations find each planted bug
-             [--seeds N] [--suite NAME] [--json]
+             [--seeds N] [--first S] [--suite NAME] [--json]
   sim        all simulations of the machines, as a table, or one seed again
-             [--seeds N] [--first S] [--suite NAME] [--release] [--json]
+             [--seeds N] [--first S] [--seconds N] [--suite NAME] [--json]
              --seed S [--suite NAME]
   elections  how many elections need a second round, with the common coin and without
              [--elections N] [--json]";
@@ -44,7 +46,8 @@ fn main() -> ExitCode {
     match command {
         "test-long" => exit_code(test_long(root, rest)),
         "tidy" => tidy(root),
-        "models" => exit_code(models(root, rest)),
+        "models" => exit_code(tool(root, "milena-models").and_then(|mut it| run(it.args(rest)))),
+        "tool" => exit_code(run_tool(root, rest)),
         "interop" => exit_code(interop(root, rest)),
         "mutants" => exit_code(mutants::command(root, rest)),
         "sim" => exit_code(sim::command(root, rest)),
@@ -70,12 +73,19 @@ fn tidy(root: &Path) -> ExitCode {
     }
 }
 
-/// Explores the models in a release build, since they visit many millions of states.
-fn models(root: &Path, arguments: &[String]) -> TaskResult {
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root).args(["run", "--quiet", "--release", "-p", "milena-models"]);
-    cargo.args(["--features", "long", "--"]);
-    run(cargo.args(arguments))
+/// Builds a program of the long tests, and returns a command that runs it.
+fn tool(root: &Path, name: &str) -> Result<Command, TaskError> {
+    // With a test among the targets, Cargo selects the features of the tests. This one is small.
+    run(long_build::cargo(root, "build").args(["--bin", name, "--test", "golden"]))?;
+    let xtask = std::env::current_exe().map_err(TaskError::context("cannot find xtask"))?;
+    let mut command = Command::new(xtask.with_file_name("..").join(long_build::PROFILE).join(name));
+    command.current_dir(root);
+    Ok(command)
+}
+
+fn run_tool(root: &Path, arguments: &[String]) -> TaskResult {
+    let (name, arguments) = arguments.split_first().ok_or_else(|| TaskError::new(USAGE))?;
+    run(tool(root, name)?.args(arguments))
 }
 
 fn interop(root: &Path, arguments: &[String]) -> TaskResult {
@@ -93,17 +103,12 @@ fn nemesis(root: &Path, arguments: &[String]) -> TaskResult {
     if arguments.iter().any(|argument| argument == "--tiered") {
         packages::minio(&place)?;
     }
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root).args(["run", "--quiet", "--release", "-p", "milena-nemesis"]);
-    cargo.args(["--features", "librdkafka", "--"]).env("MILENA_BIN", &place.binary);
-    run(cargo.args(arguments))
+    run(tool(root, "nemesis")?.env("MILENA_BIN", &place.binary).args(arguments))
 }
 
-/// Runs the whole of every test of which `cargo test` runs a sample, and the librdkafka tests.
+/// Runs the whole of every test of which `cargo test` runs a sample, and those that it leaves out.
 fn test_long(root: &Path, arguments: &[String]) -> TaskResult {
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root).args(["test", "--workspace", "--features", "long,librdkafka"]);
-    run(cargo.env("MILENA_LONG_TESTS", "1").args(arguments))
+    run(long_build::cargo(root, "test").env("MILENA_LONG_TESTS", "1").args(arguments))
 }
 
 fn run(command: &mut Command) -> TaskResult {

@@ -1,14 +1,17 @@
 //! `cargo xtask mutants`: counts in how many schedules the simulations find each planted bug. A
 //! simulation that finds one only rarely injects too few faults.
 
+use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
+
+use crate::long_build;
 
 /// A simulation in which bugs are planted.
 struct MutationSuite {
-    /// Its module in its package's tests, or its own test binary.
+    /// Usually its module.
     target: &'static str,
-    package: &'static str,
+    /// The argument of Cargo that selects its test binary.
+    binary: &'static str,
     /// The prefixes of its environment variables.
     prefixes: &'static [&'static str],
     /// The default number of schedules for each bug.
@@ -17,39 +20,28 @@ struct MutationSuite {
 
 const SUITES: &[MutationSuite] = &[
     machine("quorum_sim", &["QUORUM"]),
-    coordinator("group", &["CLASSIC_GROUP", "MIGRATION", "STREAMS_GROUP"]),
-    coordinator("consumer_group_sim", &["CONSUMER_GROUP"]),
-    coordinator("transaction_sim", &["TRANSACTION"]),
-    coordinator("share_partition_sim", &["SHARE_PARTITION"]),
-    coordinator("share_sim", &["SHARE_GROUP"]),
-    coordinator("share_state_sim", &["SHARE_STATE"]),
+    machine("group", &["CLASSIC_GROUP", "MIGRATION", "STREAMS_GROUP"]),
+    machine("consumer_group_sim", &["CONSUMER_GROUP"]),
+    machine("transaction_sim", &["TRANSACTION"]),
+    machine("share_partition_sim", &["SHARE_PARTITION"]),
+    machine("share_sim", &["SHARE_GROUP"]),
+    machine("share_state_sim", &["SHARE_STATE"]),
     machine("replica_sim", &["REPLICA"]),
     machine("liveness_sim", &["LIVENESS"]),
     machine("controller_sim", &["CONTROLLER"]),
-    MutationSuite { seeds: 20_000, ..coordinator("key_migration", &["KEY_MIGRATION"]) },
     MutationSuite {
-        target: "repair_sim",
-        package: "milena-storage",
-        prefixes: &["REPAIR"],
-        seeds: 300,
+        binary: "--lib",
+        seeds: 20_000,
+        ..machine("key_migration", &["KEY_MIGRATION"])
     },
+    MutationSuite { binary: "--test=storage", seeds: 300, ..machine("repair_sim", &["REPAIR"]) },
     // Each schedule takes seconds.
-    MutationSuite {
-        target: "brokers",
-        package: "milena-brokers",
-        prefixes: &["BROKERS"],
-        seeds: 40,
-    },
+    MutationSuite { binary: "--test=simulations", seeds: 40, ..machine("brokers", &["BROKERS"]) },
 ];
 
 /// The simulation of a single state machine.
 const fn machine(target: &'static str, prefixes: &'static [&'static str]) -> MutationSuite {
-    MutationSuite { target, package: "milena-cluster", prefixes, seeds: 1_000 }
-}
-
-/// The simulation of a coordinator.
-const fn coordinator(target: &'static str, prefixes: &'static [&'static str]) -> MutationSuite {
-    MutationSuite { package: "milena-coordinators", ..machine(target, prefixes) }
+    MutationSuite { target, binary: "--test=machines", prefixes, seeds: 1_000 }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -66,10 +58,11 @@ struct PlantedBugResult {
     violation: String,
 }
 
-const USAGE: &str = "usage: cargo xtask mutants [--seeds N] [--suite NAME] [--json]";
+const USAGE: &str = "usage: cargo xtask mutants [--seeds N] [--first S] [--suite NAME] [--json]";
 
 pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     let (mut requested, mut wanted, mut is_json) = (None, None, false);
+    let mut first = milena_seeds::fresh_seed();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         match argument.as_str() {
@@ -78,6 +71,10 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
                 let number = rest.next().and_then(|number| number.parse().ok());
                 requested = Some(number.ok_or("--seeds needs a number")?);
             }
+            "--first" => {
+                let number = rest.next().and_then(|number| number.parse().ok());
+                first = number.ok_or("--first needs a number")?;
+            }
             "--suite" => wanted = Some(rest.next().ok_or("--suite needs a name")?),
             other => return Err(format!("unknown argument {other}; {USAGE}")),
         }
@@ -85,8 +82,8 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     let mut findings = Vec::new();
     for suite in SUITES.iter().filter(|it| wanted.is_none_or(|name| name == it.target)) {
         let seeds = requested.unwrap_or(suite.seeds);
-        eprintln!("{}: {seeds} schedules for each bug", suite.target);
-        findings.extend(run(root, suite, seeds)?);
+        eprintln!("{}: {seeds} schedules for each bug, from seed {first}", suite.target);
+        findings.extend(run(root, suite, first..first + seeds)?);
     }
     if findings.is_empty() {
         let names: Vec<&str> = SUITES.iter().map(|suite| suite.target).collect();
@@ -103,21 +100,23 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     if missed.is_empty() { Ok(()) } else { Err(format!("not found: {}", missed.join(", "))) }
 }
 
-fn run(root: &Path, suite: &MutationSuite, seeds: u64) -> Result<Vec<PlantedBugResult>, String> {
-    let &MutationSuite { target, package, prefixes, .. } = suite;
-    let mut command = Command::new("cargo");
-    command
-        .args(["test", "--release", "-p", package, "--features", "long", "--tests"])
-        .args(["--", "--nocapture", "--test-threads=1"])
-        .args(test_filters(target))
-        .current_dir(root);
+fn run(
+    root: &Path,
+    suite: &MutationSuite,
+    seeds: Range<u64>,
+) -> Result<Vec<PlantedBugResult>, String> {
+    let &MutationSuite { target, binary, prefixes, .. } = suite;
+    let count = seeds.end - seeds.start;
+    let mut command = long_build::cargo(root, "test");
+    command.args([binary, "--", "--nocapture", "--test-threads=1"]).args(test_filters(target));
     for prefix in prefixes {
-        command.env(format!("{prefix}_BUG_SEEDS"), seeds.to_string());
+        command.env(format!("{prefix}_FIRST_SEED"), seeds.start.to_string());
+        command.env(format!("{prefix}_BUG_SEEDS"), count.to_string());
     }
     let output = command.output().map_err(|error| format!("cannot run cargo: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
     let found: Vec<PlantedBugResult> =
-        text.lines().filter_map(|line| parse_bug_result(target, seeds, line)).collect();
+        text.lines().filter_map(|line| parse_bug_result(target, count, line)).collect();
     if found.is_empty() {
         let why = String::from_utf8_lossy(&output.stderr);
         return Err(format!("{target} printed no planted bugs:\n{why}"));
@@ -128,7 +127,7 @@ fn run(root: &Path, suite: &MutationSuite, seeds: u64) -> Result<Vec<PlantedBugR
 /// Returns the name prefixes of the tests that plant bugs in this suite.
 fn test_filters(target: &str) -> Vec<String> {
     match target {
-        "brokers" => vec!["planted_bugs".to_owned()],
+        "brokers" => vec!["planted_bugs::each_bug_of_three_brokers".to_owned()],
         "key_migration" => vec!["key_migration::tests::simulation::planted_bugs".to_owned()],
         "group" => ["sim", "migration_sim", "streams_sim"]
             .map(|module| format!("group::{module}::planted_bugs"))

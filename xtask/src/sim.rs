@@ -5,7 +5,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use milena_programs::parallel;
+use crate::long_build;
+
+/// The default time for the fresh seeds of each suite.
+const FRESH_SECONDS: u64 = 10;
 
 /// A simulation: its test, and the prefix of its environment variables.
 struct SimulationSuite {
@@ -14,8 +17,7 @@ struct SimulationSuite {
     target: &'static str,
     test: &'static str,
     prefix: &'static str,
-    /// The default number of seeds. All suites together simulate more than a hundred hours in a few
-    /// minutes.
+    /// The default number of fixed seeds.
     seeds: u64,
 }
 
@@ -141,7 +143,7 @@ const SUITES: &[SimulationSuite] = &[
     },
 ];
 
-const USAGE: &str = "usage: cargo xtask sim [--seeds N] [--first S] [--suite NAME] [--release] \
+const USAGE: &str = "usage: cargo xtask sim [--seeds N] [--first S] [--seconds N] [--suite NAME] \
                      [--json], or --seed S [--suite NAME]";
 
 #[derive(Debug, Default)]
@@ -150,7 +152,7 @@ struct SimArguments {
     first: u64,
     seed: Option<u64>,
     suite: Option<String>,
-    is_release: bool,
+    seconds: Option<u64>,
     is_json: bool,
 }
 
@@ -168,7 +170,7 @@ impl SimArguments {
                 "--first" => parsed.first = number()?,
                 "--seed" => parsed.seed = Some(number()?),
                 "--suite" => parsed.suite = Some(rest.next().ok_or(USAGE)?.clone()),
-                "--release" => parsed.is_release = true,
+                "--seconds" => parsed.seconds = Some(number()?),
                 "--json" => parsed.is_json = true,
                 other => return Err(format!("unknown argument {other}; {USAGE}")),
             }
@@ -207,31 +209,22 @@ struct SimulationStats {
 
 pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     let arguments = SimArguments::parse(arguments)?;
-    let mut suites = arguments.suites();
+    let suites = arguments.suites();
     if let Some(seed) = arguments.seed {
-        let replays = suites.into_iter().map(|suite| replay(root, suite, seed, &arguments));
+        let replays = suites.into_iter().map(|suite| replay(root, suite, seed));
         // All suites run, even if one finds a violation.
         let broken: Vec<String> = replays.filter_map(Result::err).collect();
         return if broken.is_empty() { Ok(()) } else { Err(broken.join("\n")) };
     }
-    // The last suites take longest, so start them first.
-    suites.reverse();
-    build(root, &suites, &arguments)?;
-    let metrics = parallel::parallel_map(&suites, parallel::available_cores(), |suite| {
-        let seeds = arguments.seeds.unwrap_or(suite.seeds);
-        eprintln!("{}: {seeds} seeds", suite.name);
-        run(root, suite, seeds, &arguments)
-    });
-    let mut broken = Vec::new();
-    // If a suite does not run, still print the results of the others.
-    let metrics = metrics.into_iter().rev().filter_map(|metric| match metric {
-        Ok(metric) => Some(metric),
-        Err(error) => {
-            broken.push(error);
-            None
+    build(root, &suites)?;
+    let (mut metrics, mut broken) = (Vec::new(), Vec::new());
+    // Each suite uses all cores. If one does not run, still print the results of the others.
+    for suite in suites {
+        match run(root, suite, &arguments) {
+            Ok(metric) => metrics.push(metric),
+            Err(error) => broken.push(error),
         }
-    });
-    let metrics: Vec<SimulationStats> = metrics.collect();
+    }
     if arguments.is_json {
         let displayed = serde_json::to_string_pretty(&metrics);
         println!("{}", displayed.map_err(|error| error.to_string())?);
@@ -242,29 +235,18 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     if broken.is_empty() { Ok(()) } else { Err(broken.join("\n")) }
 }
 
-/// Builds a `cargo test` command for the whole workspace. For a single package, cargo would choose
-/// other features of its dependencies and compile all of them again.
-fn cargo_test_command(root: &Path, is_release: bool) -> Command {
-    let mut command = Command::new(env!("CARGO"));
-    command.current_dir(root).args(["test", "--workspace"]);
-    if is_release {
-        command.args(["--profile", "simulation"]);
-    }
-    command
-}
-
-fn suite_test_command(root: &Path, suite: &SimulationSuite, is_release: bool) -> Command {
-    let mut command = cargo_test_command(root, is_release);
+fn suite_test_command(root: &Path, suite: &SimulationSuite) -> Command {
+    let mut command = long_build::cargo(root, "test");
     command.args(["--test", suite.target, suite.test]);
     command.args(["--", "--exact", "--nocapture"]);
     command
 }
 
 /// Builds all suites first, so that their durations include no build.
-fn build(root: &Path, suites: &[&SimulationSuite], arguments: &SimArguments) -> Result<(), String> {
+fn build(root: &Path, suites: &[&SimulationSuite]) -> Result<(), String> {
     for suite in suites {
-        let mut command = cargo_test_command(root, arguments.is_release);
-        command.args(["--quiet", "--no-run", "--test", suite.target]);
+        let mut command = long_build::cargo(root, "test");
+        command.args(["--no-run", "--test", suite.target]);
         let status = command.status().map_err(|error| format!("cannot run cargo: {error}"))?;
         if !status.success() {
             return Err(format!("{} does not compile: {status}", suite.name));
@@ -274,14 +256,9 @@ fn build(root: &Path, suites: &[&SimulationSuite], arguments: &SimArguments) -> 
 }
 
 /// Runs one seed and prints every event.
-fn replay(
-    root: &Path,
-    suite: &SimulationSuite,
-    seed: u64,
-    arguments: &SimArguments,
-) -> Result<(), String> {
+fn replay(root: &Path, suite: &SimulationSuite, seed: u64) -> Result<(), String> {
     eprintln!("{}: seed {seed}", suite.name);
-    let mut command = suite_test_command(root, suite, arguments.is_release);
+    let mut command = suite_test_command(root, suite);
     command.env(format!("{}_SEED", suite.prefix), seed.to_string());
     let status = command.status().map_err(|error| format!("cannot run cargo: {error}"))?;
     if status.success() { Ok(()) } else { Err(format!("seed {seed} of {} fails", suite.name)) }
@@ -290,10 +267,13 @@ fn replay(
 fn run(
     root: &Path,
     suite: &SimulationSuite,
-    seeds: u64,
     arguments: &SimArguments,
 ) -> Result<SimulationStats, String> {
-    let mut command = suite_test_command(root, suite, arguments.is_release);
+    let mut command = suite_test_command(root, suite);
+    let seeds = arguments.seeds.unwrap_or(suite.seeds);
+    let seconds = arguments.seconds.unwrap_or(FRESH_SECONDS);
+    eprintln!("{}: {seeds} fixed seeds, and fresh ones for {seconds} s", suite.name);
+    command.env(format!("{}_SECONDS", suite.prefix), seconds.to_string());
     command.env(format!("{}_SEEDS", suite.prefix), seeds.to_string());
     command.env(format!("{}_FIRST_SEED", suite.prefix), arguments.first.to_string());
     let begun = Instant::now();

@@ -14,7 +14,7 @@
 //! | [`check`] | invariants between the history and the logs |
 //! | [`planted`] | bugs that must be found |
 //! | [`run`] | the simulation driver |
-//! | [`processes`] | a range of seeds, in a process each |
+//! | [`processes`] | runs a seed in a process of its own |
 //! | [`enumeration`] | instead of a seed: every kind of stop, with every kind of damage to every file |
 //! | [`steps`] | or a power cut and a full disk at every step of an operation |
 //! | [`bucket`] | another simulation: a cluster with a bucket, and an operator's actions as faults |

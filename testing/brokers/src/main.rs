@@ -6,8 +6,8 @@
 //! `simulate-brokers steps [PATTERN [N [BUG]]]`: the same for the faults at every step of an
 //! operation. `step CASE [BUG]` prints the transcript of one case, and `step SCENARIO` its cases.
 //!
-//! `simulate-brokers bucket SEED|FIRST..END [BUG]`: runs the simulation with a bucket, for one seed
-//! or for a range without its end. `mirror` in place of `bucket` runs that of two clusters.
+//! `simulate-brokers bucket|mirror SEED [BUG]`: runs one seed of the simulation with a bucket, or
+//! of that with two clusters. `cargo xtask sim` runs many seeds.
 //!
 //! `mad_turmoil` replaces `getrandom` and `clock_gettime` in this process. The order of hash maps,
 //! tokio's random choices and every `Instant` therefore follow from the seed, in the product and in
@@ -24,7 +24,6 @@ use milena_brokers::bucket::{self, BucketBug};
 use milena_brokers::enumeration::{self, Selection};
 use milena_brokers::mirror;
 use milena_brokers::planted::PlantedBug;
-use milena_brokers::processes::run_range;
 use milena_brokers::run::{self, SimulationOutcome};
 use milena_brokers::steps::{self, StepBug};
 use milena_nemesis::operator::Plan;
@@ -35,7 +34,7 @@ use tracing_subscriber::fmt::format::Writer;
 
 const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]], \
                      steps [PATTERN [N [BUG]]], step CASE|SCENARIO [BUG], or \
-                     bucket|mirror SEED|FIRST..END [BUG]";
+                     bucket|mirror SEED [BUG]";
 const STACK_BYTES: usize = 16 << 20;
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
@@ -108,40 +107,22 @@ fn run_bucket(
     mut arguments: impl Iterator<Item = String>,
     directory: &Path,
 ) -> Result<ExitCode, Box<dyn Error>> {
-    let seeds = arguments.next().ok_or(USAGE)?;
+    let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
     let find_bug = |name: String| BucketBug::ALL.into_iter().find(|bug| bug.name() == name);
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    run_seeds(("bucket", &seeds), bug.map(BucketBug::name), |seed| {
-        let plan = Plan::new(seed, std::env::var("BUCKET_ACTIONS").ok().as_deref())?;
-        Ok(with_seed(seed, || bucket::simulate(plan, bug, directory))?)
-    })
+    let plan = Plan::new(seed, std::env::var("BUCKET_ACTIONS").ok().as_deref())?;
+    Ok(print_outcome(with_seed(seed, || bucket::simulate(plan, bug, directory))?))
 }
 
 fn run_mirror(
     mut arguments: impl Iterator<Item = String>,
     directory: &Path,
 ) -> Result<ExitCode, Box<dyn Error>> {
-    let seeds = arguments.next().ok_or(USAGE)?;
+    let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
     let find_bug = |name: String| mirror::BUGS.into_iter().find(|bug| bug.name == name);
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    run_seeds(("mirror", &seeds), bug.map(|bug| bug.name), |seed| {
-        let plan = mirror::Plan::new(seed, std::env::var("MIRROR_ACTIONS").ok().as_deref())?;
-        Ok(with_seed(seed, || mirror::simulate(plan, bug, directory))?)
-    })
-}
-
-/// Simulates one seed in this process, or a range of them in others.
-fn run_seeds(
-    (suite, seeds): (&str, &str),
-    bug: Option<&str>,
-    simulate: impl FnOnce(u64) -> Result<SimulationOutcome, Box<dyn Error>>,
-) -> Result<ExitCode, Box<dyn Error>> {
-    let number = |text: &str| text.parse::<u64>().map_err(|_| USAGE);
-    let Some((first, end)) = seeds.split_once("..") else {
-        return Ok(print_outcome(simulate(number(seeds)?)?));
-    };
-    let has_passed = run_range(suite, number(first)?..number(end)?, bug)?;
-    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let plan = mirror::Plan::new(seed, std::env::var("MIRROR_ACTIONS").ok().as_deref())?;
+    Ok(print_outcome(with_seed(seed, || mirror::simulate(plan, bug, directory))?))
 }
 
 fn print_outcome(outcome: SimulationOutcome) -> ExitCode {

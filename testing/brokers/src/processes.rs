@@ -1,33 +1,30 @@
 //! Each seed runs in a process of its own.
 
 use std::io;
-use std::ops::Range;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
+use milena_seeds::simulation::{Outcome, Report};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Runs each seed in a new process of this binary, and prints the violations and a summary, in the
-/// form that `cargo xtask sim` reads. Returns whether there was no violation.
-pub fn run_range(suite: &str, seeds: Range<u64>, bug: Option<&str>) -> io::Result<bool> {
-    let (mut steps, mut millis, mut violations) = (0, 0, 0);
-    let prefix = suite.to_uppercase();
-    for seed in seeds.clone() {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args([suite, &seed.to_string()]).args(bug);
-        let output = command.stderr(Stdio::inherit()).output()?;
-        let transcript = String::from_utf8_lossy(&output.stdout);
-        let end = transcript.lines().last().and_then(|line| line.split_once(" ms: "));
-        let (ended_at, violation) = end.unwrap_or(("0", "the process crashed, or a task spins"));
-        steps += transcript.lines().count();
-        millis += ended_at.parse().unwrap_or(0_u64);
-        if !output.status.success() {
-            println!("{prefix}_SEED={seed}: {violation}");
-            violations += 1;
-        }
-    }
-    let count = seeds.count();
-    println!("{prefix}: {count} seeds, {steps} steps, {millis} ms, {violations} violations");
-    Ok(violations == 0)
+/// The violation of a process that has ended without a verdict.
+pub const CRASHED: &str = "the process crashed, or a task spins";
+
+/// Runs a command of `simulate-brokers` for one seed or case, and reads what it prints.
+///
+/// # Panics
+/// If the process cannot be started.
+pub fn outcome(command: &mut Command) -> Outcome {
+    let output = command.output().expect("the simulation can be started");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let end = printed.lines().last().and_then(|line| line.split_once(" ms: "));
+    let (ended_at, violation) = end.unwrap_or(("0", CRASHED));
+    let report = Report {
+        transcript: printed.lines().map(str::to_owned).collect(),
+        steps: printed.lines().count() as u64,
+        millis: ended_at.parse().unwrap_or(0),
+        ..Report::default()
+    };
+    (report, (violation != "-" || !output.status.success()).then(|| violation.to_owned()))
 }
 
 /// A task that spins stops the virtual time, so only the kernel can end that run.

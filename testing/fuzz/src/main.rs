@@ -3,19 +3,19 @@
 #![forbid(unsafe_code)]
 
 use std::process::{Command, ExitCode, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use milena_fuzz::runner::{self, FuzzFinding, FuzzReport};
 use milena_fuzz::target::TargetKind;
 use milena_fuzz::{corpus, security};
-use milena_seeds::Rng;
+use milena_seeds::{Rng, fresh_seed, seeds_for};
 
 /// The number of executions within which a canary's bug must be found.
 const CANARY_EXECUTIONS: u64 = 200_000;
-/// The stack of a broker's threads. Unoptimized code needs several times as much.
-const STACK_BYTES: usize = if cfg!(debug_assertions) { 16 << 20 } else { 2 << 20 };
+/// Fixed, so that no run fails by bad luck.
+const CANARY_SEED: u64 = 1;
 
 /// Fuzzes the parsers. Fails if it finds a bug, or misses a planted one.
 #[derive(Parser)]
@@ -24,9 +24,15 @@ struct Arguments {
     /// parser runs a fraction of it that depends on its speed.
     #[arg(long, default_value_t = 1_000_000)]
     execs: u64,
-    /// The random seed.
-    #[arg(long, default_value_t = 1)]
+    /// The random seed. Defaults to a fresh one.
+    #[arg(long, default_value_t = fresh_seed(), hide_default_value = true)]
     seed: u64,
+    /// Start again with the next seed until this time has passed.
+    #[arg(long, default_value_t = 0, conflicts_with = "replay")]
+    seconds: u64,
+    /// The stack size. The default is that of a broker's threads. Unoptimized code needs 16.
+    #[arg(long, default_value_t = 2)]
+    stack_mib: usize,
     /// Run only this target, for all executions.
     #[arg(long, value_parser = target_names())]
     target: Option<String>,
@@ -53,9 +59,14 @@ fn target_names() -> PossibleValuesParser {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let mut arguments = Arguments::parse();
     runner::print_input_on_panic();
-    match fuzz(&arguments) {
+    let later = seeds_for(Duration::from_secs(arguments.seconds), arguments.seed + 1);
+    let outcome = std::iter::once(arguments.seed).chain(later).try_for_each(|seed| {
+        arguments.seed = seed;
+        fuzz(&arguments)
+    });
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             eprintln!("{message}");
@@ -72,10 +83,11 @@ fn fuzz(arguments: &Arguments) -> Result<(), String> {
         println!("{}", if accepted { "accepted" } else { "refused" });
         return Ok(());
     }
+    println!("seed {}", arguments.seed);
     if let Some(kind) = only {
         return run(kind, arguments, arguments.execs).map(drop);
     }
-    check_canaries(arguments.seed)?;
+    check_canaries(CANARY_SEED)?;
     let started = Instant::now();
     let (mut total, mut failed) = (0, Vec::new());
     for (kind, executions) in plan(arguments) {
@@ -172,7 +184,7 @@ fn run(kind: TargetKind, arguments: &Arguments, executions: u64) -> Result<u64, 
             .map(|_| {
                 let seed = seeds.draw();
                 let run = move || runner::run(kind, seed, executions.div_ceil(threads as u64));
-                let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+                let thread = std::thread::Builder::new().stack_size(arguments.stack_mib << 20);
                 thread.spawn_scoped(scope, run).expect("a thread can be started")
             })
             .collect();

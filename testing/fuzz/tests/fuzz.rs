@@ -17,7 +17,7 @@ fn planted_bugs_are_found() {
     assert!(run(TargetKind::CanaryMemory, 1, 200_000).unwrap_err().what.contains("memory"));
     assert!(run(TargetKind::CanaryChange, 1, 200_000).is_err());
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_milena-fuzz"))
-        .args(["--target", "canary-panic", "--execs", "200000", "--threads", "1"])
+        .args(["--target", "canary-panic", "--execs", "200000", "--threads", "1", "--seed=1"])
         .output()
         .unwrap();
     assert!(!output.status.success());

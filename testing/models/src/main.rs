@@ -18,9 +18,10 @@ struct Arguments {
     /// voters".
     #[arg(long, value_name = "TEXT", default_value = "")]
     only: String,
-    /// The number of threads. With more than one, counterexamples may be longer than necessary.
-    #[arg(long, default_value_t = 1)]
-    threads: usize,
+    /// The number of threads. Defaults to one per CPU, or with --paths to one, which finds the
+    /// shortest counterexamples.
+    #[arg(long)]
+    threads: Option<usize>,
     /// Print a line of JSON for each run instead of a table.
     #[arg(long)]
     json: bool,
@@ -45,7 +46,9 @@ fn main() -> ExitCode {
         println!("| --- | --- | --- | --- | --- | --- | --- |");
     }
     let mut is_as_claimed = true;
-    runs::run(size, arguments.threads, &arguments.only, |report| {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = arguments.threads.unwrap_or(if arguments.paths { 1 } else { cores });
+    runs::run(size, threads, &arguments.only, |report| {
         is_as_claimed &= report.is_as_claimed();
         println!("{}", if arguments.json { json_line(&report) } else { table_row(&report) });
         if let (ModelVerdict::Broken { path, .. }, true) = (&report.verdict, arguments.paths) {

@@ -4,11 +4,6 @@ use std::num::NonZero;
 use std::sync::Mutex;
 use std::thread;
 
-/// Returns the number of threads that this machine can run in parallel.
-pub fn available_cores() -> NonZero<usize> {
-    thread::available_parallelism().unwrap_or(NonZero::<usize>::MIN)
-}
-
 /// Applies `work` to each item on `at_a_time` threads. The results are in the order of the items.
 pub fn parallel_map<I: Sync, T: Send>(
     items: &[I],

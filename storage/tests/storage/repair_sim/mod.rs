@@ -3,7 +3,7 @@
 //! reaches the end of the repaired log must have the same table as one of an undamaged log.
 //! `histories` has longer ones, in which all replicas are damaged or one is a copy of another.
 //!
-//! A seed determines the whole run: `REPAIR_SEEDS=N` runs that many, `SEED=S` only that one.
+//! A seed determines the whole run: `REPAIR_SEEDS=N` runs that many, `REPAIR_SEED=S` only that one.
 
 mod histories;
 
@@ -17,13 +17,13 @@ use crate::support::*;
 use histories::{all_damaged, ambiguous_damage, damaged_copy};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::run::Batches;
-use milena_seeds::{Rng, quick_or_long};
+use milena_seeds::Rng;
+use milena_seeds::simulation::{finds_among, passes};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     Log, LogConfig, LogDirectory, ReadLimit, RepairError, RepairRules, SafeRepairRules,
 };
 
-/// With seed 52 a crash interrupts a rebuild, and the next repair could patch the log.
 const SEEDS: u64 = 60;
 /// How many seeds are searched when the recorded one no longer reveals a bug.
 const SEEDS_PER_BUG: u64 = 300;
@@ -221,55 +221,42 @@ fn check_interrupted_repair<R: RepairRules>(
     }
 }
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().expect("a number"))
-}
-
 /// A simulation under one set of rules.
 type Simulation = fn(u64, Bug) -> Result<(), String>;
 
-fn assert_holds(simulation: Simulation, default_seeds: u64) {
-    let seeds = seeds(&Vec::from_iter(0..number("REPAIR_SEEDS").unwrap_or(default_seeds)));
-    let violation = |seed| Some(format!("SEED={seed}: {}", simulation(seed, Bug::None).err()?));
-    assert_eq!(Vec::from_iter(seeds.into_iter().filter_map(violation)), [""; 0]);
+fn assert_holds(simulation: Simulation, seeds: u64) {
+    passes("REPAIR", seeds, |seed| simulation(seed, Bug::None));
 }
 
 #[test]
 fn a_repaired_log_has_the_same_table() {
-    assert_holds(run::<SafeRepairRules>, quick_or_long(8, SEEDS));
+    assert_holds(run::<SafeRepairRules>, SEEDS);
+}
+
+/// With this seed a crash interrupts a rebuild, and the next repair could patch the log.
+#[test]
+fn a_repair_after_an_interrupted_rebuild_keeps_the_table() {
+    assert_eq!(run::<SafeRepairRules>(52, Bug::None), Ok(()));
 }
 
 #[test]
 fn three_damaged_replicas_repair_each_other() {
-    assert_holds(all_damaged::<SafeRepairRules>, quick_or_long(12, 500));
+    assert_holds(all_damaged::<SafeRepairRules>, 500);
 }
 
 #[test]
 fn a_repair_waits_while_a_tombstone_may_be_lost() {
-    assert_holds(ambiguous_damage::<SafeRepairRules>, quick_or_long(3, 20));
+    assert_holds(ambiguous_damage::<SafeRepairRules>, 20);
 }
 
 #[test]
 fn a_repaired_copy_of_a_compacted_log_has_the_same_table() {
-    assert_holds(damaged_copy::<SafeRepairRules>, quick_or_long(12, 500));
+    assert_holds(damaged_copy::<SafeRepairRules>, 500);
 }
 
-/// Whether a bug is found. Prints the result for `cargo xtask mutants`, which sets the number of
-/// schedules; otherwise the first finding is enough, and `revealing_seed` is tried first.
 fn finds(simulation: Simulation, name: &str, bug: Bug, revealing_seed: u64) -> bool {
-    let seeds = number("REPAIR_BUG_SEEDS");
-    let recorded = seeds.is_none().then_some(revealing_seed);
-    let mut findings = recorded
-        .into_iter()
-        .chain(0..seeds.unwrap_or(SEEDS_PER_BUG))
-        .filter_map(|seed| Some((seed, simulation(seed, bug).err()?)));
-    let Some((seed, violation)) = findings.next() else {
-        println!("{name}: not found");
-        return false;
-    };
-    let count = 1 + if seeds.is_some() { findings.count() } else { 0 };
-    println!("{name}: {count} found, first with seed {seed}: {violation}");
-    true
+    let seeds = std::iter::once(revealing_seed).chain(0..SEEDS_PER_BUG);
+    finds_among("REPAIR", name, seeds, &|seed| simulation(seed, bug).err())
 }
 
 enum AnyEpoch {}

@@ -1,17 +1,20 @@
 //! Runs the selected cases, each in a process of its own, on all cores.
 
 use std::io;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
+use milena_seeds::on_all_cores;
 
 use super::bugs::StepBug;
 use super::run::CASE_PREFIX;
 use super::scenario::Scenario;
 use crate::enumeration::Selection;
+use crate::processes::outcome;
 
 struct Campaign {
+    binary: PathBuf,
     bug: Option<StepBug>,
     cases: AtomicUsize,
     failed: AtomicUsize,
@@ -21,14 +24,15 @@ struct Campaign {
 /// whether there was a case, and none has failed.
 ///
 /// # Errors
-/// If a process cannot be started.
+/// If the path of this binary is unknown.
 pub fn run_cases(selection: &Selection, bug: Option<StepBug>) -> io::Result<bool> {
-    let campaign = Campaign { bug, cases: 0.into(), failed: 0.into() };
+    let binary = std::env::current_exe()?;
+    let campaign = Campaign { binary, bug, cases: 0.into(), failed: 0.into() };
     let scenarios = Scenario::all().into_iter().map(|scenario| scenario.to_string());
     for scenario in scenarios.filter(|name| selection.matches(name) && !campaign.is_over()) {
-        let transcript = campaign.run(&scenario)?;
-        let cases = transcript.lines().filter_map(|line| line.strip_prefix(CASE_PREFIX));
-        campaign.run_all(cases.filter(|case| selection.includes(case)).collect())?;
+        let transcript = campaign.run(&scenario);
+        let cases = transcript.iter().filter_map(|line| line.strip_prefix(CASE_PREFIX));
+        campaign.run_all(cases.filter(|case| selection.includes(case)).collect());
     }
     let (cases, failed) = (campaign.cases.into_inner(), campaign.failed.into_inner());
     println!("{cases} cases, {failed} failed");
@@ -40,37 +44,24 @@ impl Campaign {
         self.bug.is_some() && self.failed.load(Ordering::Relaxed) > 0
     }
 
-    fn run_all(&self, cases: Vec<&str>) -> io::Result<()> {
-        let pending = Mutex::new(cases.into_iter());
-        let next = || pending.lock().next().filter(|_| !self.is_over());
-        let work = || {
-            std::iter::from_fn(next).try_for_each(|case| {
-                self.cases.fetch_add(1, Ordering::Relaxed);
-                self.run(case).map(drop)
-            })
+    fn run_all(&self, cases: Vec<&str>) {
+        let pending = cases.into_iter().take_while(|_| !self.is_over());
+        let run = |case: &str| {
+            self.cases.fetch_add(1, Ordering::Relaxed);
+            self.run(case);
         };
         // The first failure must not depend on timing.
-        let cores =
-            if self.bug.is_some() { 1 } else { std::thread::available_parallelism()?.get() };
-        std::thread::scope(|scope| {
-            let workers: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
-            workers.into_iter().try_for_each(|it| it.join().expect("a worker does not panic"))
-        })
+        if self.bug.is_some() { pending.for_each(run) } else { on_all_cores(pending, run) }
     }
 
     /// Returns the transcript of a case that passes, and nothing otherwise.
-    fn run(&self, case: &str) -> io::Result<String> {
-        let mut command = Command::new(std::env::current_exe()?);
+    fn run(&self, case: &str) -> Vec<String> {
+        let mut command = Command::new(&self.binary);
         command.args(["step", case]).args(self.bug.map(|bug| bug.name));
-        let output = command.stderr(Stdio::inherit()).output()?;
-        let transcript = String::from_utf8_lossy(&output.stdout).into_owned();
-        if output.status.success() {
-            return Ok(transcript);
-        }
-        let end = transcript.lines().last().and_then(|line| line.split_once(" ms: "));
-        let violation = end.map_or("the process crashed, or a task spins", |(_, it)| it);
+        let (report, violation) = outcome(command.stderr(Stdio::inherit()));
+        let Some(violation) = violation else { return report.transcript };
         println!("FAILED {case}: {violation}");
         self.failed.fetch_add(1, Ordering::Relaxed);
-        Ok(String::new())
+        Vec::new()
     }
 }

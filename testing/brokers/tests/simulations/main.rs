@@ -2,6 +2,12 @@
 
 mod brokers;
 mod bucket;
+mod command;
+mod enumeration;
 mod mirror;
+#[cfg(feature = "long")]
+mod planted_bugs;
+#[cfg(feature = "long")]
+mod replays;
 mod steps;
 mod sync_order;

@@ -13,7 +13,6 @@ mod world;
 
 use bugs::DriverBug;
 use milena_cluster::quorum::{KraftRules, QuorumRules};
-use milena_seeds::quick_or_long;
 use milena_seeds::simulation;
 use milena_seeds::simulation::script;
 use milena_seeds::simulation::{Outcome, quietly};
@@ -60,11 +59,11 @@ fn safety_does_not_depend_on_addresses() {
 
 #[test]
 fn wrong_verdicts_of_the_failure_detector_lose_nothing() {
-    for seed in 0..quick_or_long(10, SEEDS / 2) {
+    simulation::passes("VERDICTS", SEEDS / 2, |seed| {
         let mut world = World::<KraftRules>::new(seed, DriverBug::None, false);
         world.has_false_verdicts = true;
-        assert_eq!(quietly(|| world.run()), Ok(()), "seed {seed}");
-    }
+        quietly(|| world.run())
+    });
 }
 
 /// Regression seeds. In 2015172, a candidate gets its last vote after a leader of a later epoch has
@@ -86,7 +85,7 @@ fn found<R: QuorumRules>(name: &str, bug: DriverBug) -> bool {
     simulation::finds("QUORUM", name, run::<R>(bug))
 }
 
-fn scripted(name: &str, scenario: impl Fn(u64) -> Result<(), String>) -> bool {
+fn scripted(name: &str, scenario: impl Fn(u64) -> Result<(), String> + Sync) -> bool {
     script::finds("QUORUM", name, scenario)
 }
 

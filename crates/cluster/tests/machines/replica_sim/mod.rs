@@ -103,7 +103,7 @@ fn found_damaged<R: ReplicaRules>(name: &str, bug: Bug) -> bool {
     simulation::finds("REPLICA", name, run_damaged::<R>(bug))
 }
 
-fn scripted(name: &str, scenario: impl Fn(u64) -> Result<(), String>) -> bool {
+fn scripted(name: &str, scenario: impl Fn(u64) -> Result<(), String> + Sync) -> bool {
     script::finds("REPLICA", name, scenario)
 }
 

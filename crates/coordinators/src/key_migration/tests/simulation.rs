@@ -2,7 +2,8 @@
 //! The target must load the same offset as a log that got every request and never moved.
 #![cfg_attr(not(feature = "long"), allow(dead_code, reason = "only the long tests plant bugs"))]
 
-use milena_seeds::{Rng, quick_or_long};
+use milena_seeds::Rng;
+use milena_seeds::simulation::{finds_among, passes};
 
 use super::*;
 
@@ -159,26 +160,11 @@ fn compact(log: &mut Log, removes_tombstones: bool) {
 
 #[test]
 fn a_migrated_group_has_the_offset_of_one_that_never_moved() {
-    assert_eq!(
-        (0..quick_or_long(SEEDS / 5, SEEDS)).try_for_each(|seed| World::run(seed, None)),
-        Ok(())
-    );
+    passes("KEY_MIGRATION", SEEDS, |seed| World::run(seed, None));
 }
 
-/// Whether a bug is found. Prints the result for `cargo xtask mutants`, which sets the number of
-/// schedules; otherwise the first finding is enough.
-#[cfg(feature = "long")]
 fn finds(name: &str, bug: Bug) -> bool {
-    let seeds = std::env::var("KEY_MIGRATION_BUG_SEEDS").ok().and_then(|it| it.parse().ok());
-    let mut findings = (0..seeds.unwrap_or(SEEDS * 10))
-        .filter_map(|seed| Some((seed, World::run(seed, Some(bug)).err()?)));
-    let Some((seed, violation)) = findings.next() else {
-        println!("{name}: not found");
-        return false;
-    };
-    let count = 1 + if seeds.is_some() { findings.count() } else { 0 };
-    println!("{name}: {count} found, first with seed {seed}: {violation}");
-    true
+    finds_among("KEY_MIGRATION", name, 0..SEEDS * 10, &|seed| World::run(seed, Some(bug)).err())
 }
 
 #[cfg(feature = "long")]

@@ -7,18 +7,14 @@
 mod client;
 mod world;
 
-use milena_seeds::quick_or_long;
+use milena_seeds::simulation::passes;
 
 use super::super::state::PlantedBug;
 use world::{Defect, World};
 
-fn first_violation(defect: Option<Defect>, seeds: u64) -> Option<(u64, &'static str)> {
-    (0..seeds).find_map(|seed| Some((seed, World::new(seed, defect).run().err()?)))
-}
-
 #[test]
 fn all_properties_hold_under_faults() {
-    assert_eq!(first_violation(None, quick_or_long(40, 3000)), None);
+    passes("ZOOKEEPER", 3000, |seed| World::new(seed, None).run().map_err(str::to_owned));
 }
 
 #[test]
