@@ -28,6 +28,8 @@ jobs:
         with:
           fetch-depth: 0
       - uses: ./.github/actions/tools
+      # Keeps the compiled dependencies.
+      - uses: Swatinem/rust-cache@v2
       - run: .ci/run
         timeout-minutes: 60
 

@@ -5,6 +5,10 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+    inputs:
+      release:
+        description: Also run the steps that only a release needs
+        type: boolean
 
 permissions:
   contents: read
@@ -27,11 +31,13 @@ jobs:
       steps: ${{ steps.list.outputs.steps }}
     steps:
       - uses: actions/checkout@v4
-      - name: List the steps, except the packages and those that need Karapace
+      - name: List the steps, except the builds and those that need Karapace
         id: list
+        env:
+          RELEASE: ${{ inputs.release && '1' || '' }}
         run: |
-          steps=$(.ci/nightly --list |
-            grep -vxE 'packages|registry-(suites-karapace|takeover|benchmark)' |
+          steps=$(.ci/nightly ${RELEASE:+--release} --list |
+            grep -vxE 'packages|tools|registry-(suites-karapace|takeover|benchmark)' |
             jq --raw-input --null-input --compact-output '[inputs]')
           echo "steps=$steps" >> "$GITHUB_OUTPUT"
 
@@ -59,9 +65,19 @@ jobs:
             target/dist/SHA256SUMS
           retention-days: 7
 
+  tools:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/tools
+      - uses: ./.github/actions/long-build
+      - run: .ci/nightly tools
+
   step:
     name: ${{ matrix.step }}
-    needs: [list, packages]
+    needs: [list, packages, tools]
     if: ${{ !cancelled() && needs.list.result == 'success' }}
     strategy:
       fail-fast: false
@@ -82,6 +98,8 @@ jobs:
           # The upgrade tests build earlier releases.
           fetch-depth: 0
       - uses: ./.github/actions/tools
+      - uses: ./.github/actions/long-build
+        if: needs.tools.result == 'success'
       - uses: actions/download-artifact@v4
         if: needs.packages.outputs.artifact
         with:
