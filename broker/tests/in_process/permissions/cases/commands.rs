@@ -1,8 +1,8 @@
 //! The commands of ExecuteCommand. None of these changes anything if it is allowed.
 
-use milena_admin::balance::BalanceCommand;
 use milena_broker::access::AclOperation::{Alter, ClusterAction, Create, Delete};
 use milena_broker::access::AclResourceType::{Cluster, Topic};
+use milena_cluster::controller::balance::BalanceCommand;
 use milena_cluster::mirror::commands::{LinkChange, LinkStep, MirrorCommand};
 use milena_reports::command::{CaCommand, Command, RestoreTopic, SkipDamaged};
 

@@ -17,7 +17,6 @@ use milena_cluster::replica::incomplete::IncompleteAction;
 use milena_cluster::replica::sync_duty::{is_synced_topic, replaces_replica};
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_runtime::system::blocking;
 use milena_storage::{OpenLogError, StorageError};
 
 use super::super::event_digest::PartitionEvent;
