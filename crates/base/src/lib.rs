@@ -1,9 +1,10 @@
-//! Building blocks that know nothing about Kafka. This crate has no dependencies and no I/O.
+//! Building blocks that know nothing about Kafka. This crate has no I/O.
 
 #![forbid(unsafe_code)]
 
 pub mod backoff;
 pub mod collect;
+pub mod collections;
 pub mod entropy;
 pub mod sort;
 pub mod sorted_map;
