@@ -1,10 +1,9 @@
 //! `milena quota …`: quotas for users, client ids and IP addresses.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_client::admin::{QuotaEntity, QuotaSubject};
 use milena_reports::format::setting::parse_quota;
 use serde_json::{Value, json};
@@ -121,7 +120,7 @@ impl LimitedClients {
             (QuotaSubject::Ip, &self.ip, self.default_ip),
         ];
         let named = parts.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
-        QuotaEntity(named.map(|(subject, name, _)| (subject, name.clone())).collect_btree())
+        QuotaEntity(named.map(|(subject, name, _)| (subject, name.clone())).collect())
     }
 }
 
@@ -206,8 +205,8 @@ impl Shared {
         let admin = self.connect.admin().await?;
         await_controller(&admin, admin.alter_quotas(entity, changes, dry_run)).await?;
         if self.json {
-            let limits: BTreeMap<&str, Option<f64>> =
-                changes.iter().map(|(name, value)| (name.as_str(), *value)).collect_btree();
+            let limits: OrdMap<&str, Option<f64>> =
+                changes.iter().map(|(name, value)| (name.as_str(), *value)).collect();
             let told = json!({ "clients": entity_json(entity), "limits": limits,
                 "changed": !dry_run });
             return Ok(write_json(&told, out)?);

@@ -9,12 +9,12 @@
 //! The kernel reports a page that it could not write only once. So the files that vouch for
 //! unsynced pages across a restart are removed at once: the next process must not rely on them.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
+use milena_base::collections::OrdMap;
 use parking_lot::RwLock;
 use rustix::io::Errno;
 
@@ -37,7 +37,7 @@ pub(crate) struct DirectoryHealth {
     root: PathBuf,
     offline: OnceLock<StorageFailure>,
     /// Logs that are individually offline, by log number.
-    offline_logs: RwLock<BTreeMap<u64, StorageFailure>>,
+    offline_logs: RwLock<OrdMap<u64, StorageFailure>>,
     has_offline_logs: AtomicBool,
     has_had_offline_log: AtomicBool,
     is_stopping: AtomicBool,

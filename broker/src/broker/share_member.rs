@@ -1,9 +1,9 @@
 //! Shared by ShareFetch and ShareAcknowledge: identifies the member and applies its
 //! acknowledgements (KIP-932).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::collections::OrdMap;
 use milena_coordinators::group::share;
 use milena_coordinators::share::partition::Acknowledgement;
 use milena_coordinators::share::state::SharePartitionKey;
@@ -22,7 +22,7 @@ use crate::broker::Broker;
 use crate::services::share::sessions::ShareMember;
 
 /// The result for each partition that had acknowledgements.
-pub type AcknowledgeResults = BTreeMap<TopicIdPartition, Result<(), ErrorCode>>;
+pub type AcknowledgeResults = OrdMap<TopicIdPartition, Result<(), ErrorCode>>;
 
 /// Validates and authorizes the member that sends a request.
 ///

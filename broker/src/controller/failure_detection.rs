@@ -5,12 +5,11 @@
 //! Apache Kafka serves without its disk. The detector runs on the same runtime as the probes, so
 //! whatever delays their responses on this node also counts as a pause of the detector.
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::liveness::{DetectorInput, DetectorOutput};
 use milena_cluster::metadata::image::MetadataImage;
@@ -32,7 +31,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 enum WatchedPeers {
     None,
     /// The other unfenced brokers, while this node is the active controller.
-    Brokers(BTreeSet<NodeId>),
+    Brokers(OrdSet<NodeId>),
     /// The last known leader of the quorum, with its address.
     Leader(NodeId, String),
 }
@@ -85,11 +84,11 @@ pub async fn watch_peers(watch: PeerWatch) {
 }
 
 impl WatchedPeers {
-    fn ids(&self) -> BTreeSet<NodeId> {
+    fn ids(&self) -> OrdSet<NodeId> {
         match self {
-            Self::None => BTreeSet::new(),
+            Self::None => OrdSet::new(),
             Self::Brokers(ids) => ids.clone(),
-            Self::Leader(id, _) => BTreeSet::from([*id]),
+            Self::Leader(id, _) => OrdSet::from([*id]),
         }
     }
 }
@@ -123,9 +122,7 @@ impl PeerWatch {
     ) -> WatchedPeers {
         if quorum.is_leading && self.watches_brokers {
             let live = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id);
-            return WatchedPeers::Brokers(
-                live.filter(|id| *id != self.controller.node).collect_btree(),
-            );
+            return WatchedPeers::Brokers(live.filter(|id| *id != self.controller.node).collect());
         }
         if quorum.is_leading || !self.watches_leader {
             return WatchedPeers::None;

@@ -3,10 +3,9 @@
 //! Without its marks, a metadata log that has lost its end looks whole. But a partition's log is
 //! only created for a committed record, so a log without that record is evidence of the loss.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::controller::ledger::AppendedBatch;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
@@ -23,7 +22,7 @@ pub struct LostPartitionCheck {
     lacks_marks: bool,
     /// This run of the broker, whose registration follows the records of all its logs.
     run: (NodeId, Uuid),
-    deleted_topics: BTreeSet<Uuid>,
+    deleted_topics: OrdSet<Uuid>,
 }
 
 impl LostPartitionCheck {
@@ -33,7 +32,7 @@ impl LostPartitionCheck {
         run: (NodeId, Uuid),
     ) -> Self {
         let lacks_marks = metadata_directory.lacks_marks();
-        Self { directories, lacks_marks, run, deleted_topics: BTreeSet::new() }
+        Self { directories, lacks_marks, run, deleted_topics: OrdSet::new() }
     }
 
     pub(super) fn on_commit(&mut self, batch: &AppendedBatch) {
@@ -50,7 +49,7 @@ impl LostPartitionCheck {
         batches: impl Iterator<Item = &'a AppendedBatch>,
         metadata_log: &Log,
     ) -> Result<(), StorageError> {
-        let mut created = BTreeSet::new();
+        let mut created = OrdSet::new();
         for record in batches.flat_map(|batch| &batch.records) {
             if let MetadataRecord::Partition(partition) = record {
                 created.insert((partition.topic_id, partition.partition_id));
@@ -95,7 +94,7 @@ impl LostPartitionCheck {
     ) -> Result<(), StorageError> {
         let logs = self.directories.iter().flat_map(|directory| directory.partitions());
         let lost = logs.filter(|log| log.topic_id.is_some_and(|topic_id| is_lost(log, topic_id)));
-        let topics: BTreeSet<String> = lost.map(|log| log.topic).collect_btree();
+        let topics: OrdSet<String> = lost.map(|log| log.topic).collect();
         if topics.is_empty() {
             return Ok(());
         }

@@ -1,7 +1,6 @@
 //! Requests from other members and clients that await the quorum's response.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_cluster::quorum::{CorrelationId, QuorumResponse};
 use tokio::sync::oneshot;
 
@@ -11,7 +10,7 @@ const CLEAN_UP_AT: usize = 256;
 #[derive(Default)]
 pub(super) struct PendingCalls {
     count: u64,
-    waiting: BTreeMap<CorrelationId, oneshot::Sender<QuorumResponse>>,
+    waiting: OrdMap<CorrelationId, oneshot::Sender<QuorumResponse>>,
 }
 
 impl PendingCalls {

@@ -1,10 +1,11 @@
 //! Drivers of one quorum on real directories, with a list of messages as their network.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::ControllerDecision;
 use milena_cluster::metadata::image::ConfigResource;
@@ -44,12 +45,12 @@ struct DriverCluster {
     root: tempfile::TempDir,
     /// The bytes after which a snapshot is written.
     snapshot_bytes: u64,
-    drivers: BTreeMap<NodeId, ControllerDriver>,
+    drivers: OrdMap<NodeId, ControllerDriver>,
     mailbox: SharedMailbox,
     /// Delivered requests that await a response.
     calls: Vec<UnderWay>,
     /// Nodes whose messages are lost.
-    cut_off: BTreeSet<NodeId>,
+    cut_off: OrdSet<NodeId>,
     topics: u128,
 }
 
@@ -67,10 +68,10 @@ impl DriverCluster {
         Self {
             root: tempfile::tempdir().unwrap(),
             snapshot_bytes,
-            drivers: BTreeMap::new(),
+            drivers: OrdMap::new(),
             mailbox: SharedMailbox::default(),
             calls: Vec::new(),
-            cut_off: BTreeSet::new(),
+            cut_off: OrdSet::new(),
             topics: 0,
         }
     }

@@ -1,8 +1,6 @@
 //! WriteTxnMarkers requests to the leaders of partitions.
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
     WriteTxnMarkersTopicResult,
@@ -30,11 +28,7 @@ impl BatchedRequest for TxnMarkerBatch {
     fn split_response(
         _: &Self::Request,
         response: WriteTxnMarkersResponse,
-    ) -> BTreeMap<ProducerId, Self::Reply> {
-        response
-            .markers
-            .into_iter()
-            .map(|marker| (marker.producer_id, marker.topics))
-            .collect_btree()
+    ) -> OrdMap<ProducerId, Self::Reply> {
+        response.markers.into_iter().map(|marker| (marker.producer_id, marker.topics)).collect()
     }
 }

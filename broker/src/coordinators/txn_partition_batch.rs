@@ -1,8 +1,6 @@
 //! AddPartitionsToTxn requests to the coordinators of transactions (KIP-890).
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
     AddPartitionsToTxnTransaction,
@@ -31,12 +29,12 @@ impl BatchedRequest for TxnPartitionBatch {
     fn split_response(
         _: &Self::Request,
         response: AddPartitionsToTxnResponse,
-    ) -> BTreeMap<Text, Self::Reply> {
+    ) -> OrdMap<Text, Self::Reply> {
         if !response.error_code.is_none() {
             let code = response.error_code;
             warn!(%code, "a broker failed to add partitions to transactions");
         }
         let results = response.results_by_transaction.into_iter();
-        results.map(|result| (result.transactional_id.clone(), result)).collect_btree()
+        results.map(|result| (result.transactional_id.clone(), result)).collect()
     }
 }

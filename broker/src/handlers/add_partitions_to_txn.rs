@@ -4,11 +4,10 @@
 //! the partitions of several transactions. If one partition is rejected, none of that transaction's
 //! partitions is added: the others get OPERATION_NOT_ATTEMPTED.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::metadata::image::INTERNAL_TOPICS;
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
@@ -73,8 +72,8 @@ async fn add(
         INTERNAL_TOPICS.contains(topic)
             || resolve::check(broker, context, AclOperation::Write, topic).is_err()
     };
-    let denied: BTreeSet<&str> =
-        transaction.topics.iter().map(|topic| &*topic.name).filter(is_denied).collect_btree();
+    let denied: OrdSet<&str> =
+        transaction.topics.iter().map(|topic| &*topic.name).filter(is_denied).collect();
     let image = broker.metadata.image_owned();
     let check = |topic: &str, partition: PartitionIndex| {
         if denied.contains(topic) {

@@ -4,10 +4,10 @@
 //! version 5, deletions beyond the client's quota are rejected (KIP-599). A client that may not
 //! describe a topic learns neither whether it exists nor the name behind an id.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::topics::TopicRef;
 use milena_cluster::controller::{Controller, ControllerDecision, ControllerError, MutationQuota};
@@ -79,7 +79,7 @@ pub async fn handle(
         }
     }
     // A topic that is named twice has one result.
-    let mut responded = BTreeSet::new();
+    let mut responded = OrdSet::new();
     results.retain(|result| responded.insert((result.name.clone(), result.topic_id)));
     DeleteTopicsResponse { throttle_time_ms: throttle::millis(wait), responses: results }
 }

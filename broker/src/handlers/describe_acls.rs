@@ -1,7 +1,6 @@
 //! DescribeAcls (29), versions 1–3: the access control entries that a filter selects.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_cluster::authorization::{Acl, AclFilter};
 use milena_protocol::api::describe_acls::{
@@ -35,7 +34,7 @@ pub fn handle(
         return fault(ErrorCode::INVALID_REQUEST, Some(message));
     };
     let image = broker.metadata.image_owned();
-    let mut resources: BTreeMap<(i8, &str, i8), Vec<&Acl>> = BTreeMap::new();
+    let mut resources: OrdMap<(i8, &str, i8), Vec<&Acl>> = OrdMap::new();
     for acl in image.acls().select(&filter) {
         let resource = (acl.resource_type(), acl.resource_name(), acl.pattern_type());
         resources.entry(resource).or_default().push(acl);

@@ -133,8 +133,6 @@ fn newest_end(quorum: &QuorumStatus) -> Option<Offset> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use milena_client::admin::QuorumReplica;
     use milena_protocol::ids::{LeaderEpoch, Timestamp, Uuid};
 
@@ -157,7 +155,7 @@ mod tests {
             high_watermark: Offset::NONE,
             voters: vec![replica(1, -1), replica(2, 40)],
             observers: vec![replica(3, 50)],
-            listeners: BTreeMap::new(),
+            listeners: Default::default(),
         };
         assert_eq!(newest_end(&quorum), Some(Offset(40)));
     }

@@ -1,10 +1,10 @@
 //! Reloads truststores and revocation lists, and ends the connections of clients and to other nodes
 //! that they reject.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use milena_base::collections::OrdSet;
 use milena_runtime::config::{Config, SecureFiles};
 use milena_runtime::security::CredentialKind;
 use milena_runtime::system::blocking::run_blocking_in_place;
@@ -23,7 +23,7 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
         return;
     }
     let interval = if can_revoke_peers(config) { REVOCATION_INTERVAL } else { INTERVAL };
-    let (mut checked_generation, mut reported) = (0, BTreeSet::new());
+    let (mut checked_generation, mut reported) = (0, OrdSet::new());
     loop {
         tokio::time::sleep(interval).await;
         run_blocking_in_place(|| {
@@ -58,8 +58,8 @@ fn can_revoke_peers(config: &Config) -> bool {
 }
 
 /// Reads the files that have changed. Returns what is wrong with any of them.
-fn reload(config: &Config) -> BTreeSet<String> {
-    let mut problems = BTreeSet::new();
+fn reload(config: &Config) -> OrdSet<String> {
+    let mut problems = OrdSet::new();
     for truststore in config.truststores() {
         problems.extend(truststore.reload().err().map(|error| error.to_string()));
         if let Some(file) = &truststore.files().crl

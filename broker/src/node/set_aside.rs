@@ -2,14 +2,13 @@
 //! expired or whose removal the metadata log proves, and reports the others with their sizes.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::batch::{decode_control_records, decode_records};
@@ -56,9 +55,9 @@ struct SetAsideReview {
     broker: Arc<Broker>,
     last_known: Option<Offset>,
     /// What the metadata log was searched for in vain.
-    unproven: BTreeSet<(PathBuf, Removal)>,
+    unproven: OrdSet<(PathBuf, Removal)>,
     /// What this process has failed to delete. It is reported, and tried again at the next start.
-    undeletable: BTreeSet<PathBuf>,
+    undeletable: OrdSet<PathBuf>,
 }
 
 /// Runs until the runtime shuts down. `last_known` is the last offset that the metadata log had
@@ -96,7 +95,7 @@ impl SetAsideReview {
             kept.partition.as_ref().is_some_and(|it| it.topic == "__cluster_metadata")
         };
         let proven = match found.iter().any(|(_, kept)| is_metadata(kept)) {
-            true => BTreeSet::new(),
+            true => OrdSet::new(),
             false => self.find_proven(found.iter().map(|(_, kept)| kept)),
         };
         let mut reports = Vec::new();
@@ -124,20 +123,20 @@ impl SetAsideReview {
     }
 
     /// Returns the paths whose removal a committed record proves.
-    fn find_proven<'a>(&mut self, found: impl Iterator<Item = &'a SetAside>) -> BTreeSet<PathBuf> {
+    fn find_proven<'a>(&mut self, found: impl Iterator<Item = &'a SetAside>) -> OrdSet<PathBuf> {
         let image = self.broker.metadata.image_owned();
         let found = found.filter(|it| !self.undeletable.contains(&it.path));
         let candidates =
             found.filter_map(|it| Some((it.path.clone(), self.removal_of(it, &image)?)));
-        let candidates: BTreeSet<(PathBuf, Removal)> = candidates.collect_btree();
+        let candidates: OrdSet<(PathBuf, Removal)> = candidates.collect();
         if candidates.is_subset(&self.unproven) || DurabilityBug::DeletedTopicIsKept.is_planted() {
-            return BTreeSet::new();
+            return OrdSet::new();
         }
-        let topics = candidates.iter().map(|(_, removal)| removal.topic_id()).collect_btree();
+        let topics = candidates.iter().map(|(_, removal)| removal.topic_id()).collect();
         let mut search = RemovalSearch::new(self.broker.node_id, topics);
         if let Err(error) = self.read_log(&mut search, &image) {
             debug!(%error, "cannot search the metadata log for removed topics");
-            return BTreeSet::new();
+            return OrdSet::new();
         }
         let is_proven = |removal: Removal| match removal {
             Removal::OfTopic(topic_id) => search.is_deleted(topic_id),
@@ -147,8 +146,8 @@ impl SetAsideReview {
         };
         let (proven, unproven): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|(_, removal)| is_proven(*removal));
-        self.unproven = unproven.into_iter().collect_btree();
-        proven.into_iter().map(|(path, _)| path).collect_btree()
+        self.unproven = unproven.into_iter().collect();
+        proven.into_iter().map(|(path, _)| path).collect()
     }
 
     /// The removal that would explain why the image does not have it on this node.

@@ -4,11 +4,10 @@
 //! Coordinators are loaded if needed and queried one page at a time, so that other requests do not
 //! wait long. The time lag is looked up in the log while time remains.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
 use milena_coordinators::group::{
@@ -46,7 +45,7 @@ const LAG_AGE_TIMEOUT: Duration = Duration::from_millis(500);
 static SCRAPE_PERMITS: Semaphore = Semaphore::const_new(1);
 
 /// The lag from each committed offset in partitions without a local replica.
-type RemoteLags = BTreeMap<(TopicPartition, Offset), PartitionLag>;
+type RemoteLags = OrdMap<(TopicPartition, Offset), PartitionLag>;
 
 #[derive(Debug, Default)]
 struct ScrapeRows {
@@ -130,15 +129,15 @@ fn expected_coordinators(broker: &Broker) -> usize {
 }
 
 /// Returns the committed offsets in the partitions that have no replica on this broker.
-fn remote_offsets(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<(TopicPartition, Offset)> {
+fn remote_offsets(broker: &Broker, rows: &[GroupProgress]) -> OrdSet<(TopicPartition, Offset)> {
     let image = broker.metadata.image_owned();
     let committed = rows.iter().filter_map(|row| row.committed.as_ref().map(committed));
     let there = committed.filter(|one| one.is_there(&image) && one.find(broker).is_none());
-    there.map(|one| ((one.topic.to_string(), one.partition), one.offset)).collect_btree()
+    there.map(|one| ((one.topic.to_string(), one.partition), one.offset)).collect()
 }
 
 /// Returns the lags in the partitions whose leaders respond in time.
-async fn remote_lags(broker: &Broker, offsets: BTreeSet<(TopicPartition, Offset)>) -> RemoteLags {
+async fn remote_lags(broker: &Broker, offsets: OrdSet<(TopicPartition, Offset)>) -> RemoteLags {
     let began_at = tokio::time::Instant::now();
     let partitions = offsets.iter().map(|(partition, _)| partition.clone()).collect();
     let ranges = OffsetRanges::of(broker, partitions, LEADER_TIMEOUT).await;
@@ -153,7 +152,7 @@ async fn remote_lags(broker: &Broker, offsets: BTreeSet<(TopicPartition, Offset)
     // A leader that does not respond must not use up the time of the others.
     let limit = LEADER_TIMEOUT.saturating_sub(began_at.elapsed()).max(MIN_MARKER_TIMEOUT);
     clear_marker_lags(broker, &mut lags, limit).await;
-    keys.into_iter().zip(lags).collect_btree()
+    keys.into_iter().zip(lags).collect()
 }
 
 pub(super) fn committed(position: &CommittedPosition) -> GroupOffset {
@@ -173,7 +172,7 @@ fn add_group_states(
 ) {
     let image = broker.metadata.image_owned();
     let until = Instant::now() + LAG_AGE_TIMEOUT;
-    let mut groups: BTreeMap<Text, GroupState> = BTreeMap::new();
+    let mut groups: OrdMap<Text, GroupState> = OrdMap::new();
     for row in rows {
         let group = groups.entry(row.group.clone()).or_insert_with(|| GroupState {
             group: row.group.to_string(),

@@ -1,12 +1,11 @@
 //! Recognizes a lag that consists only of transaction markers. Many consumers commit the offset
 //! after their last record, which in a transactional topic is that of a marker.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::TopicPartition;
 use milena_protocol::api::node_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
@@ -30,15 +29,15 @@ const RESPONSE_BYTES: i32 = 16 << 20;
 /// The offsets that a group has not read: the first, and the end.
 type Unread = (Offset, Offset);
 /// What groups have left to read in each partition.
-type UnreadByPartition = BTreeMap<TopicPartition, BTreeSet<Unread>>;
+type UnreadByPartition = OrdMap<TopicPartition, OrdSet<Unread>>;
 /// The unread offsets that hold only markers.
-type OnlyMarkers = BTreeSet<(TopicPartition, Unread)>;
+type OnlyMarkers = OrdSet<(TopicPartition, Unread)>;
 
 /// Sets each lag to zero that is only markers, in local replicas or else at the leaders, with this
 /// node's identity. A lag that cannot be checked within `limit` stays as it is.
 pub async fn clear_marker_lags(broker: &Broker, lags: &mut [PartitionLag], limit: Duration) {
     let image = broker.metadata.image_owned();
-    let (mut local, mut remote) = (Vec::new(), BTreeMap::<NodeId, UnreadByPartition>::new());
+    let (mut local, mut remote) = (Vec::new(), OrdMap::<NodeId, UnreadByPartition>::new());
     for lag in lags.iter() {
         let (Some(unread), Some(topic)) = (unread(lag), image.topic(&lag.partition.0)) else {
             continue;
@@ -88,7 +87,7 @@ async fn find_locally(
         let found = in_time.filter(|(replica, (_, unread))| {
             matches!(tiering.first_timestamp_from(replica, *unread, false), Ok(None))
         });
-        found.map(|(_, candidate)| candidate).collect_btree::<OnlyMarkers>()
+        found.map(|(_, candidate)| candidate).collect::<OnlyMarkers>()
     });
     timeout(limit, finding).await.ok().and_then(Result::ok).unwrap_or_default()
 }
@@ -126,7 +125,7 @@ async fn find_at_leader(
 }
 
 fn fetch_request(candidates: &UnreadByPartition) -> FetchRequest {
-    let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
+    let mut topics: OrdMap<&str, Vec<FetchPartition>> = OrdMap::new();
     for ((topic, index), all) in candidates {
         let highest = all.last().map(|(first, _)| fetch_partition(*index, *first));
         topics.entry(topic).or_default().extend(highest);

@@ -1,10 +1,9 @@
 //! Samples the node at a regular interval, for its history and for its health report.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::api::ApiKey;
 use milena_reports::health::{NodeObservations, PartitionHealth};
 use milena_reports::history::Metric;
@@ -62,7 +61,7 @@ fn observe(broker: &Broker, blocked: &BlockedConsumers) -> NodeObservations {
     let blocked = blocked.long(std::time::Instant::now()).into_iter();
     NodeObservations {
         restless_groups: broker.metrics.observed.history.rebalancing_groups(),
-        held_readers: blocked.map(|(partition, wait)| (partition, wait.as_secs())).collect_btree(),
+        held_readers: blocked.map(|(partition, wait)| (partition, wait.as_secs())).collect(),
         held_letters: broker.share.partitions.held_letters(),
         slow_followers: broker.replicas.slow_followers(),
         certificates: expiring_certificates(&broker.config, SystemTime::now()),
@@ -162,15 +161,15 @@ fn count_under_replicated(broker: &Broker) -> usize {
 }
 
 /// Reads the counters and sizes of the topics that have traffic or a replica on this node.
-fn read_topics(broker: &Broker) -> BTreeMap<String, TopicReading> {
+fn read_topics(broker: &Broker) -> OrdMap<String, TopicReading> {
     let image = broker.metadata.image();
     let reading_of = |topic: &str, totals, size_bytes| {
         let topic_id = image.topic(topic).map(|topic| topic.id()).unwrap_or_default();
         (topic.to_owned(), TopicReading { topic_id, totals, size_bytes })
     };
     let counted = broker.metrics.topic_totals().into_iter();
-    let mut topics: BTreeMap<String, TopicReading> =
-        counted.map(|(topic, totals)| reading_of(&topic, totals, 0)).collect_btree();
+    let mut topics: OrdMap<String, TopicReading> =
+        counted.map(|(topic, totals)| reading_of(&topic, totals, 0)).collect();
     for partition in broker.replicas.all() {
         let is_leader = partition.leader() == broker.node_id;
         let size_bytes = if is_leader { partition.reader().size_bytes() } else { 0 };

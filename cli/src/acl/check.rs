@@ -1,6 +1,5 @@
 //! `milena acl check`: evaluates the brokers' ACLs and settings the same way the brokers do.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::IpAddr;
 
@@ -8,7 +7,7 @@ use clap::Args;
 use milena_admin::acls::{
     AccessRules, Explanation, Reason, check_operations, operations_of, parse_principal,
 };
-use milena_base::collect::CollectBTree as _;
+use milena_base::collections::OrdSet;
 use milena_client::admin::{AclOperation, AclResourceType, Admin, Resource};
 use milena_cluster::authorization::StandardAuthorizer;
 use serde_json::json;
@@ -91,12 +90,12 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
         }
         Ok((all_rules, super_users))
     })?;
-    let principals: BTreeSet<&str> = match &arguments.principal {
-        Some(principal) => std::iter::once(principal.as_str()).collect_btree(),
+    let principals: OrdSet<&str> = match &arguments.principal {
+        Some(principal) => std::iter::once(principal.as_str()).collect(),
         None => {
             let super_users = super_users.split(';').map(str::trim).filter(|it| !it.is_empty());
             let acls = all_rules.iter().flat_map(AccessRules::acls);
-            super_users.chain(acls.map(|acl| acl.principal.as_str())).collect_btree()
+            super_users.chain(acls.map(|acl| acl.principal.as_str())).collect()
         }
     };
     let mut rights = Vec::new();

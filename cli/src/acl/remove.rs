@@ -4,6 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use milena_admin::acls::parse_principal;
+use milena_base::sort::StableSort;
 use milena_client::admin::{AclFilter, AclOperation, AclPatternFilter};
 
 use super::arguments::Rights;
@@ -40,7 +41,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
     for result in results {
         removed.extend(result.map_err(|refused| refused.of("ACLs"))?);
     }
-    removed.sort_unstable();
+    removed.stable_sort();
     removed.dedup();
     if removed.is_empty() {
         return Err(CliError::Cannot(

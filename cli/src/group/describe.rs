@@ -1,13 +1,12 @@
 //! `milena group describe`: shows a group's members, offsets and consumer lag, in records and in
 //! time.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
 use milena_admin::groups::lag;
 use milena_admin::groups::{self, SHARE, STREAMS, waiting};
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
 use milena_reports::format::duration::format_duration;
@@ -37,7 +36,7 @@ pub struct Describe {
 }
 
 /// The members that read each partition.
-type Readers<'a> = BTreeMap<&'a TopicPartition, String>;
+type Readers<'a> = OrdMap<&'a TopicPartition, String>;
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     let (group, progress, held, application) = block_on(async {
@@ -142,8 +141,8 @@ async fn progress(
     isolation: Isolation,
 ) -> CliResult<Vec<PartitionLag>> {
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
-    let mut lags: BTreeMap<TopicPartition, PartitionLag> =
-        assigned.map(|it| (it.clone(), PartitionLag::new(it.clone(), None))).collect_btree();
+    let mut lags: OrdMap<TopicPartition, PartitionLag> =
+        assigned.map(|it| (it.clone(), PartitionLag::new(it.clone(), None))).collect();
     let committed = lag::committed(admin, group).await?.into_iter();
     let committed = committed.filter(PartitionLag::has_offset);
     lags.extend(committed.map(|lag| (lag.partition.clone(), lag)));

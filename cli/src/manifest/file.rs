@@ -1,10 +1,11 @@
 //! Reads and validates a manifest: the TOML file that declares topics, schemas, ACLs and quotas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
 use milena_admin::acls::{Grant, check_denials, find_mistake, parse_host, parse_principal};
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::{
     Acl, AclOperation, AclPatternType, AclPermission, AclResourceType, QuotaEntity, QuotaSubject,
     Quotas,
@@ -20,9 +21,9 @@ use super::subjects::declaration::{self, DeclaredScopes, ScopeEntry};
 /// What a file declares, each entry with its line. `None` for a kind that it does not mention.
 #[derive(Debug, Default)]
 pub struct Manifest {
-    pub topics: Option<BTreeMap<String, DeclaredTopic>>,
-    pub acls: Option<BTreeMap<Acl, usize>>,
-    pub quotas: Option<BTreeMap<QuotaEntity, (usize, Quotas)>>,
+    pub topics: Option<OrdMap<String, DeclaredTopic>>,
+    pub acls: Option<OrdMap<Acl, usize>>,
+    pub quotas: Option<OrdMap<QuotaEntity, (usize, Quotas)>>,
     /// Empty if it mentions neither a subject nor the registry.
     pub schemas: DeclaredScopes,
     pub warnings: Vec<Problem>,
@@ -37,7 +38,7 @@ pub struct DeclaredTopic {
     /// The settings, without units.
     pub config: BTreeMap<String, String>,
     /// The settings whose unit seems to be missing.
-    pub missing_units: BTreeSet<String>,
+    pub missing_units: OrdSet<String>,
 }
 
 #[derive(Deserialize)]
@@ -58,7 +59,7 @@ struct TopicEntry {
     partitions: Option<i32>,
     replication_factor: Option<i16>,
     #[serde(default)]
-    config: BTreeMap<Spanned<String>, Value>,
+    config: OrdMap<Spanned<String>, Value>,
 }
 
 #[derive(Default, Deserialize)]
@@ -89,7 +90,7 @@ struct QuotaEntry {
     default_client_id: bool,
     ip: Option<String>,
     default_ip: bool,
-    limits: BTreeMap<String, Value>,
+    limits: OrdMap<String, Value>,
 }
 
 /// Parses a manifest. The files of schemas are relative to `directory`.
@@ -106,7 +107,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
     })?;
     let (mut manifest, mut problems) = (Manifest::default(), Vec::new());
     if let Some(entries) = document.topic {
-        let topics = manifest.topics.insert(BTreeMap::new());
+        let topics = manifest.topics.insert(OrdMap::new());
         for entry in entries {
             let (line, entry) = (line_of(entry.span().start), entry.into_inner());
             let TopicEntry { name, partitions, replication_factor, .. } = entry;
@@ -119,7 +120,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
                 let added = add_setting(key.into_inner(), value, &mut config);
                 problems.extend(added.err().map(|message| Problem::at(line, message)));
             }
-            let mut missing_units = BTreeSet::new();
+            let mut missing_units = OrdSet::new();
             for (key, value) in &mut config {
                 if let Some(warning) = missing_unit_warning(key, value) {
                     manifest.warnings.push(Problem::at(line, warning));
@@ -137,7 +138,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
         problems.extend(name_collisions(topics));
     }
     if let Some(entries) = document.acl {
-        let acls = manifest.acls.insert(BTreeMap::new());
+        let acls = manifest.acls.insert(OrdMap::new());
         for entry in entries {
             let line = line_of(entry.span().start);
             match entry.get_ref().acls() {
@@ -152,7 +153,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
         }
     }
     if let Some(entries) = document.quota {
-        let quotas = manifest.quotas.insert(BTreeMap::new());
+        let quotas = manifest.quotas.insert(OrdMap::new());
         for entry in entries {
             let line = line_of(entry.span().start);
             let added = entry.into_inner().quota().and_then(|(entity, limits)| {
@@ -173,8 +174,8 @@ pub fn parse(text: &str, directory: &Path) -> Result<Manifest, Vec<Problem>> {
 
 /// Finds names that differ only in `.` and `_`. The controller validates each new topic on its own,
 /// and would reject the second only after the first has been created.
-fn name_collisions(topics: &BTreeMap<String, DeclaredTopic>) -> Vec<Problem> {
-    let (mut seen, mut problems) = (BTreeMap::new(), Vec::new());
+fn name_collisions(topics: &OrdMap<String, DeclaredTopic>) -> Vec<Problem> {
+    let (mut seen, mut problems) = (OrdMap::new(), Vec::new());
     for (name, topic) in topics {
         if let Some(other) = seen.insert(name.replace('.', "_"), name) {
             let message = format!("topics {other} and {name} differ only in '.' and '_'");

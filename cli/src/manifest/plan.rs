@@ -1,12 +1,12 @@
 //! Compares a manifest with a cluster, and lists the changes that make them equal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 
 use clap::ValueEnum;
 use milena_admin::record_loss::can_delete_records;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::{Acl, AclFilter, Admin, ConfigEntry, NewTopic, QuotaEntity, Quotas};
 use milena_protocol::error_code::ErrorCode;
@@ -58,13 +58,12 @@ impl Plan {
             plan.compare_topics(admin, topics, prune).await?;
         }
         if let Some(quotas) = &manifest.quotas {
-            let existing =
-                admin.quotas().await.map_err(needs(READ_QUOTAS))?.into_iter().collect_btree();
+            let existing = admin.quotas().await.map_err(needs(READ_QUOTAS))?.into_iter().collect();
             plan.compare_quotas(quotas, &existing, prune.contains(&Prune::Quotas));
         }
         if let Some(acls) = &manifest.acls {
             let existing = admin.describe_acls(&AclFilter::default()).await;
-            let existing = existing.map_err(needs(READ_ACLS))?.into_iter().collect_btree();
+            let existing = existing.map_err(needs(READ_ACLS))?.into_iter().collect();
             plan.compare_acls(acls, &existing, prune.contains(&Prune::Acls));
         }
         Ok(plan)
@@ -87,12 +86,12 @@ impl Plan {
     async fn compare_topics(
         &mut self,
         admin: &Admin,
-        declared: &BTreeMap<String, DeclaredTopic>,
+        declared: &OrdMap<String, DeclaredTopic>,
         prune: &[Prune],
     ) -> Result<(), ClientError> {
         let listed = state::topics(admin).await?;
-        let existing: BTreeMap<&str, &TopicState> =
-            listed.iter().map(|state| (&*state.topic.name, state)).collect_btree();
+        let existing: OrdMap<&str, &TopicState> =
+            listed.iter().map(|state| (&*state.topic.name, state)).collect();
         let prunes_configs = prune.contains(&Prune::Configs);
         for (name, wanted) in declared {
             let line = Some(wanted.line);
@@ -137,7 +136,7 @@ impl Plan {
             Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
                 let message = "recognizing the audit topic needs DESCRIBE_CONFIGS on the cluster";
                 self.warnings.push(Problem { line: None, message: message.to_owned() });
-                BTreeSet::new()
+                OrdSet::new()
             }
             kept => kept?,
         };
@@ -200,12 +199,12 @@ impl Plan {
 
     fn compare_quotas(
         &mut self,
-        declared: &BTreeMap<QuotaEntity, (usize, Quotas)>,
-        existing: &BTreeMap<QuotaEntity, Quotas>,
+        declared: &OrdMap<QuotaEntity, (usize, Quotas)>,
+        existing: &OrdMap<QuotaEntity, Quotas>,
         prunes: bool,
     ) {
         let none = Quotas::new();
-        for entity in declared.keys().chain(existing.keys()).collect_btree::<BTreeSet<_>>() {
+        for entity in declared.keys().chain(existing.keys()).collect::<OrdSet<_>>() {
             let entry = declared.get(entity);
             let wanted = entry.map_or(&none, |(_, limits)| limits);
             let limits = differences(existing.get(entity).unwrap_or(&none), wanted, prunes);
@@ -218,13 +217,13 @@ impl Plan {
 
     fn compare_acls(
         &mut self,
-        declared: &BTreeMap<Acl, usize>,
-        existing: &BTreeSet<Acl>,
+        declared: &OrdMap<Acl, usize>,
+        existing: &OrdSet<Acl>,
         prunes: bool,
     ) {
         // Removing an ACL also removes those with another spelling of its host.
-        let present: BTreeSet<Acl> = existing.iter().map(with_canonical_host).collect_btree();
-        let wanted: BTreeSet<Acl> = declared.keys().map(with_canonical_host).collect_btree();
+        let present: OrdSet<Acl> = existing.iter().map(with_canonical_host).collect();
+        let wanted: OrdSet<Acl> = declared.keys().map(with_canonical_host).collect();
         let is_missing = |acl: &&Acl| !present.contains(&with_canonical_host(acl));
         let added: Vec<Acl> = declared.keys().filter(is_missing).cloned().collect();
         for acls in added.chunks(MAX_ACLS) {
@@ -253,7 +252,7 @@ fn differences<T: Clone + PartialEq>(
     new: &BTreeMap<String, T>,
     prunes: bool,
 ) -> Vec<ValueChange<T>> {
-    let names: BTreeSet<&String> = new.keys().chain(old.keys().filter(|_| prunes)).collect_btree();
+    let names: OrdSet<&String> = new.keys().chain(old.keys().filter(|_| prunes)).collect();
     let changes = names.into_iter().map(|name| ValueChange {
         name: name.clone(),
         old: old.get(name).cloned(),

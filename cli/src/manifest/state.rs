@@ -1,10 +1,10 @@
 //! Reads the parts of a cluster that a manifest can declare.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::metadata::{Partition, Topic};
@@ -34,7 +34,7 @@ pub struct TopicState {
 pub async fn topics(admin: &Admin) -> Result<Vec<TopicState>, ClientError> {
     let mut topics = admin.list_topics().await?;
     let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-    let (mut targets, mut is_certain) = (BTreeMap::new(), true);
+    let (mut targets, mut is_certain) = (OrdMap::new(), true);
     // A reassignment completes as soon as its replicas are in sync.
     if partitions.any(|partition| partition.isr.len() < partition.replicas.len()) {
         // One can start or complete while the topics are listed.
@@ -63,8 +63,8 @@ pub async fn topics(admin: &Admin) -> Result<Vec<TopicState>, ClientError> {
 }
 
 /// Returns the topics that the running brokers write audit events and client metrics to.
-pub async fn topics_of_brokers(admin: &Admin) -> Result<BTreeSet<String>, ClientError> {
-    let mut topics = BTreeSet::new();
+pub async fn topics_of_brokers(admin: &Admin) -> Result<OrdSet<String>, ClientError> {
+    let mut topics = OrdSet::new();
     for broker in admin.describe_cluster().await?.brokers.iter().filter(|it| !it.is_fenced) {
         for key in BROKER_TOPIC_KEYS {
             topics.extend(admin.broker_setting(broker.node_id, key).await?);
@@ -84,7 +84,7 @@ pub fn overrides(settings: &[ConfigEntry]) -> BTreeMap<String, String> {
     let own = settings.iter().filter(|entry| {
         entry.source == ConfigSource::Topic && !entry.name.ends_with(".throttled.replicas")
     });
-    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_btree()
+    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
 }
 
 /// Returns a conversion of errors that names a permission after a denial.

@@ -2,7 +2,7 @@
 //!
 //! The files of one truncation are read twice: first for how their transactions end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use clap::Args;
 use milena_admin::mirror::batches::marker_type;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::consumer::{ConsumedRecord, TimestampKind};
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use milena_protocol::record::Batch;
@@ -53,10 +54,10 @@ struct Truncation {
 }
 
 /// The files of each truncation, whose names sort by offset.
-type QuarantinedFiles = BTreeMap<Truncation, BTreeSet<PathBuf>>;
+type QuarantinedFiles = OrdMap<Truncation, OrdSet<PathBuf>>;
 
 /// Whether a transaction is committed, by producer and the offset of its marker.
-type Outcomes = BTreeMap<(ProducerId, Offset), bool>;
+type Outcomes = OrdMap<(ProducerId, Offset), bool>;
 
 /// The offsets of a partition that have been read. Files can overlap, and a leader epoch with an
 /// offset names one record. Maps an epoch and the start of a range to its end.
@@ -95,7 +96,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
     }
     require_one_replica(&files, arguments.from_offset.is_some())?;
     let (mut out, mut counts) = (BufWriter::new(out), RecordCounts::default());
-    let mut read: BTreeMap<(&str, PartitionIndex), ReadOffsets> = BTreeMap::new();
+    let mut read: OrdMap<(&str, PartitionIndex), ReadOffsets> = OrdMap::new();
     let mut damage = Vec::new();
     for (truncation, paths) in &files {
         let read = read.entry((&truncation.topic, truncation.partition)).or_default();
@@ -189,7 +190,7 @@ fn require_one_replica(files: &QuarantinedFiles, has_offset: bool) -> CliResult 
 
 /// Visits the intact batches of the files. Returns the damage that it has passed.
 fn for_each_batch(
-    paths: &BTreeSet<PathBuf>,
+    paths: &OrdSet<PathBuf>,
     visit: &mut dyn FnMut(&Batch<'_>) -> CliResult,
 ) -> CliResult<Vec<String>> {
     let mut damage = Vec::new();

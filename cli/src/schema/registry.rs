@@ -1,8 +1,8 @@
 //! The requests of Confluent's REST API, and its errors with their next steps.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use milena_base::collections::OrdMap;
+use milena_base::sort::StableSort;
 use milena_client::client::Client;
 use milena_client::http_client::Method;
 use milena_reports::format::controls::escape_controls;
@@ -27,7 +27,7 @@ pub const LEVEL: &str = "compatibility";
 /// for a context, or empty for the registry.
 pub type Settings = Map<String, Value>;
 /// Versions that are not registered yet, by subject and number.
-pub type Pending = BTreeMap<(String, i32), SchemaView>;
+pub type Pending = OrdMap<(String, i32), SchemaView>;
 
 /// A version of a subject. `schema` has no subject, number or id.
 #[derive(Clone, Debug)]
@@ -86,7 +86,7 @@ impl Registry {
     pub async fn subjects(&self, includes_deleted: bool) -> CliResult<Vec<String>> {
         let mut all: Vec<String> =
             self.get(&format!("subjects?deleted={includes_deleted}")).await?;
-        all.sort_unstable();
+        all.stable_sort();
         Ok(all)
     }
 
@@ -97,8 +97,8 @@ impl Registry {
         let mut all: Vec<i32> =
             self.find(&format!("{path}?deleted=true")).await?.unwrap_or_default();
         let mut live: Vec<i32> = self.find(&path).await?.unwrap_or_default();
-        all.sort_unstable();
-        live.sort_unstable();
+        all.stable_sort();
+        live.stable_sort();
         Ok(all.into_iter().map(|number| (number, live.binary_search(&number).is_err())).collect())
     }
 

@@ -1,12 +1,11 @@
 //! `milena tier verify`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
 
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_cluster::tier::{Checkpoints, TierPartition};
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -95,9 +94,9 @@ pub fn run(arguments: &Verify, out: &mut impl Write) -> CliResult {
 
 async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, TierError> {
     let mut verified = Verified::default();
-    let mut known: BTreeMap<Uuid, (&'static str, String)> = BTreeMap::new();
+    let mut known: OrdMap<Uuid, (&'static str, String)> = OrdMap::new();
     // The partition counts of the tiered topics, whose folders may be gone.
-    let mut expected: BTreeMap<Uuid, usize> = BTreeMap::new();
+    let mut expected: OrdMap<Uuid, usize> = OrdMap::new();
     let (mut checkpoints, mut times) = (Checkpoints::default(), Vec::new());
     match load_cluster(&**store).await {
         Ok(Some(cluster)) => {
@@ -121,7 +120,7 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
         Err(error) => return Err(error),
     }
     let depth = if arguments.quick { VerifyDepth::Sizes } else { VerifyDepth::Checksums };
-    let mut ids: BTreeSet<Uuid> = stored_topics(&**store).await?.into_iter().collect_btree();
+    let mut ids: OrdSet<Uuid> = stored_topics(&**store).await?.into_iter().collect();
     ids.extend(expected.keys());
     for id in ids {
         let (state, name) = known.remove(&id).unwrap_or(("unknown", String::new()));
@@ -129,10 +128,10 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
             continue;
         }
         let indexes = 0..expected.get(&id).map_or(0, |count| *count as i32);
-        let mut partitions: BTreeSet<TierPartition> = indexes
+        let mut partitions: OrdSet<TierPartition> = indexes
             .clone()
             .map(|index| TierPartition { topic_id: id, index: PartitionIndex(index) })
-            .collect_btree();
+            .collect();
         partitions.extend(stored_partitions(&**store, id).await?);
         let checks = stream::iter(partitions.clone()).map(|it| verify_partition(store, it, depth));
         let checks: Vec<PartitionCheck> =

@@ -1,10 +1,10 @@
 //! `milena topic consume`.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
+use milena_base::collections::OrdMap;
 use milena_client::ClientError;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Key, Reset, Start};
 use milena_protocol::error_code::ErrorCode;
@@ -159,9 +159,9 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> CliResult {
         Start::BeforeEnd(count @ 1..) => {
             last_records::find(&client, &keys, count, isolation).await?
         }
-        _ => BTreeMap::new(),
+        _ => OrdMap::new(),
     };
-    let mut stops: BTreeMap<Key, Offset> = BTreeMap::new();
+    let mut stops: OrdMap<Key, Offset> = OrdMap::new();
     for (topic, partition) in &keys {
         if let Some(until) = until
             && let Some(stop) = consumer.offset_at(topic, *partition, until).await?

@@ -1,13 +1,12 @@
 //! `milena topic describe`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
 
 use clap::Args;
 use milena_admin::brokers::{format_broker_error, query_each_broker};
 use milena_admin::offsets::offset_ranges;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::consumer::Isolation;
@@ -63,9 +62,9 @@ struct TopicDescription {
     topic: Arc<Topic>,
     configs: Vec<ConfigEntry>,
     /// The first and end offset of each partition, if its leader responds.
-    ends: BTreeMap<PartitionIndex, Result<OffsetRange, ClientError>>,
+    ends: OrdMap<PartitionIndex, Result<OffsetRange, ClientError>>,
     /// The size of each partition on its leader's disk, in bytes.
-    sizes: BTreeMap<PartitionIndex, i64>,
+    sizes: OrdMap<PartitionIndex, i64>,
 }
 
 impl TopicDescription {
@@ -76,7 +75,7 @@ impl TopicDescription {
         let partitions: Vec<_> =
             topic.partitions.iter().map(|it| (name.to_owned(), it.index)).collect();
         let ranges = offset_ranges(admin, &partitions, Isolation::ReadUncommitted).await?;
-        let ends = ranges.into_iter().map(|((_, index), range)| (index, range)).collect_btree();
+        let ends = ranges.into_iter().map(|((_, index), range)| (index, range)).collect();
         let sizes = sizes(admin, &topic).await?;
         Ok(Self { topic, configs, ends, sizes })
     }
@@ -197,12 +196,12 @@ fn nodes(nodes: &[NodeId]) -> String {
 
 /// Returns the size of each partition on its leader's disk, omitting partitions whose broker does
 /// not report it.
-async fn sizes(admin: &Admin, topic: &Topic) -> CliResult<BTreeMap<PartitionIndex, i64>> {
-    let leaders: BTreeSet<NodeId> =
-        topic.partitions.iter().filter_map(|partition| partition.leader).collect_btree();
+async fn sizes(admin: &Admin, topic: &Topic) -> CliResult<OrdMap<PartitionIndex, i64>> {
+    let leaders: OrdSet<NodeId> =
+        topic.partitions.iter().filter_map(|partition| partition.leader).collect();
     let directories = async |leader| Ok(admin.describe_log_dirs(leader).await.unwrap_or_default());
     let parts = query_each_broker(leaders.into_iter(), directories).await?;
-    let mut sizes = BTreeMap::new();
+    let mut sizes = OrdMap::new();
     for (leader, directories) in parts.responses {
         let replicas = directories.iter().flat_map(|directory| &directory.replicas);
         for replica in replicas.filter(|replica| *replica.topic == *topic.name) {

@@ -1,13 +1,12 @@
 //! `milena topic skip-damaged`: skips damaged records that no replica has intact, so that consumers
 //! and followers can continue.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
 
 use clap::Args;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
@@ -53,7 +52,7 @@ pub struct SkipDamaged {
 /// The damaged ranges of the partition's replicas.
 type Reports = Vec<(NodeId, DamageReport)>;
 /// The transactions that at least one replica would abort.
-type Undecided = BTreeSet<UndecidedTransaction>;
+type Undecided = OrdSet<UndecidedTransaction>;
 
 pub fn run(arguments: &SkipDamaged, out: &mut impl Write) -> CliResult {
     block_on(skip_damaged(arguments, out))
@@ -81,10 +80,10 @@ async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> CliResul
     }
     let mut unavailable: Vec<i32> =
         found.iter().flat_map(|(_, report)| report.unavailable_replicas.clone()).collect();
-    unavailable.sort_unstable();
+    unavailable.stable_sort();
     unavailable.dedup();
     let undecided: Undecided =
-        found.iter().flat_map(|(_, it)| &it.undecided_transactions).copied().collect_btree();
+        found.iter().flat_map(|(_, it)| &it.undecided_transactions).copied().collect();
     let unconfirmed = unconfirmed_ranges(&found, &lost);
     if !json {
         show(&lost, &unavailable, out)?;
@@ -152,14 +151,14 @@ fn lost_ranges(reports: &Reports) -> Vec<Range<i64>> {
             lost.push(report.start_offset..report.end_offset);
         }
     }
-    lost.sort_unstable_by_key(|offsets| offsets.start);
+    lost.stable_sort_by_key(|offsets| offsets.start);
     lost
 }
 
 /// Returns the offsets that a replica withholds until a lost range is skipped.
 fn unconfirmed_ranges(reports: &Reports, lost: &[Range<i64>]) -> Vec<Range<i64>> {
     let skipped = reports.iter().filter(|(_, report)| lost.iter().any(|it| overlaps(report, it)));
-    let ranges: BTreeSet<_> = skipped.filter_map(|(_, report)| report.unconfirmed).collect_btree();
+    let ranges: OrdSet<_> = skipped.filter_map(|(_, report)| report.unconfirmed).collect();
     ranges.into_iter().map(|(start, end)| start..end).collect()
 }
 

@@ -1,6 +1,7 @@
 //! The response to one request, decoded on demand.
 
 use bytes::BytesMut;
+use milena_base::sort::StableSort;
 use milena_zookeeper::wire::{Opcode, Response, ResponseHeader, Stat};
 
 use super::error::SessionError;
@@ -43,7 +44,7 @@ impl Reply {
         let Response::Names(mut names) = self.decode()? else {
             return Err(SessionError::Malformed);
         };
-        names.sort_unstable();
+        names.stable_sort();
         Ok(names)
     }
 }

@@ -1,8 +1,6 @@
 //! The hashes by which Kafka clients choose the partition of a key. Their defaults differ.
 
-use std::collections::BTreeSet;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_client::producer::partition_of_key;
 use milena_protocol::ids::PartitionIndex;
 
@@ -40,8 +38,8 @@ impl KeyHash {
 }
 
 /// Returns the partitions, out of `count`, that any of the hashes chooses for a key.
-pub fn likely_partitions(key: &[u8], count: usize) -> BTreeSet<PartitionIndex> {
-    KeyHash::ALL.into_iter().map(|hash| hash.partition(key, count)).collect_btree()
+pub fn likely_partitions(key: &[u8], count: usize) -> OrdSet<PartitionIndex> {
+    KeyHash::ALL.into_iter().map(|hash| hash.partition(key, count)).collect()
 }
 
 fn fnv1a(bytes: &[u8]) -> u32 {

@@ -155,8 +155,6 @@ impl VoterChange {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
 
     use super::*;
@@ -183,7 +181,7 @@ mod tests {
             high_watermark: Offset(7),
             voters: vec![replica(1, 10), replica(3, 30)],
             observers: vec![replica(2, 20)],
-            listeners: BTreeMap::new(),
+            listeners: Default::default(),
         }
     }
 

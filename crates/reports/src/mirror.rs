@@ -2,8 +2,7 @@
 //!
 //! Times are in milliseconds since 1970, on the reporting broker's clock.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_cluster::mirror::commands::ReversedTopic;
 use milena_cluster::mirror::ledger::{Link, MirroredTopic, ReadOnlyFence};
 use milena_cluster::mirror::progress::PartitionProgress;
@@ -32,9 +31,9 @@ pub struct NodeMirrors {
     pub now: i64,
     /// The offset of the metadata that it is based on.
     pub metadata_offset: i64,
-    pub links: BTreeMap<String, NodeLink>,
+    pub links: OrdMap<String, NodeLink>,
     /// The topics of this cluster that another one has made read-only.
-    pub fences: BTreeMap<String, ReadOnlyFence>,
+    pub fences: OrdMap<String, ReadOnlyFence>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -42,7 +41,7 @@ pub struct NodeMirrors {
 pub struct NodeLink {
     pub link: Link,
     /// All topics of the link, by their name in this cluster.
-    pub topics: BTreeMap<String, NodeTopic>,
+    pub topics: OrdMap<String, NodeTopic>,
     /// The number of those that are left out, because the requester may not describe them.
     pub hidden_topics: usize,
     /// What this broker has copied since it started.
@@ -63,7 +62,7 @@ pub struct NodeTopic {
     /// The partitions that this broker leads.
     pub partitions: Vec<PartitionProgress>,
     /// This broker's files with the records that cuts have removed, by partition.
-    pub tail_files: BTreeMap<i32, Vec<String>>,
+    pub tail_files: OrdMap<i32, Vec<String>>,
 }
 
 /// What the coordinator of a link knows. A new coordinator starts with the default.
@@ -77,9 +76,9 @@ pub struct CoordinatorReport {
     /// Whether each topic that the patterns select is a mirror or in `skipped_topics`.
     pub has_listed_topics: bool,
     /// The selected topics that are not mirrored, by their name at the source, with the reason.
-    pub skipped_topics: BTreeMap<String, String>,
+    pub skipped_topics: OrdMap<String, String>,
     /// The mirrors whose settings or partitions differ from the source's, with the reason.
-    pub topic_warnings: BTreeMap<String, String>,
+    pub topic_warnings: OrdMap<String, String>,
     /// The number of groups that have offsets for the link's topics at the source.
     pub group_count: usize,
     /// The offsets that the source had at this time are copied.
@@ -87,7 +86,7 @@ pub struct CoordinatorReport {
     /// What newer offsets wait for.
     pub offsets_wait: Option<String>,
     /// The groups whose offsets cannot be read or committed, with the reason.
-    pub skipped_groups: BTreeMap<String, String>,
+    pub skipped_groups: OrdMap<String, String>,
     /// The groups that have members here. They keep their own offsets.
     pub local_groups: Vec<String>,
     /// The groups that have members at the source.
@@ -98,7 +97,7 @@ pub struct CoordinatorReport {
     pub access_error: Option<String>,
     /// The source's high watermarks, by local topic and partition, read every few seconds. They
     /// include paused, stopped and promoted topics, but none that has been reversed.
-    pub source_ends: BTreeMap<String, Vec<Option<i64>>>,
+    pub source_ends: OrdMap<String, Vec<Option<i64>>>,
 }
 
 /// Requests the partitions of a link that a broker leads, by topic id.
@@ -107,7 +106,7 @@ pub struct MirrorProgressQuery<'a>(pub &'a str);
 
 impl StatusQuery for MirrorProgressQuery<'_> {
     const KIND: StatusKind = StatusKind::MirrorProgress;
-    type Report = BTreeMap<String, Vec<PartitionProgress>>;
+    type Report = OrdMap<String, Vec<PartitionProgress>>;
 
     fn name(&self) -> &str {
         self.0
@@ -164,7 +163,7 @@ pub struct SourceCheck {
     pub is_milena: bool,
     pub broker_count: usize,
     /// The topics that the patterns select, by their name at the source.
-    pub topics: BTreeMap<String, CheckedTopic>,
+    pub topics: OrdMap<String, CheckedTopic>,
     /// What the link cannot copy or guarantee, one sentence each.
     pub warnings: Vec<String>,
     /// The source's SCRAM users that have no password in this cluster. Passwords cannot be copied.

@@ -1,7 +1,6 @@
 //! The state of tiered storage, as each broker reports it and summed over the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::status::{StatusKind, StatusQuery};
@@ -34,7 +33,7 @@ impl StatusQuery for FlushQuery<'_> {
 #[serde(default)]
 pub struct FlushReport {
     /// The requested topics that are tiered, by name.
-    pub topics: BTreeMap<String, FlushedTopic>,
+    pub topics: OrdMap<String, FlushedTopic>,
     /// Why those topics or the broker's group offsets are not saved yet.
     pub unsaved: Option<String>,
 }
@@ -44,7 +43,7 @@ pub struct FlushReport {
 pub struct FlushedTopic {
     pub partitions: usize,
     /// The partitions that the broker leads, by index.
-    pub led: BTreeMap<i32, FlushedPartition>,
+    pub led: OrdMap<i32, FlushedPartition>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,9 +63,9 @@ pub struct FlushedPartition {
 #[serde(default)]
 pub struct TierReport {
     /// The tiered partitions that the broker leads, by topic.
-    pub topics: BTreeMap<String, TieredTopic>,
+    pub topics: OrdMap<String, TieredTopic>,
     /// The deleted topics that can still be restored, by id.
-    pub deleted_topics: BTreeMap<String, RestorableTopic>,
+    pub deleted_topics: OrdMap<String, RestorableTopic>,
     /// Since the broker started.
     pub requests: StoreRequests,
     pub problems: TierProblems,
@@ -116,22 +115,22 @@ pub struct StoreRequests {
 #[serde(default)]
 pub struct TierProblems {
     /// Why the cluster's metadata or group offsets cannot be saved, in sentences.
-    pub backup: BTreeSet<String>,
+    pub backup: OrdSet<String>,
     /// Whether `backup` or `uploads` has a failure to save something, and not only delays.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_backup_broken: bool,
     /// Why uploads fail or are late, by partition.
-    pub uploads: BTreeMap<String, String>,
+    pub uploads: OrdMap<String, String>,
     /// The damaged or missing object that a read or an audit has last found, by partition.
-    pub damage: BTreeMap<String, String>,
+    pub damage: OrdMap<String, String>,
     /// Why the store does not return uploaded records, by partition.
-    pub unreadable: BTreeMap<String, String>,
+    pub unreadable: OrdMap<String, String>,
     /// How the bucket contradicts a replica, by partition.
-    pub conflicts: BTreeMap<String, String>,
+    pub conflicts: OrdMap<String, String>,
     /// Why a leader that may have lost records cannot read the bucket and serve, by partition.
-    pub unavailable: BTreeMap<String, String>,
+    pub unavailable: OrdMap<String, String>,
     /// The topics that have `remote.storage.enable=true` although the cluster has no bucket.
-    pub untiered_topics: BTreeSet<String>,
+    pub untiered_topics: OrdSet<String>,
 }
 
 impl TierProblems {

@@ -1,10 +1,10 @@
 //! The metadata that is in effect on this broker: an immutable image behind an atomic pointer.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
+use milena_base::collections::OrdMap;
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::codec::Text;
@@ -27,7 +27,7 @@ pub struct MetadataCache {
     /// The number of images that changed ACLs, credentials, tokens or quotas.
     security_version: AtomicU64,
     /// When each registered broker was last seen to become fenced.
-    fenced_at: Mutex<BTreeMap<NodeId, Instant>>,
+    fenced_at: Mutex<OrdMap<NodeId, Instant>>,
 }
 
 /// An election of a leader that may lack acknowledged records.

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use milena_base::sort::StableSort;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
@@ -88,7 +89,7 @@ impl LogRegistry {
     /// Returns the open logs that are usable, in the order in which they were opened.
     pub(crate) fn open_logs(&self) -> Vec<Arc<LogState>> {
         let mut numbers: Vec<LogNumber> = self.logs.lock().by_number.keys().copied().collect();
-        numbers.sort_unstable();
+        numbers.stable_sort();
         self.by_numbers(&numbers)
     }
 
@@ -398,8 +399,8 @@ impl LogRegistry {
         let mut directories: Vec<_> = unlinks.directories.extract_if(|_, at| is_due(*at)).collect();
         drop(unlinks);
         // Keep the order deterministic for tests that count steps.
-        files.sort_unstable();
-        directories.sort_unstable();
+        files.stable_sort();
+        directories.stable_sort();
         let disk = &*self.environment.disk;
         // What cannot be unlinked now is found again at the next start.
         for (path, _) in files {

@@ -13,6 +13,7 @@ use std::io::{self, BufReader, Read as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use milena_base::sort::StableSort;
 use milena_protocol::record::batch::{HEADER_BYTES, LOG_OVERHEAD_BYTES};
 
 use super::names::{is_deleted_name, parse_log_name};
@@ -102,7 +103,7 @@ impl Wanted<'_> {
                 files.extend(entries.iter().map(|it| directory.join(&it.name)));
             }
         }
-        files.sort_unstable();
+        files.stable_sort();
         files
     }
 

@@ -1,7 +1,7 @@
 //! State shared by all logs of a data directory: the disk, its health, descriptors, and the work
 //! queues of the background threads.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::File;
 use std::io::Read as _;
 use std::ops::Range;
@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use milena_base::collections::OrdSet;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::{Condvar, Mutex};
 
@@ -56,7 +57,7 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) checkpoints: CheckpointStore,
     pub(crate) marks: MarkStore,
     /// The logs that have a file `lost-records`.
-    pub(crate) loss_reports: Mutex<BTreeSet<TopicPartition>>,
+    pub(crate) loss_reports: Mutex<OrdSet<TopicPartition>>,
     pub(crate) suspected_logs: SuspectedLogs,
     started: Instant,
     next_log: AtomicU64,

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 
 use super::misnamed::SegmentNames;
@@ -145,14 +146,14 @@ impl LogFiles {
                 None => remove_leftover(environment, &directory.join(&entry.name), &entry.name)?,
             }
         }
-        files.logs.sort_unstable();
+        files.logs.stable_sort();
         // A broker that does not know these files leaves them when it removes their segments.
         for offset in checks.into_iter().filter(|at| files.logs.binary_search(at).is_err()) {
             let path = SegmentFileKind::TransactionCheck.path(directory, offset);
             environment.disk.remove_file(&path)?;
         }
-        files.snapshots.sort_unstable();
-        files.windows.sort_unstable();
+        files.snapshots.stable_sort();
+        files.windows.stable_sort();
         Ok(files)
     }
 

@@ -4,13 +4,12 @@
 //! two, and no other replica has such a boundary. The checksum does not cover the base offset of a
 //! batch, so a file is renamed only if the manifest, index files or the previous segment agree.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::HEADER_BYTES;
 
@@ -47,14 +46,12 @@ impl SegmentNames<'_> {
     /// neither the manifest nor the tail checkpoint names.
     pub(crate) fn restore(&self, disk: &dyn Disk) -> io::Result<Vec<String>> {
         let files = self.entries.iter().filter_map(|entry| SegmentFileKind::parse(&entry.name));
-        let mut logs: BTreeSet<Offset> = files
-            .filter(|(_, kind)| *kind == SegmentFileKind::Log)
-            .map(|(base, _)| base)
-            .collect_btree();
+        let mut logs: OrdSet<Offset> =
+            files.filter(|(_, kind)| *kind == SegmentFileKind::Log).map(|(base, _)| base).collect();
         let is_known =
             |base: &Offset| self.manifest.contains_key(base) || self.last_saved == Some(*base);
         let unknown: Vec<Offset> = logs.iter().copied().filter(|base| !is_known(base)).collect();
-        let mut vacant: BTreeSet<Offset> = self.manifest.keys().copied().collect_btree();
+        let mut vacant: OrdSet<Offset> = self.manifest.keys().copied().collect();
         vacant.extend(holes::orphans(self.entries).into_iter().chain(self.last_saved));
         vacant.retain(|base| !logs.contains(base));
         let mut repairs = Vec::new();
@@ -89,8 +86,8 @@ impl SegmentNames<'_> {
     fn examine(
         &self,
         name: Offset,
-        others: &BTreeSet<Offset>,
-        vacant: &BTreeSet<Offset>,
+        others: &OrdSet<Offset>,
+        vacant: &OrdSet<Offset>,
     ) -> Option<Misnamed> {
         let header = self.header(name)?;
         let first = BatchPrefix::decode(&header)?.base_offset;

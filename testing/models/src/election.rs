@@ -21,8 +21,7 @@
 //! - **A kill that loses no data.** It equals a sync followed by a crash.
 //! - **Snapshots and observers.** They hold committed records only.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use stateright::{Model, Property};
 
 use crate::check::DesignModel;
@@ -134,7 +133,7 @@ pub enum QuorumMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ElectionState {
     nodes: Vec<QuorumNode>,
-    messages: BTreeSet<QuorumMessage>,
+    messages: OrdSet<QuorumMessage>,
     /// The longest committed log, and the epoch in which it was committed.
     committed: Log,
     committed_in: u8,
@@ -298,7 +297,7 @@ impl Model for ElectionModel {
     fn init_states(&self) -> Vec<ElectionState> {
         let empty = ElectionState {
             nodes: vec![QuorumNode::new(); usize::from(self.scope.voters + self.scope.others)],
-            messages: BTreeSet::new(),
+            messages: OrdSet::new(),
             committed: Log::default(),
             committed_in: 0,
             is_contradicted: false,
@@ -471,7 +470,7 @@ impl Model for ElectionModel {
         if self.scope.epochs > 1 {
             properties.push(Property::<Self>::sometimes(SOME_COMMIT, |_, state| {
                 let epochs = state.committed.records().iter().map(|record| record.epoch);
-                epochs.collect::<BTreeSet<_>>().len() > 1
+                epochs.collect::<OrdSet<_>>().len() > 1
             }));
         }
         if self.scope.crashes > 0 {

@@ -7,8 +7,7 @@
 mod outbound_request;
 mod peer_sender;
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_cluster::quorum::{QuorumEndpoint, QuorumRequest};
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
@@ -50,7 +49,7 @@ pub struct QuorumNetwork {
     /// `controller.quorum.bootstrap.servers`, which a member queries for the leader while it knows
     /// no other member.
     bootstrap_servers: Vec<HostPort>,
-    senders: BTreeMap<(NodeId, RequestLane), SenderTask>,
+    senders: OrdMap<(NodeId, RequestLane), SenderTask>,
 }
 
 /// The task that sends requests to one address.
@@ -69,7 +68,7 @@ impl QuorumNetwork {
             runtime: Handle::current(),
             context: SenderContext { inbox, link, dialer },
             bootstrap_servers: config.quorum.bootstrap_servers.clone(),
-            senders: BTreeMap::new(),
+            senders: OrdMap::new(),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Detects requests that get no response although they are not expected to wait.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
@@ -59,7 +59,7 @@ pub fn stalls(
     replicas: &ReplicaManager,
     now: Instant,
 ) -> Vec<Stall> {
-    let mut groups: BTreeMap<(ApiKey, Stage), Vec<&OpenRequest>> = BTreeMap::new();
+    let mut groups: OrdMap<(ApiKey, Stage), Vec<&OpenRequest>> = OrdMap::new();
     for request in open.iter().filter(|request| is_request_stalled(request, before)) {
         groups.entry((request.api, request.stage)).or_default().push(request);
     }
@@ -91,7 +91,7 @@ pub fn stalls(
 /// Explains why produce requests are not acknowledged: lists the lagging followers, the slowest
 /// first.
 fn awaited(replicas: &ReplicaManager) -> String {
-    let mut nodes: BTreeMap<NodeId, (usize, Duration)> = BTreeMap::new();
+    let mut nodes: OrdMap<NodeId, (usize, Duration)> = OrdMap::new();
     for partition in replicas.all() {
         for (node, lacks_for) in partition.awaited_followers() {
             let (count, longest) = nodes.entry(node).or_default();

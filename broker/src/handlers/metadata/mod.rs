@@ -7,10 +7,10 @@
 pub mod auto_create;
 mod fenced_brokers;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::api::metadata::{
@@ -52,7 +52,7 @@ pub async fn handle(
             requested.iter().filter(|topic| !is_by_id(topic)).filter_map(|t| t.name.as_ref());
         auto_create::create_missing(&broker, &context, names).await
     } else {
-        BTreeSet::new()
+        OrdSet::new()
     };
     // A response without topics names no leader.
     if all || !requested.is_empty() {
@@ -135,7 +135,7 @@ async fn wait_for_new_leaders(metadata: &MetadataCache, absent: &UnreachableLead
 
 /// Deduplicates topics: a small request must not cause a huge response.
 fn distinct(requested: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataRequestTopic> {
-    let mut seen = BTreeSet::new();
+    let mut seen = OrdSet::new();
     requested.iter().filter(move |topic| {
         // The name beside an id is ignored.
         seen.insert((topic.name.as_ref().filter(|_| !is_by_id(topic)), topic.topic_id))
@@ -177,7 +177,7 @@ struct TopicDescriber<'a> {
     image: &'a MetadataImage,
     with_operations: bool,
     /// Missing topics that the client wants to create, and may not.
-    not_creatable: &'a BTreeSet<Text>,
+    not_creatable: &'a OrdSet<Text>,
 }
 
 impl TopicDescriber<'_> {

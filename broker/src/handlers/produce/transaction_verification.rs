@@ -6,10 +6,9 @@
 //! it. Its result is valid until the next marker.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_coordinators::transaction::verification::{InitialSequence, VerificationGuard};
@@ -36,7 +35,7 @@ const FIRST_ABORTABLE: i16 = 11;
 
 /// The coordinator's result for each partition; partitions whose transaction is already open are
 /// omitted.
-pub type VerificationResults = BTreeMap<PartitionSlot, Result<VerificationGuard, ErrorCode>>;
+pub type VerificationResults = OrdMap<PartitionSlot, Result<VerificationGuard, ErrorCode>>;
 
 /// Whether a request needs verification before it is appended.
 pub enum VerificationStatus {
@@ -110,10 +109,10 @@ pub fn status(
     }
     if !is_implicit && !is_verification_enabled(broker) {
         return VerificationStatus::Cleared(
-            places.into_iter().map(|one| (one.at, Ok(one.guard))).collect_btree(),
+            places.into_iter().map(|one| (one.at, Ok(one.guard))).collect(),
         );
     }
-    let mut by_topic: BTreeMap<Text, Vec<PartitionIndex>> = BTreeMap::new();
+    let mut by_topic: OrdMap<Text, Vec<PartitionIndex>> = OrdMap::new();
     for UnverifiedPartition { topic, partition, .. } in &places {
         by_topic.entry(topic.clone()).or_default().push(partition.index());
     }
@@ -202,7 +201,7 @@ async fn verify_once(
         let results = topic.results_by_partition.iter();
         results.map(|it| ((&topic.name, it.partition_index), it.partition_error_code))
     });
-    let codes: BTreeMap<(&Text, PartitionIndex), ErrorCode> = codes.collect_btree();
+    let codes: OrdMap<(&Text, PartitionIndex), ErrorCode> = codes.collect();
     let verify = |place: &UnverifiedPartition| {
         let code = codes.get(&(&place.topic, place.partition.index())).copied();
         let code = code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -210,7 +209,7 @@ async fn verify_once(
             if code.is_none() { Ok(place.guard) } else { Err(producer_error_code(code, context)) };
         (place.at, verified)
     };
-    places.iter().map(verify).collect_btree()
+    places.iter().map(verify).collect()
 }
 
 /// Maps the coordinator's error code to the producer's. If the coordinator is unavailable, the

@@ -1,9 +1,9 @@
 //! Lets the active controller end a switch-off of tiering once the leaders have cleared their
 //! manifests. From then on, the topic is available without the store.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, PendingSwitchOff, TierPartition};
@@ -17,7 +17,7 @@ use crate::broker::Broker;
 #[derive(Default)]
 pub(super) struct SwitchOffWatch {
     /// How many of each topic's first partitions are known to be cleared.
-    cleared_counts: BTreeMap<PendingSwitchOff, usize>,
+    cleared_counts: OrdMap<PendingSwitchOff, usize>,
 }
 
 impl SwitchOffWatch {

@@ -1,10 +1,9 @@
 //! The balancer's tasks that change nothing.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_cluster::balance::BalanceWatch;
 use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
@@ -51,15 +50,14 @@ struct WriteRate {
 
 /// Measures this broker's replicas once a minute. The broker with the lowest id also plans.
 pub async fn measure_and_advise(balancer: Arc<Balancer>) {
-    let (mut rates, mut sampled_at) = (BTreeMap::new(), Instant::now());
+    let (mut rates, mut sampled_at) = (OrdMap::new(), Instant::now());
     loop {
         sleep(SAMPLE_INTERVAL).await;
         let image = balancer.metadata.image_owned();
         let mode = balancer.mode(&image);
         let is_needed = mode != BalanceMode::Off && image.brokers().len() > 1;
         let seconds = std::mem::replace(&mut sampled_at, Instant::now()).elapsed().as_secs_f64();
-        rates =
-            if is_needed { sample(&balancer, &image, &rates, seconds) } else { BTreeMap::new() };
+        rates = if is_needed { sample(&balancer, &image, &rates, seconds) } else { OrdMap::new() };
         let measured = rates.iter().filter(|(_, rate)| rate.samples == SAMPLES);
         let measured = measured.map(|(key, rate)| (*key, rate.bytes_per_second as u64)).collect();
         *balancer.rates.lock() = measured;
@@ -78,9 +76,9 @@ pub async fn measure_and_advise(balancer: Arc<Balancer>) {
 fn sample(
     balancer: &Balancer,
     image: &MetadataImage,
-    earlier: &BTreeMap<TopicIdPartition, WriteRate>,
+    earlier: &OrdMap<TopicIdPartition, WriteRate>,
     seconds: f64,
-) -> BTreeMap<TopicIdPartition, WriteRate> {
+) -> OrdMap<TopicIdPartition, WriteRate> {
     let rates = balancer.replicas.all().into_iter().filter_map(|partition| {
         // A replica that catches up writes faster than the producers do.
         let known = image.partition(partition.topic_id(), partition.index())?;
@@ -97,5 +95,5 @@ fn sample(
         }
         Some((key, rate))
     });
-    rates.collect_btree()
+    rates.collect()
 }

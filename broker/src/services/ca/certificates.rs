@@ -1,11 +1,10 @@
 //! Keeps the certificates of a node valid while it runs.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_runtime::config::{Config, SecureFiles};
 use milena_runtime::system::blocking::run_blocking_in_place;
@@ -106,9 +105,9 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
 
 /// Returns the validity period, by file, of this node's certificates that peers reject or will soon
 /// reject.
-pub fn expiring_certificates(config: &Config, now: SystemTime) -> BTreeMap<String, String> {
+pub fn expiring_certificates(config: &Config, now: SystemTime) -> OrdMap<String, String> {
     let unfit = unfit_certificates(config, now).into_iter();
-    unfit.map(|one| (one.place, one.validity.to_string())).collect_btree()
+    unfit.map(|one| (one.place, one.validity.to_string())).collect()
 }
 
 /// Whether a keystore is the one that a secure node renews itself, not one of the operator.

@@ -1,9 +1,7 @@
 //! Changes of the registry on the active controller, and what they are based on.
 
-use std::collections::BTreeSet;
-
 use milena_auth::authority::Authority;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_cluster::quorum::{QuorumRequest, ResponseBody};
 use milena_cluster::trust::{CaState, ClusterNodes, NewCa, RotationStage, TrustRegistry};
@@ -53,12 +51,12 @@ pub(super) async fn cluster_nodes(broker: &Broker) -> Result<ClusterNodes, Error
     let fetching = replicas.filter(|it| it.last_fetch_at.0 >= since).map(|it| it.key.id);
     let image = broker.controllers.local.committed().await?;
     let unfenced = image.brokers().filter(|it| !it.fenced).map(|it| it.id);
-    let alive = fetching.chain(unfenced).chain([broker.node_id]).map(|id| id.0).collect_btree();
+    let alive = fetching.chain(unfenced).chain([broker.node_id]).map(|id| id.0).collect();
     Ok(ClusterNodes { voters: voters(&broker.controllers.local), alive })
 }
 
-fn voters(controller: &ControllerHandle) -> BTreeSet<i32> {
-    controller.quorum().members.iter().map(|voter| voter.key.id.0).collect_btree()
+fn voters(controller: &ControllerHandle) -> OrdSet<i32> {
+    controller.quorum().members.iter().map(|voter| voter.key.id.0).collect()
 }
 
 /// The newest committed CA state that this node knows, which is stored on its disk first; `None`

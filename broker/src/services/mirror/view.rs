@@ -1,8 +1,8 @@
 //! A link with its topics, as of one image of the metadata.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_cluster::mirror::ledger::{self, Link, MirrorPhase, MirroredTopic, PromotionAttempt};
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -14,9 +14,9 @@ pub(super) struct LinkView {
     pub(super) link: Link,
     pub(super) image: Arc<MetadataImage>,
     /// The topics that exist, by their id in this cluster.
-    pub(super) topics: BTreeMap<Uuid, LinkedTopic>,
+    pub(super) topics: OrdMap<Uuid, LinkedTopic>,
     /// The source's names of those, and of promoted topics that were deleted since.
-    pub(super) taken: BTreeSet<String>,
+    pub(super) taken: OrdSet<String>,
 }
 
 #[derive(Debug)]
@@ -49,8 +49,8 @@ impl LinkView {
     pub(super) fn all(
         image: &Arc<MetadataImage>,
         is_selected: impl Fn(&str) -> bool,
-    ) -> BTreeMap<String, Self> {
-        let mut views = BTreeMap::new();
+    ) -> OrdMap<String, Self> {
+        let mut views = OrdMap::new();
         for (name, link) in ledger::links(image).into_iter().filter(|(name, _)| is_selected(name)) {
             let (topics, taken) = Default::default();
             views.insert(name.clone(), Self { name, link, image: image.clone(), topics, taken });

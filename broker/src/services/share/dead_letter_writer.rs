@@ -1,9 +1,9 @@
 //! Writes the dead letters of share groups (KIP-1191) to the topics that the groups name.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
 use milena_client::error::ClientError;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_cluster::configs::topic_keys;
@@ -33,7 +33,7 @@ pub struct DeadLetterWriter {
     network: BrokerConnector,
     /// `None` until the first write, and after an error.
     producer: Mutex<Option<Arc<Producer>>>,
-    counts: parking_lot::Mutex<BTreeMap<Text, DeadLetterCounts>>,
+    counts: parking_lot::Mutex<OrdMap<Text, DeadLetterCounts>>,
 }
 
 /// The source and destination of dead-letter records.

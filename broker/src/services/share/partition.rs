@@ -1,12 +1,12 @@
 //! One share partition on the leader of its topic partition: runs its state machine, reads the log
 //! for it, and stores its changes.
 
-use std::collections::BTreeMap;
 use std::iter::once;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use milena_base::collections::OrdMap;
 use milena_cluster::time::MonotonicTime;
 use milena_coordinators::share::partition::{
     AcknowledgeId, Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange, Acquisition,
@@ -58,7 +58,7 @@ struct LiveState {
     /// The log end offset that the state machine knows, if the group has a delivery delay.
     log_end: Offset,
     /// Requests that wait until their acknowledgements are stored.
-    replies: BTreeMap<AcknowledgeId, oneshot::Sender<Result<(), ErrorCode>>>,
+    replies: OrdMap<AcknowledgeId, oneshot::Sender<Result<(), ErrorCode>>>,
     next_id: u64,
     /// Why it serves no more requests.
     ended: Option<ErrorCode>,
@@ -107,7 +107,7 @@ impl LiveSharePartition {
                 settings,
                 settings_at: Offset::NONE,
                 log_end: Offset::NONE,
-                replies: BTreeMap::new(),
+                replies: OrdMap::new(),
                 next_id: 0,
                 ended: None,
                 is_wanted,

@@ -1,10 +1,10 @@
 //! The share partitions on this broker: loaded when a member first requests them, and dropped when
 //! the group has no member here.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_coordinators::share::partition::AppendTimes;
 use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
@@ -33,12 +33,12 @@ pub struct SharePartitions {
 
 #[derive(Default)]
 struct ShareTable {
-    entries: BTreeMap<SharePartitionKey, ShareEntry>,
+    entries: OrdMap<SharePartitionKey, ShareEntry>,
     /// The groups that have members here.
-    groups: BTreeSet<Text>,
+    groups: OrdSet<Text>,
     /// What was known of the log when the last member of a group with a delivery delay left.
     /// Otherwise the delay would start again, and brief members would never get a record.
-    append_times: BTreeMap<SharePartitionKey, (LeaderEpoch, AppendTimes)>,
+    append_times: OrdMap<SharePartitionKey, (LeaderEpoch, AppendTimes)>,
 }
 
 enum ShareEntry {
@@ -192,12 +192,12 @@ impl SharePartitions {
 
     /// The groups whose dead letters cannot be written.
     #[must_use]
-    pub fn held_letters(&self) -> BTreeMap<String, HeldLetters> {
+    pub fn held_letters(&self) -> OrdMap<String, HeldLetters> {
         let live: Vec<Arc<LiveSharePartition>> = {
             let table = self.table.lock();
             table.entries.values().filter_map(ShareEntry::live).collect()
         };
-        let mut groups: BTreeMap<String, HeldLetters> = BTreeMap::new();
+        let mut groups: OrdMap<String, HeldLetters> = OrdMap::new();
         for live in live {
             if let Some(held) = live.held_letters() {
                 let group = groups.entry(live.key().group.to_string()).or_default();

@@ -5,9 +5,9 @@
 //! from 2³¹−1 to 1; −1 ends the session. It also ends with its connection. The member's records are
 //! then released immediately.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
@@ -36,7 +36,7 @@ pub struct ShareSessions {
 
 #[derive(Default)]
 struct SessionTable {
-    sessions: BTreeMap<ShareMember, ShareSession>,
+    sessions: OrdMap<ShareMember, ShareSession>,
     /// The partitions of all sessions together.
     partitions: usize,
     last_connection: u64,
@@ -45,8 +45,8 @@ struct SessionTable {
 struct ShareSession {
     next_epoch: i32,
     /// In the order of reading.
-    order: BTreeMap<u64, TopicIdPartition>,
-    places: BTreeMap<TopicIdPartition, u64>,
+    order: OrdMap<u64, TopicIdPartition>,
+    places: OrdMap<TopicIdPartition, u64>,
     next_place: u64,
     /// The connection with which it ends.
     connection: u64,
@@ -182,8 +182,8 @@ impl ShareSession {
     fn new(connection: u64) -> Self {
         Self {
             next_epoch: FIRST_EPOCH,
-            order: BTreeMap::new(),
-            places: BTreeMap::new(),
+            order: OrdMap::new(),
+            places: OrdMap::new(),
             next_place: 0,
             connection,
         }

@@ -1,10 +1,10 @@
 //! Applies state changes for a share group's partitions through the share coordinators, and reports
 //! the outcome to the group coordinator.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use milena_base::collections::OrdMap;
 use milena_coordinators::group::{
     GroupCoordinator, GroupRequest, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
 };
@@ -53,7 +53,7 @@ async fn change(
             partitions.into_iter().map(|partition| (partition, StateChange::Delete)).collect()
         }
     };
-    let mut failed = BTreeMap::new();
+    let mut failed = OrdMap::new();
     for some in changes.chunks(MAX_CONCURRENT) {
         let changed = some.iter().map(|(partition, change)| async {
             let changed = change_one(&states, &group, *partition, *change).await;

@@ -1,10 +1,9 @@
 //! Requests about the states of share partitions, to their coordinators (KIP-932).
 
-use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_coordinators::share::coordinator::ShareStateApi;
 use milena_coordinators::share::state::SharePartitionKey;
@@ -52,8 +51,8 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
         requests
     }
 
-    fn split_response(request: &A, response: A::Response) -> BTreeMap<Self::Key, Self::Reply> {
-        A::results(request.group(), response).into_iter().collect_btree()
+    fn split_response(request: &A, response: A::Response) -> OrdMap<Self::Key, Self::Reply> {
+        A::results(request.group(), response).into_iter().collect()
     }
 }
 

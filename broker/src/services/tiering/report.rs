@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
 use milena_cluster::configs::{ConfigResolver, StaticValues, TopicTiering, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{DeletedTopic, controller_failure};
@@ -98,7 +97,7 @@ fn find_problems(broker: &TierSources<'_>, partitions: &[PartitionTierStatus]) -
         let resolver = broker.resolver(&image);
         let names = image.topics().map(|topic| topic.name().as_str());
         let ignored = names.filter(|name| TopicTiering::is_ignored(&resolver, name));
-        problems.untiered_topics = ignored.map(str::to_owned).collect_btree();
+        problems.untiered_topics = ignored.map(str::to_owned).collect();
     }
     // A controller that has lost its URL never clears its last failure.
     let failure = controller_failure(&image).filter(|_| broker.tiering.store().is_some());

@@ -1,8 +1,9 @@
 //! The object store of a node, and the tiered partitions of its broker.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_cluster::configs::{
     ConfigKey, ConfigResolver, ConfigValue, HIDDEN, StaticValues, TopicTiering, broker_keys,
@@ -61,7 +62,7 @@ pub struct Tiering {
     pub(super) compaction_shares: Arc<Semaphore>,
     /// For each group coordinator, a hash of the offsets that it has last saved, and whether there
     /// were any.
-    pub saved_offsets: tokio::sync::Mutex<BTreeMap<(GroupKind, PartitionIndex), (u64, bool)>>,
+    pub saved_offsets: tokio::sync::Mutex<OrdMap<(GroupKind, PartitionIndex), (u64, bool)>>,
     state_saved_at: Mutex<Option<Timestamp>>,
 }
 

@@ -3,7 +3,6 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::take;
 
-use milena_base::collect::CollectBTree;
 use milena_reports::tier::{FlushReport, TierProblems, TierReport};
 use milena_runtime::security::{AclResource, Visibility, rename_keys};
 
@@ -35,7 +34,7 @@ pub fn hide_in_flush(view: &Visibility<'_>, requested: &str, report: &mut FlushR
 pub fn hide_in_tier_problems(view: &mut Visibility<'_>, problems: &mut TierProblems) {
     let untiered = take(&mut problems.untiered_topics);
     problems.untiered_topics =
-        untiered.iter().map(|topic| view.name(AclResource::Topic(topic))).collect_btree();
+        untiered.iter().map(|topic| view.name(AclResource::Topic(topic))).collect();
     let TierProblems { uploads, damage, unreadable, conflicts, unavailable, .. } = problems;
     for partitions in [uploads, damage, unreadable, conflicts, unavailable] {
         rename_keys(partitions, |partition| view.partition_name(partition));

@@ -1,10 +1,9 @@
 //! Shows the brokers' disks and the progress of replica moves between them.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_client::admin::{Admin, LogDirStatus};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_reports::format::duration::format_duration;
@@ -49,8 +48,8 @@ pub async fn show(
     let mut told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;
     let mut moves = moving(&told.responses);
     if !moves.is_empty() {
-        let before: BTreeMap<_, i64> =
-            moves.iter().map(|one| (one.key(), one.copied_bytes)).collect_btree();
+        let before: OrdMap<_, i64> =
+            moves.iter().map(|one| (one.key(), one.copied_bytes)).collect();
         let began = Instant::now();
         tokio::time::sleep(MEASURED_OVER).await;
         told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;

@@ -1,7 +1,6 @@
 //! The description of a group of any kind.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedGroup, GroupDetails};
 use milena_client::client::Topics;
@@ -39,7 +38,7 @@ async fn remove_missing_partitions(
     admin: &Admin,
     group: &mut DescribedGroup,
 ) -> Result<(), ClientError> {
-    let mut topics = BTreeSet::new();
+    let mut topics = OrdSet::new();
     for member in &group.members {
         topics.extend(member.assigned.iter().map(|(topic, _)| topic.as_str()));
     }

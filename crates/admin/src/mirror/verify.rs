@@ -3,12 +3,13 @@
 //! A mirror is compared up to the source's ends at the start, and a promoted topic up to where the
 //! source's records end in it. Memory is bounded by two fetches for each parallel partition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join;
 use futures_util::{StreamExt as _, stream};
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
+use milena_base::sort::StableSort;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::consumer::Isolation;
@@ -146,7 +147,7 @@ pub async fn verify(
         bytes += partition.equal_bytes;
         partitions.push(partition);
     }
-    partitions.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    partitions.stable_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Ok(Verification {
         link: link.to_owned(),
         result: partitions.iter().map(|it| it.result).max().unwrap_or_default(),
@@ -160,7 +161,7 @@ async fn compacted_topics(
     admin: &Admin,
     source: &Admin,
     topics: &[MirrorTopicStatus],
-) -> BTreeSet<String> {
+) -> OrdSet<String> {
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     let source_names: Vec<&str> = topics.iter().map(|topic| topic.source_name.as_str()).collect();
     let here = admin.topics_setting(&names, "cleanup.policy").await.unwrap_or_default();
@@ -169,7 +170,7 @@ async fn compacted_topics(
         let policies = [here.get(&topic.name), there.get(&topic.source_name)];
         policies.into_iter().flatten().any(|policy| policy.contains("compact"))
     });
-    compacted.map(|topic| topic.name.clone()).collect_btree()
+    compacted.map(|topic| topic.name.clone()).collect()
 }
 
 async fn offsets(admin: &Admin, topic: &str, spec: OffsetSpec) -> Result<Vec<i64>, ClientError> {

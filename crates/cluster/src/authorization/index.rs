@@ -3,8 +3,7 @@
 //! Clones share unchanged data, so each image has its own index. An update costs the same with a
 //! hundred ACLs as with a hundred thousand.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_base::sorted_map::SortedMap;
 use milena_protocol::acl::{AclOperation, AclResourceType};
 use milena_protocol::ids::Uuid;
@@ -18,7 +17,7 @@ use super::rules::{AclSubject, PatternRules};
 pub struct AclIndex {
     by_id: SortedMap<Uuid, Acl>,
     /// The ACLs by resource type code and pattern.
-    by_resource: BTreeMap<i8, PatternTree>,
+    by_resource: OrdMap<i8, PatternTree>,
     /// The ACLs that affect writing to topics, across all patterns.
     topic_writers: PatternRules,
 }

@@ -1,7 +1,6 @@
 //! The latest metrics of a client, bounded in size.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_protocol::otlp::{Attributes, MetricPoint, OtlpError, PointKind, read_points};
 
@@ -37,7 +36,7 @@ pub struct ClientReport {
     pub identity: ClientIdentity,
     /// The attributes that the client reports about itself, such as `group_id`, `transactional_id`
     /// and `client_rack`.
-    pub about: BTreeMap<String, String>,
+    pub about: OrdMap<String, String>,
     /// The data points, sorted by name and attributes.
     pub figures: Vec<ClientDataPoint>,
     pub(super) text_bytes: usize,

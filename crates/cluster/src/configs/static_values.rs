@@ -1,8 +1,9 @@
 //! The static configuration that a broker reads at start.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Deref;
+
+use milena_base::collections::{OrdMap, OrdSet};
 
 use super::secret::HIDDEN;
 
@@ -10,8 +11,8 @@ use super::secret::HIDDEN;
 /// provider are secret and never displayed.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StaticValues {
-    values: BTreeMap<String, String>,
-    secret: BTreeSet<String>,
+    values: OrdMap<String, String>,
+    secret: OrdSet<String>,
 }
 
 impl StaticValues {
@@ -35,7 +36,7 @@ impl StaticValues {
 }
 
 impl Deref for StaticValues {
-    type Target = BTreeMap<String, String>;
+    type Target = OrdMap<String, String>;
 
     fn deref(&self) -> &Self::Target {
         &self.values
@@ -44,7 +45,7 @@ impl Deref for StaticValues {
 
 impl FromIterator<(String, String)> for StaticValues {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(values: I) -> Self {
-        Self { values: values.into_iter().collect(), secret: BTreeSet::new() }
+        Self { values: values.into_iter().collect(), secret: OrdSet::new() }
     }
 }
 

@@ -5,9 +5,7 @@
 //! group's is INVALID_CONFIG. Values are stored in their canonical form, and the changed
 //! configuration is checked as a whole.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -67,7 +65,7 @@ impl Controller {
             return ControllerDecision { records: Vec::new(), response };
         }
         let mut records = Vec::new();
-        let mut counts: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
+        let mut counts: OrdMap<&ConfigResource, usize> = OrdMap::new();
         for alteration in alterations {
             *counts.entry(&alteration.resource).or_default() += 1;
         }
@@ -122,7 +120,7 @@ impl Controller {
         topic: &str,
         configs: &[(Text, Option<Text>)],
     ) -> Result<ConfigOverrides, ControllerError> {
-        let mut overrides = BTreeMap::new();
+        let mut overrides = OrdMap::new();
         for (name, value) in configs {
             let declaration = declared(ConfigResource::TOPIC, name)?;
             let Some(value) = value else {
@@ -206,7 +204,7 @@ impl Controller {
         let current = self.image.config(resource).map(|entries| (**entries).clone());
         let current = current.unwrap_or_default();
         let mut after = current.clone();
-        let mut names = BTreeSet::new();
+        let mut names = OrdSet::new();
         for (name, operation, value) in &alteration.changes {
             if !names.insert(name.as_str()) {
                 let message = format!("Error due to duplicate config keys: {name}");
@@ -242,7 +240,7 @@ impl Controller {
         before: &ConfigOverrides,
         after: &ConfigOverrides,
     ) -> Result<Vec<MetadataRecord>, ControllerError> {
-        let names: BTreeSet<&Text> = before.keys().chain(after.keys()).collect_btree();
+        let names: OrdSet<&Text> = before.keys().chain(after.keys()).collect();
         let changed: Vec<&Text> =
             names.into_iter().filter(|name| before.get(*name) != after.get(*name)).collect();
         let mut records: Vec<MetadataRecord> = changed
@@ -395,7 +393,7 @@ impl Controller {
             }
             ConfigOperation::Subtract => {
                 let mut list = self.list_in_force(resource, name, declaration);
-                let gone: BTreeSet<&str> = elements(value).collect_btree();
+                let gone: OrdSet<&str> = elements(value).collect();
                 list.retain(|word| !gone.contains(word.as_str()));
                 list.join(",").into()
             }
@@ -510,12 +508,12 @@ fn check_dynamic(
 pub fn resources_of_kind(
     image: &crate::metadata::image::MetadataImage,
     kind: i8,
-) -> BTreeMap<Text, i8> {
+) -> OrdMap<Text, i8> {
     image
         .config_resources()
         .filter(|resource| resource.kind == kind)
         .map(|resource| (resource.name.clone(), resource.kind))
-        .collect_btree()
+        .collect()
 }
 
 #[cfg(test)]

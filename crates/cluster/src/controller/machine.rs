@@ -1,11 +1,10 @@
 //! The controller's state, and how records change it.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId, Uuid};
@@ -55,11 +54,11 @@ pub struct Controller {
     pub(super) static_values: StaticValues,
     pub(super) image: MetadataImage,
     /// Topics whose names contain dots or underscores, by their name in metrics.
-    pub(super) metric_names: Arc<BTreeMap<String, BTreeSet<Text>>>,
+    pub(super) metric_names: Arc<OrdMap<String, OrdSet<Text>>>,
     /// Empty, except in a view from [`Controller::with_space`].
     pub(super) space: SpaceReports,
     /// The reassignments that remove replicas, each with an offset by which it had its target.
-    pub(super) removals: BTreeMap<TopicIdPartition, Offset>,
+    pub(super) removals: OrdMap<TopicIdPartition, Offset>,
 }
 
 impl Controller {
@@ -68,7 +67,7 @@ impl Controller {
         let removals = image.reassignments().filter(|(.., it)| !it.removing_replicas.is_empty());
         let removals = removals
             .map(|(topic, index, _)| (TopicIdPartition::new(topic.id(), index), image.offset()))
-            .collect_btree();
+            .collect();
         let (metric_names, space) = Default::default();
         let mut controller = Self { node, static_values, image, metric_names, space, removals };
         names.into_iter().for_each(|name| controller.note_name(name));
@@ -217,7 +216,7 @@ impl Controller {
             .topics()
             .filter(|topic| ambiguous_metric_name(topic.name()).is_some())
             .count();
-        assert_eq!(ambiguous, self.metric_names.values().map(BTreeSet::len).sum::<usize>());
-        assert!(!self.metric_names.values().any(BTreeSet::is_empty), "a deleted name stays taken");
+        assert_eq!(ambiguous, self.metric_names.values().map(OrdSet::len).sum::<usize>());
+        assert!(!self.metric_names.values().any(OrdSet::is_empty), "a deleted name stays taken");
     }
 }

@@ -1,7 +1,6 @@
 //! Which brokers the controller offers to the placement of new partitions.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
@@ -45,7 +44,7 @@ impl Controller {
         if self.resolver().broker(broker_keys::MILENA_BALANCE_MODE) != BalanceMode::On {
             return None;
         }
-        let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut counts: OrdMap<NodeId, usize> = OrdMap::new();
         for (_, partition) in self.image.topics().flat_map(|topic| topic.partitions()) {
             partition.target_replicas().for_each(|id| *counts.entry(id).or_default() += 1);
         }

@@ -8,10 +8,9 @@
 //! updates the sessions after every replayed batch ([`BrokerSessions::update_from_image`]). There
 //! is one session for each registered broker, under its current broker epoch.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
 use super::space_reports::{ShortDirectories, SpaceReports};
@@ -22,7 +21,7 @@ use crate::time::MonotonicTime;
 #[derive(Clone, Debug)]
 pub struct BrokerSessions {
     timeout: Duration,
-    brokers: BTreeMap<NodeId, BrokerSession>,
+    brokers: OrdMap<NodeId, BrokerSession>,
     space: SpaceReports,
 }
 
@@ -73,7 +72,7 @@ impl BrokerSessions {
             let session = BrokerSession::of(broker, (!broker.fenced).then_some(now));
             (broker.id, BrokerSession { is_inherited: true, ..session })
         };
-        let brokers = image.brokers().map(known).collect_btree();
+        let brokers = image.brokers().map(known).collect();
         let mut sessions = Self { timeout, brokers, space: SpaceReports::default() };
         sessions.update_from_image(now, image);
         sessions

@@ -3,9 +3,9 @@
 //! This is not in the log: a controller that becomes active gets a heartbeat from every broker at
 //! once. A broker that reports nothing, as Apache Kafka and earlier releases do, has space.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 
 use crate::metadata::image::BrokerImage;
@@ -19,7 +19,7 @@ pub struct ShortDirectories {
 
 /// The last report of each broker that is short of space. It is cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SpaceReports(Arc<BTreeMap<NodeId, (BrokerEpoch, ShortDirectories)>>);
+pub struct SpaceReports(Arc<OrdMap<NodeId, (BrokerEpoch, ShortDirectories)>>);
 
 impl SpaceReports {
     pub(super) fn record(&mut self, id: NodeId, epoch: BrokerEpoch, short: &ShortDirectories) {

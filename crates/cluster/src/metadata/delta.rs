@@ -4,11 +4,10 @@
 //! changes between two images, so that a broker can apply them in one place. Strings are copied out
 //! of the batch, so that an image does not keep the batch in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_base::sorted_map::SortedMap;
 use milena_protocol::codec::{SecretBytes, Text};
@@ -48,17 +47,17 @@ pub enum ReplayError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetadataChanges {
     /// New and changed partitions, by topic id; all partitions of a new topic.
-    pub partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>>,
-    pub created_topics: BTreeSet<Uuid>,
-    pub removed_topics: BTreeMap<Uuid, Text>,
-    pub configs: BTreeSet<ConfigResource>,
-    pub brokers: BTreeSet<NodeId>,
+    pub partitions: OrdMap<Uuid, OrdSet<PartitionIndex>>,
+    pub created_topics: OrdSet<Uuid>,
+    pub removed_topics: OrdMap<Uuid, Text>,
+    pub configs: OrdSet<ConfigResource>,
+    pub brokers: OrdSet<NodeId>,
     pub features: bool,
     /// Whether ACLs, credentials, tokens or quotas changed.
     pub security: bool,
     pub quotas: bool,
     /// Users whose last credential was removed, even if they have a new one since.
-    pub removed_users: BTreeSet<Text>,
+    pub removed_users: OrdSet<Text>,
 }
 
 impl MetadataChanges {
@@ -82,20 +81,18 @@ impl MetadataChanges {
                 before.and_then(|topic| topic.partition(index)) != Some(partition)
             };
             let partitions = topic.partitions().filter(|(index, it)| is_new(*index, *it));
-            let partitions: BTreeSet<PartitionIndex> =
-                partitions.map(|(index, _)| index).collect_btree();
+            let partitions: OrdSet<PartitionIndex> = partitions.map(|(index, _)| index).collect();
             if !partitions.is_empty() {
                 changes.partitions.insert(topic.id(), partitions);
             }
         }
         let removed = old.topics().filter(|topic| new.topic_by_id(topic.id()).is_none());
-        changes.removed_topics =
-            removed.map(|topic| (topic.id(), topic.name().clone())).collect_btree();
+        changes.removed_topics = removed.map(|topic| (topic.id(), topic.name().clone())).collect();
         let resources = old.config_resources().chain(new.config_resources());
         changes.configs =
-            resources.filter(|it| old.config(it) != new.config(it)).cloned().collect_btree();
+            resources.filter(|it| old.config(it) != new.config(it)).cloned().collect();
         let brokers = old.brokers.keys().chain(new.brokers.keys()).copied();
-        changes.brokers = brokers.filter(|id| old.broker(*id) != new.broker(*id)).collect_btree();
+        changes.brokers = brokers.filter(|id| old.broker(*id) != new.broker(*id)).collect();
         changes.features = old.features != new.features;
         changes.quotas = old.quotas != new.quotas;
         changes.security = changes.quotas
@@ -104,7 +101,7 @@ impl MetadataChanges {
             || old.tokens != new.tokens;
         let is_removed = |user: &&Text| new.credentials_of(user).next().is_none();
         let users = old.credentials.iter().map(|((user, _), _)| user);
-        changes.removed_users = users.filter(is_removed).cloned().collect_btree();
+        changes.removed_users = users.filter(is_removed).cloned().collect();
         changes
     }
 }
@@ -443,7 +440,7 @@ impl MetadataImage {
             }
             None if record.remove => {}
             None => {
-                let quotas = [(record.key.detach(), record.value)].into_iter().collect_btree();
+                let quotas = [(record.key.detach(), record.value)].into_iter().collect();
                 self.quotas.insert(entity, Arc::new(quotas));
             }
         }
@@ -469,7 +466,7 @@ impl MetadataImage {
                     let levels = (feature.min_supported_version, feature.max_supported_version);
                     (feature.name.detach(), levels)
                 })
-                .collect_btree(),
+                .collect(),
             rack: record.rack.as_ref().map(Text::detach),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,

@@ -3,8 +3,7 @@
 //! That an image lacks a topic or a replica proves nothing: the metadata may have lost it, or been
 //! restored without it, and the log may be the only copy. So a snapshot is no evidence either.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::partition::TopicIdPartition;
@@ -21,14 +20,14 @@ enum ReplicaHistory {
 #[derive(Debug)]
 pub struct RemovalSearch {
     node: NodeId,
-    wanted: BTreeSet<Uuid>,
-    deleted: BTreeSet<Uuid>,
-    replicas: BTreeMap<TopicIdPartition, ReplicaHistory>,
+    wanted: OrdSet<Uuid>,
+    deleted: OrdSet<Uuid>,
+    replicas: OrdMap<TopicIdPartition, ReplicaHistory>,
 }
 
 impl RemovalSearch {
-    pub fn new(node: NodeId, wanted: BTreeSet<Uuid>) -> Self {
-        Self { node, wanted, deleted: BTreeSet::new(), replicas: BTreeMap::new() }
+    pub fn new(node: NodeId, wanted: OrdSet<Uuid>) -> Self {
+        Self { node, wanted, deleted: OrdSet::new(), replicas: OrdMap::new() }
     }
 
     /// Reads the next committed record.

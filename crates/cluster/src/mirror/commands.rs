@@ -1,7 +1,6 @@
 //! The changes to the ledger. Their JSON is part of the wire protocol, and each can be repeated.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{FenceMethod, KnownLag, ReadOnlyFence, SourceTopic};
@@ -51,7 +50,7 @@ pub enum MirrorCommand {
     Failover {
         link: String,
         topics: Vec<String>,
-        lags: BTreeMap<String, KnownLag>,
+        lags: OrdMap<String, KnownLag>,
     },
     /// Makes topics mirrors of their former mirrors, and creates the link if it is new.
     Reverse {
@@ -125,7 +124,7 @@ pub enum LinkChange {
     /// Sets or removes overrides of one mirror.
     Configure {
         topic_id: String,
-        changes: BTreeMap<String, Option<String>>,
+        changes: OrdMap<String, Option<String>>,
     },
     /// Cuts the tails of a reversal.
     Cut(Vec<StoppedPartition>),
@@ -135,7 +134,7 @@ pub enum LinkChange {
     /// Completes a promotion at the source's end offsets, by topic and partition.
     Open {
         attempt: i64,
-        ends: BTreeMap<String, Vec<i64>>,
+        ends: OrdMap<String, Vec<i64>>,
     },
     /// Notes that the fence of a cancelled promotion is gone.
     ForgetFence {
@@ -143,7 +142,7 @@ pub enum LinkChange {
         topic_ids: Vec<String>,
     },
     /// Notes when compacted mirrors had all records, in milliseconds since 1970.
-    NoteCurrent(BTreeMap<String, i64>),
+    NoteCurrent(OrdMap<String, i64>),
     /// Notes the ACLs and quotas that the link is about to create, and those that it has removed.
     NoteCopied {
         added: Vec<String>,
@@ -158,7 +157,7 @@ pub struct NewMirror {
     /// Its id is new, so that the log of a deleted mirror cannot pass for this one's.
     pub shape: SourceShape,
     pub source: SourceTopic,
-    pub overrides: BTreeMap<String, String>,
+    pub overrides: OrdMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

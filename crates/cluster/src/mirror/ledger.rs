@@ -9,10 +9,9 @@
 //! | `fences` | A topic id | A [`ReadOnlyFence`] in JSON, in the source of a promotion |
 //! | `copied:` and a link's name | An ACL or a quota that the link has created | `true` |
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use serde::de::DeserializeOwned;
@@ -168,9 +167,9 @@ pub struct MirroredTopic {
     /// The promotion whose fence may be in place at the source.
     pub held_fence: Option<PromotionAttempt>,
     /// The last cut of each partition.
-    pub cuts: BTreeMap<i32, TailCut>,
+    pub cuts: OrdMap<i32, TailCut>,
     /// By partition, the end offset after which an operator has accepted a gap.
-    pub accepted_gaps: BTreeMap<i32, i64>,
+    pub accepted_gaps: OrdMap<i32, i64>,
 }
 
 impl MirroredTopic {
@@ -301,9 +300,9 @@ pub fn has_links(image: &MetadataImage) -> bool {
     LINKS.stored(image).is_some()
 }
 
-pub fn links(image: &MetadataImage) -> BTreeMap<String, Link> {
+pub fn links(image: &MetadataImage) -> OrdMap<String, Link> {
     let parse = |(name, json): (&str, &str)| Some((name.to_owned(), from_json(json)?));
-    LINKS.entries(image).filter_map(parse).collect_btree()
+    LINKS.entries(image).filter_map(parse).collect()
 }
 
 pub fn link(image: &MetadataImage, name: &str) -> Option<Link> {

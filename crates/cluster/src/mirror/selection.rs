@@ -1,6 +1,6 @@
 //! Which topics and topic settings can be copied.
 
-use std::collections::BTreeMap;
+use milena_base::collections::OrdMap;
 
 use super::settings::LinkSettings;
 use crate::configs;
@@ -47,7 +47,7 @@ pub struct SourceSetting {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopiedSettings {
     /// The overrides, in canonical form.
-    pub overrides: BTreeMap<String, String>,
+    pub overrides: OrdMap<String, String>,
     /// The source's overrides that are unknown or invalid here, as `key=value`.
     pub unsupported: Vec<String>,
 }

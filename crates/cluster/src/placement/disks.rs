@@ -1,8 +1,6 @@
 //! Plans the replica moves that even out a broker's disk usage.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_protocol::partition::TopicPartition;
 
@@ -52,13 +50,10 @@ impl PlannedDisk<'_> {
 /// disks and disks that do not report their size are ignored, and cordoned disks receive no
 /// replicas. Replicas that are already moving count towards their destination.
 pub fn balance_disks(disks: &[DiskState]) -> Vec<DiskMove> {
-    let moving: BTreeSet<&TopicPartition> =
-        disks.iter().flat_map(|disk| &disk.future_replicas).map(|(id, _)| id).collect_btree();
-    let sizes: BTreeMap<&TopicPartition, i64> = disks
-        .iter()
-        .flat_map(|disk| &disk.replicas)
-        .map(|(id, bytes)| (id, *bytes))
-        .collect_btree();
+    let moving: OrdSet<&TopicPartition> =
+        disks.iter().flat_map(|disk| &disk.future_replicas).map(|(id, _)| id).collect();
+    let sizes: OrdMap<&TopicPartition, i64> =
+        disks.iter().flat_map(|disk| &disk.replicas).map(|(id, bytes)| (id, *bytes)).collect();
     let mut planned = Vec::new();
     for state in disks.iter().filter(|disk| !disk.is_offline && disk.total_bytes > 0) {
         let (leaving, replicas): (Vec<_>, Vec<_>) =

@@ -5,9 +5,7 @@
 //! only where requests go: a vote request names the voter that it is for, and no other member
 //! grants it.
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 
 use super::machine::QuorumParticipant;
@@ -74,14 +72,14 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// The current endpoints of the voters for which the voter set has outdated ones.
-    pub fn moved_voters(&self) -> BTreeMap<NodeId, Vec<QuorumEndpoint>> {
+    pub fn moved_voters(&self) -> OrdMap<NodeId, Vec<QuorumEndpoint>> {
         let moved = |voter: &Voter| {
             let is_me = voter.key == self.me.key;
             let current =
                 if is_me { &self.me.endpoints } else { self.voter_endpoints(voter.key.id) };
             (current != voter.endpoints).then(|| (voter.key.id, current.to_vec()))
         };
-        self.voters().iter().filter_map(moved).collect_btree()
+        self.voters().iter().filter_map(moved).collect()
     }
 
     /// Returns whether this member leads, or has received records or a high watermark from its

@@ -1,9 +1,9 @@
 //! The leader's state: how far each replica has fetched, the delayed fetches, and what a majority
 //! holds.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, Offset, Timestamp, Uuid};
 
@@ -24,11 +24,11 @@ pub struct QuorumLeader {
     pub epoch_start_offset: Offset,
     /// The time from which the silence of voters is measured.
     listening_since: MonotonicTime,
-    voters: BTreeMap<NodeId, ReplicaProgress>,
-    observers: BTreeMap<ReplicaKey, ReplicaProgress>,
-    waiting: BTreeMap<ReplicaKey, DelayedFetch>,
+    voters: OrdMap<NodeId, ReplicaProgress>,
+    observers: OrdMap<ReplicaKey, ReplicaProgress>,
+    waiting: OrdMap<ReplicaKey, DelayedFetch>,
     /// Voters that were sent BeginQuorumEpoch, with the correlation id of the request.
-    pub pending_epoch_notices: BTreeMap<NodeId, CorrelationId>,
+    pub pending_epoch_notices: OrdMap<NodeId, CorrelationId>,
     /// When BeginQuorumEpoch is sent again to voters that do not fetch.
     pub next_epoch_notice_at: MonotonicTime,
     /// The change of voters that is not committed yet.
@@ -80,10 +80,10 @@ impl QuorumLeader {
             me,
             epoch_start_offset,
             listening_since: now.instant,
-            voters: BTreeMap::new(),
-            observers: BTreeMap::new(),
-            waiting: BTreeMap::new(),
-            pending_epoch_notices: BTreeMap::new(),
+            voters: OrdMap::new(),
+            observers: OrdMap::new(),
+            waiting: OrdMap::new(),
+            pending_epoch_notices: OrdMap::new(),
             next_epoch_notice_at: now.instant,
             change: None,
         };

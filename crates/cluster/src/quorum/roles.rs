@@ -11,9 +11,7 @@
 //!   Observer: follows a leader or looks for one, and never votes for itself.
 //! ```
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 
 use super::follower::{FollowedLeader, LeaderSearch, ObserverMode, QuorumFollower, QuorumObserver};
@@ -116,7 +114,7 @@ impl UnattachedVoter {
 pub struct ResignedLeader {
     pub election_deadline: MonotonicTime,
     /// Voters that have not acknowledged the resignation, with the correlation id of the request.
-    pub unacknowledged: BTreeMap<NodeId, CorrelationId>,
+    pub unacknowledged: OrdMap<NodeId, CorrelationId>,
     /// The search for a leader after a restart, as in [`UnattachedVoter`].
     pub seeking: Option<LeaderSearch>,
 }
@@ -126,7 +124,7 @@ pub struct VoteTally {
     pub deadline: MonotonicTime,
     granted: Vec<NodeId>,
     refused: Vec<NodeId>,
-    requested: BTreeMap<NodeId, VoterPoll>,
+    requested: OrdMap<NodeId, VoterPoll>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -151,7 +149,7 @@ impl VoteTally {
             deadline,
             granted: own.into_iter().collect(),
             refused: Vec::new(),
-            requested: others.map(|id| (id, ask)).collect_btree(),
+            requested: others.map(|id| (id, ask)).collect(),
         }
     }
 

@@ -8,9 +8,7 @@
 //! does not report its advertised address is accepted at any address that is not in use for another
 //! node.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 
 use super::voters::ReplicaKey;
 
@@ -32,11 +30,11 @@ pub struct AddressVisit<A> {
 #[derive(Clone, Debug)]
 pub struct VoterSearch<A> {
     own: Option<A>,
-    seeds: BTreeSet<A>,
-    reported: BTreeSet<A>,
-    visiting: BTreeSet<A>,
+    seeds: OrdSet<A>,
+    reported: OrdSet<A>,
+    visiting: OrdSet<A>,
     /// The voter at each address as of the last visit, and whether it advertises that address.
-    found: BTreeMap<A, (ReplicaKey, bool)>,
+    found: OrdMap<A, (ReplicaKey, bool)>,
 }
 
 impl<A: Clone + Ord> VoterSearch<A> {
@@ -45,9 +43,9 @@ impl<A: Clone + Ord> VoterSearch<A> {
         Self {
             own,
             seeds: seeds.into_iter().collect(),
-            reported: BTreeSet::new(),
-            visiting: BTreeSet::new(),
-            found: BTreeMap::new(),
+            reported: OrdSet::new(),
+            visiting: OrdSet::new(),
+            found: OrdMap::new(),
         }
     }
 
@@ -55,8 +53,7 @@ impl<A: Clone + Ord> VoterSearch<A> {
     /// `voters` has the address in use for each other voter.
     pub fn start_visits(&mut self, voters: &[(ReplicaKey, A)]) -> Vec<A> {
         let in_use = voters.iter().map(|(_, address)| address);
-        let known: BTreeSet<&A> =
-            self.seeds.iter().chain(&self.reported).chain(in_use).collect_btree();
+        let known: OrdSet<&A> = self.seeds.iter().chain(&self.reported).chain(in_use).collect();
         self.found.retain(|address, _| known.contains(address));
         let due = known.into_iter().filter(|address| self.visiting.insert((*address).clone()));
         due.cloned().collect()

@@ -4,9 +4,7 @@
 //! reverts it. At `kraft.version` 0 the voters come from the configuration and their directory ids
 //! are unknown; a key without a directory id matches the node with any directory.
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
 
 /// A replica of the metadata log: a node and its log directory.
@@ -59,11 +57,11 @@ pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 pub const DYNAMIC_VOTERS: i16 = 1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VoterSet(BTreeMap<NodeId, Voter>);
+pub struct VoterSet(OrdMap<NodeId, Voter>);
 
 impl FromIterator<Voter> for VoterSet {
     fn from_iter<I: IntoIterator<Item = Voter>>(voters: I) -> Self {
-        Self(voters.into_iter().map(|voter| (voter.key.id, voter)).collect_btree())
+        Self(voters.into_iter().map(|voter| (voter.key.id, voter)).collect())
     }
 }
 
@@ -131,14 +129,14 @@ pub struct QuorumMembership {
 pub struct VoterHistory {
     /// The membership below the first record: from the configuration or a snapshot.
     base: QuorumMembership,
-    versions: BTreeMap<Offset, i16>,
-    sets: BTreeMap<Offset, VoterSet>,
+    versions: OrdMap<Offset, i16>,
+    sets: OrdMap<Offset, VoterSet>,
 }
 
 impl VoterHistory {
     /// A history that starts with the configured membership or with a snapshot's.
     pub fn new(base: QuorumMembership) -> Self {
-        Self { base, versions: BTreeMap::new(), sets: BTreeMap::new() }
+        Self { base, versions: OrdMap::new(), sets: OrdMap::new() }
     }
 
     pub fn voters(&self) -> &VoterSet {

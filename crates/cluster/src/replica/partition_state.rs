@@ -1,8 +1,6 @@
 //! The committed state of a partition and of its replicas' brokers.
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Uuid};
 
@@ -26,7 +24,7 @@ pub struct PartitionEpochState {
     pub isr: Vec<NodeId>,
     /// Whether its leader still has to recover from an unclean election (KIP-704).
     pub is_recovering: bool,
-    pub peers: BTreeMap<NodeId, ReplicaBroker>,
+    pub peers: OrdMap<NodeId, ReplicaBroker>,
 }
 
 impl PartitionEpochState {
@@ -51,7 +49,7 @@ impl PartitionEpochState {
             replicas: partition.replicas.clone(),
             isr: partition.isr.clone(),
             is_recovering: partition.leader_recovery_state != 0,
-            peers: peers.collect_btree(),
+            peers: peers.collect(),
         })
     }
 }

@@ -1,8 +1,6 @@
 //! The throttled replicas of a topic (KIP-73).
 
-use std::collections::BTreeSet;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,7 +9,7 @@ pub enum ThrottledPartitions {
     Nothing,
     /// All partitions, including later ones.
     Everything,
-    These(BTreeSet<PartitionIndex>),
+    These(OrdSet<PartitionIndex>),
 }
 
 impl ThrottledPartitions {
@@ -27,7 +25,7 @@ impl ThrottledPartitions {
             let is_it = broker.parse() == Ok(node.0);
             index.parse().ok().filter(|_| is_it).map(PartitionIndex)
         };
-        let these: BTreeSet<_> = list.split(',').filter_map(of_node).collect_btree();
+        let these: OrdSet<_> = list.split(',').filter_map(of_node).collect();
         if these.is_empty() { Self::Nothing } else { Self::These(these) }
     }
 

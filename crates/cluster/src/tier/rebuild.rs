@@ -4,9 +4,9 @@
 //! overlap, the later upload counts. Offsets that no object has are listed under an id that does
 //! not exist, so that their loss is reported, and a leader that has them uploads them again.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerId, Timestamp};
 
@@ -25,9 +25,9 @@ pub struct FoundObject {
     /// The aborted transactions that its index lists.
     pub aborted: Vec<AbortedRange>,
     /// The offset of each producer's first marker, and whether that aborts.
-    pub first_markers: BTreeMap<ProducerId, (Offset, bool)>,
+    pub first_markers: OrdMap<ProducerId, (Offset, bool)>,
     /// The first offset in this object of each transaction that is open at its end.
-    pub open: BTreeMap<ProducerId, Offset>,
+    pub open: OrdMap<ProducerId, Offset>,
 }
 
 #[derive(Clone, Debug)]
@@ -79,7 +79,7 @@ pub fn rebuild_manifest(
         (manifest.end_offset, was_sparse) = (entry.end_offset, object.is_sparse);
     }
     let mut listed: Vec<ObjectId> = manifest.listed_ids().collect();
-    listed.sort_unstable();
+    listed.stable_sort();
     unused.retain(|id| listed.binary_search(id).is_err());
     RebuiltManifest { manifest, missing, unverified, unused }
 }
@@ -87,7 +87,7 @@ pub fn rebuild_manifest(
 /// Returns objects that do not overlap, in the order of their offsets.
 fn newest_objects(mut found: Vec<FoundObject>) -> impl Iterator<Item = FoundObject> {
     found.stable_sort_by_key(|object| object.entry.id);
-    let mut chosen: BTreeMap<Offset, FoundObject> = BTreeMap::new();
+    let mut chosen: OrdMap<Offset, FoundObject> = OrdMap::new();
     for mut object in found.into_iter().rev() {
         let TierObject { base_offset, end_offset, .. } = object.entry;
         let earlier = chosen.range(..=base_offset).next_back();
@@ -111,7 +111,7 @@ fn placeholder(id: ObjectId, offsets: Range<Offset>, max_timestamp: Timestamp) -
 
 /// The first offset of each open transaction, and whether an index lists it as aborted there.
 #[derive(Default)]
-struct OpenTransactions(BTreeMap<ProducerId, (Offset, bool)>);
+struct OpenTransactions(OrdMap<ProducerId, (Offset, bool)>);
 
 impl OpenTransactions {
     /// Returns the transactions that end in the next object, and that only the lost manifest had

@@ -1,9 +1,7 @@
 //! The part of the metadata that is saved in the bucket: everything that does not name a node, and
 //! no secret other than password hashes.
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
@@ -54,7 +52,7 @@ pub struct SavedOffset {
 impl SavedMetadata {
     pub fn of(resolver: &ConfigResolver<'_>) -> Self {
         let image = resolver.image;
-        let missing: BTreeMap<Uuid, usize> = registry::missing_replicas(image).collect_btree();
+        let missing: OrdMap<Uuid, usize> = registry::missing_replicas(image).collect();
         let mut saved = Self::default();
         for topic in image.topics().filter(|topic| !topic.is_internal()) {
             let mut topic = SavedTopic::of(topic, resolver);

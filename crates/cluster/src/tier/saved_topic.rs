@@ -1,6 +1,5 @@
 //! What is needed to create a topic again around its records in the bucket.
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Uuid};
 use serde_json::{Value, json};
@@ -39,7 +38,7 @@ impl SavedTopic {
             .into_iter()
             .filter(|key| !overrides.contains_key(key.name))
             .filter_map(|key| Some((key.name.into(), Text::from(&*resolver.inherited(key)?))))
-            .collect_btree();
+            .collect();
         let partitions = || topic.partitions().map(|(_, partition)| partition);
         Self {
             id: topic.id(),
@@ -88,7 +87,7 @@ impl SavedTopic {
             entries
                 .map(|(key, value)| Some((key.as_str().into(), value.as_str()?.into())))
                 .collect::<Option<Vec<_>>>()
-                .map(|settings| settings.into_iter().collect_btree())
+                .map(|settings| settings.into_iter().collect())
         };
         Some(Self {
             id: Uuid::parse(json.get("id")?.as_str()?)?,

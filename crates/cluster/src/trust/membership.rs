@@ -1,6 +1,6 @@
 //! How nodes get, replace and lose their identity.
 
-use std::collections::BTreeSet;
+use milena_base::collections::OrdSet;
 
 use super::registry::{JoinTokenEntry, NodeEntry, NodeReport, RotationStage, TrustRegistry};
 
@@ -127,7 +127,7 @@ impl TrustRegistry {
     pub fn join(
         &mut self,
         request: &JoinRequest,
-        alive: &BTreeSet<i32>,
+        alive: &OrdSet<i32>,
         now_ms: i64,
     ) -> Result<i32, JoinRejection> {
         let token = self.tokens.get(&request.token).ok_or(JoinRejection::UnknownToken)?;

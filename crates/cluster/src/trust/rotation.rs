@@ -2,9 +2,7 @@
 //! when the nodes that are alive have reported the previous step. Nodes that are down catch up when
 //! they return.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 
 use super::registry::{CaCertificate, CaState, NodeEntry, RotationStage, TrustRegistry};
 
@@ -15,9 +13,9 @@ const JOINING_MS: i64 = 30_000;
 
 #[derive(Clone, Debug, Default)]
 pub struct ClusterNodes {
-    pub voters: BTreeSet<i32>,
+    pub voters: OrdSet<i32>,
     /// Unfenced brokers, and nodes that have recently fetched metadata.
-    pub alive: BTreeSet<i32>,
+    pub alive: OrdSet<i32>,
 }
 
 /// A CA that was just created, or that the cluster had before it had a registry.
@@ -61,7 +59,7 @@ impl TrustRegistry {
             stage: RotationStage::Stable,
             waits_for_clients: false,
             accepts_shared_identity: true,
-            exposed_by: BTreeMap::new(),
+            exposed_by: OrdMap::new(),
             fingerprints: ca.fingerprints.into_iter().collect(),
         });
         let entry = NodeEntry { granted_generation: 1, ..NodeEntry::default() };
@@ -163,8 +161,8 @@ impl TrustRegistry {
         }
     }
 
-    pub fn pending_nodes(&self) -> BTreeSet<i32> {
-        let Some(ca) = &self.ca else { return BTreeSet::new() };
+    pub fn pending_nodes(&self) -> OrdSet<i32> {
+        let Some(ca) = &self.ca else { return OrdSet::new() };
         let generation = ca.newest.generation;
         let is_done = |entry: &NodeEntry| match ca.stage {
             RotationStage::Distributing => {
@@ -177,7 +175,7 @@ impl TrustRegistry {
                     && entry.report.certificate_generation == generation
             }
         };
-        self.nodes.iter().filter(|(_, entry)| !is_done(entry)).map(|(id, _)| *id).collect_btree()
+        self.nodes.iter().filter(|(_, entry)| !is_done(entry)).map(|(id, _)| *id).collect()
     }
 
     /// The nodes that have not confirmed a key of their own.

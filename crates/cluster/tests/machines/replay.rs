@@ -1,7 +1,6 @@
 //! Metadata that is decided, written, read back and replayed stays the same, whatever happens in
 //! between.
 
-use crate::node::{Node, OWN};
 use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::BrokerSessions;
 use milena_cluster::controller::alter_configs::{ConfigAlteration, ConfigOperation};
@@ -28,6 +27,8 @@ use milena_protocol::metadata_record::{
 };
 use milena_protocol::record::batch::Batch;
 use proptest::prelude::*;
+
+use crate::node::{Node, OWN};
 
 #[derive(Clone, Debug)]
 enum ClusterAction {
@@ -199,7 +200,7 @@ proptest! {
     fn any_history_survives_restarts_and_snapshots(asks in prop::collection::vec(ask(), 1..80)) {
         let mut node = Node::new(StaticValues::new());
         node.append(bootstrap(&StaticValues::new()));
-        let mut epochs = std::collections::BTreeMap::new();
+        let mut epochs = milena_base::collections::OrdMap::new();
         for (step, ask) in asks.iter().enumerate() {
             handle(&mut node, ask, step);
             check_leaders(&node.image);

@@ -1,8 +1,8 @@
 //! The coordinator of the groups in one partition of `__consumer_offsets`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
     ProducerIdentity, ReplayedRecord, RequestTicket,
@@ -122,7 +122,7 @@ impl GroupCoordinator {
             outputs.push(CoordinatorOutput::Reply(ticket, rejected));
             return;
         }
-        let mut named = BTreeSet::new();
+        let mut named = OrdSet::new();
         request.protocols.retain(|protocol| named.insert(protocol.name.clone()));
         // An empty group can change its protocol, whatever the migration policy is.
         match self.groups.get(&group_id) {

@@ -1,9 +1,8 @@
 //! Committed offsets, and those of open transactions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
@@ -19,10 +18,10 @@ pub struct StoredOffset {
 
 #[derive(Clone, Debug, Default)]
 pub struct GroupOffsets {
-    groups: BTreeMap<Text, BTreeMap<TopicPartition, StoredOffset>>,
+    groups: OrdMap<Text, OrdMap<TopicPartition, StoredOffset>>,
     /// The offsets that are committed in each producer's open transaction.
     pending_transactional_offsets:
-        BTreeMap<ProducerIdentity, BTreeMap<(Text, TopicPartition), StoredOffset>>,
+        OrdMap<ProducerIdentity, OrdMap<(Text, TopicPartition), StoredOffset>>,
 }
 
 impl GroupOffsets {
@@ -61,7 +60,7 @@ impl GroupOffsets {
     }
 
     pub fn count(&self, group: &str) -> usize {
-        self.groups.get(group).map_or(0, BTreeMap::len)
+        self.groups.get(group).map_or(0, OrdMap::len)
     }
 
     /// The committed offsets of a group after this partition, or all.
@@ -87,9 +86,9 @@ impl GroupOffsets {
     }
 
     /// The partitions of a group with offsets in open transactions.
-    pub fn undecided_places(&self, group: &str) -> BTreeSet<TopicPartition> {
-        let places = self.pending_transactional_offsets.values().flat_map(BTreeMap::keys);
-        places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect_btree()
+    pub fn undecided_places(&self, group: &str) -> OrdSet<TopicPartition> {
+        let places = self.pending_transactional_offsets.values().flat_map(OrdMap::keys);
+        places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect()
     }
 
     pub fn replay(
@@ -133,7 +132,7 @@ impl GroupOffsets {
     }
 
     pub fn check_invariants(&self) {
-        assert!(!self.groups.values().any(BTreeMap::is_empty), "a group without offsets is listed");
+        assert!(!self.groups.values().any(OrdMap::is_empty), "a group without offsets is listed");
     }
 
     fn set(&mut self, group: Text, place: TopicPartition, committed: StoredOffset) {

@@ -1,8 +1,6 @@
 //! Describes, lists and deletes groups, and expires groups and offsets.
 
-use std::collections::BTreeSet;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::{CoordinatorOutput, CoordinatorRecord, OnFailure, RequestTicket};
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::delete_groups::DeleteGroupsResult;
@@ -101,7 +99,7 @@ impl GroupCoordinator {
         }
         let undecided = self.offsets.undecided_places(id);
         let decided = self.offsets.of_group(id).map(|(place, _)| place.clone());
-        let places: BTreeSet<TopicPartition> = decided.chain(undecided).collect_btree();
+        let places: OrdSet<TopicPartition> = decided.chain(undecided).collect();
         let places: Vec<TopicPartition> = places.into_iter().collect();
         let mut records = self.without(id, &places);
         records.extend(self.without_group(id));
@@ -134,8 +132,8 @@ impl GroupCoordinator {
         outputs: &mut GroupOutputs,
     ) {
         let gone = self.offsets.all().filter(|(_, place, committed)| is_gone(place, committed));
-        let mut gone: BTreeSet<(&Text, &TopicPartition)> =
-            gone.map(|(group, place, _)| (group, place)).collect_btree();
+        let mut gone: OrdSet<(&Text, &TopicPartition)> =
+            gone.map(|(group, place, _)| (group, place)).collect();
         // A tombstone deletes all offsets of a partition. It must not delete what an open
         // transaction commits for a new topic with the same name.
         gone.retain(|(group, place)| {
@@ -156,8 +154,7 @@ impl GroupCoordinator {
         let expires =
             |group: &HostedGroup| group.is_recorded() && !matches!(group, HostedGroup::Share(_));
         let recorded = self.groups.iter().filter(|(_, group)| expires(group));
-        let ids: BTreeSet<Text> =
-            with_offsets.chain(recorded.map(|(id, _)| id.clone())).collect_btree();
+        let ids: OrdSet<Text> = with_offsets.chain(recorded.map(|(id, _)| id.clone())).collect();
         for id in ids {
             let expired = self.expired(&id, now);
             let left = self.offsets.of_group(&id).count() - expired.len();

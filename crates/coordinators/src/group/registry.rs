@@ -1,8 +1,8 @@
 //! The groups of a coordinator, and their timer deadlines.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 
@@ -86,9 +86,9 @@ impl HostedGroup {
 
 #[derive(Debug, Default)]
 pub(super) struct GroupRegistry {
-    groups: BTreeMap<Text, HostedGroup>,
+    groups: OrdMap<Text, HostedGroup>,
     /// The next deadline of each group.
-    due: BTreeSet<(MonotonicTime, Text)>,
+    due: OrdSet<(MonotonicTime, Text)>,
 }
 
 impl GroupRegistry {

@@ -1,7 +1,6 @@
 //! Changes to share partition states, which groups request from the share coordinators.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
@@ -21,7 +20,7 @@ pub enum ShareStatesChange {
         /// The group epoch, which fences what belongs to older states.
         state_epoch: i32,
         /// The first offset of each partition; none leaves it to the partition's leader.
-        starts: BTreeMap<TopicIdPartition, Option<Offset>>,
+        starts: OrdMap<TopicIdPartition, Option<Offset>>,
     },
     Delete(Vec<TopicIdPartition>),
 }
@@ -31,7 +30,7 @@ pub enum ShareStatesChange {
 pub struct ShareStatesReport {
     pub group: Text,
     /// The partitions whose state could not be changed, and why.
-    pub failed: BTreeMap<TopicIdPartition, ErrorCode>,
+    pub failed: OrdMap<TopicIdPartition, ErrorCode>,
 }
 
 /// An action of a group other than an append or a response.

@@ -1,8 +1,7 @@
 //! The latest records of the keys that move between two partitions.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_cluster::coordinator::placement::KeyPlacement;
 use milena_cluster::coordinator::{ProducerIdentity, record};
@@ -29,11 +28,11 @@ pub struct MovedKeys {
     pub(super) target: PartitionIndex,
     pub(super) partition_count: usize,
     /// The latest committed record of each key, including tombstones.
-    pub(super) committed: BTreeMap<Bytes, Version>,
-    pending: BTreeMap<ProducerIdentity, BTreeMap<Bytes, Version>>,
+    pub(super) committed: OrdMap<Bytes, Version>,
+    pending: OrdMap<ProducerIdentity, OrdMap<Bytes, Version>>,
     /// The latest commit of each key by a client's transaction, unless a record without a
     /// transaction follows its marker.
-    transactional: BTreeMap<Bytes, Version>,
+    transactional: OrdMap<Bytes, Version>,
     /// The producer of the compaction guard, while its transaction is open.
     guard: Option<ProducerIdentity>,
 }
@@ -44,9 +43,9 @@ impl MovedKeys {
         Self {
             target,
             partition_count,
-            committed: BTreeMap::new(),
-            pending: BTreeMap::new(),
-            transactional: BTreeMap::new(),
+            committed: OrdMap::new(),
+            pending: OrdMap::new(),
+            transactional: OrdMap::new(),
             guard: None,
         }
     }

@@ -5,9 +5,7 @@
 //! does, with version 4 or later of the API. For older clients the broker only verifies that the
 //! partitions were added.
 
-use std::collections::BTreeSet;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::api::add_partitions_to_txn::{
@@ -41,7 +39,7 @@ fn add(
     case: &TransactionContext<'_>,
     id: &Text,
     producer: ProducerIdentity,
-    partitions: BTreeSet<TopicPartition>,
+    partitions: OrdSet<TopicPartition>,
     client_version: i16,
 ) -> PartitionAddition {
     let known = match checked(case, id, producer) {
@@ -79,7 +77,7 @@ pub(super) fn decide(
         return verify(case, request, producer);
     }
     let client_version = if case.version >= FIRST_OF_BROKERS { IMPLICIT } else { 0 };
-    let partitions = partitions(request).collect_btree();
+    let partitions = partitions(request).collect();
     let response = |code| result(case.version, request, |_| code);
     match add(case, &request.transactional_id, producer, partitions, client_version) {
         PartitionAddition::There => TransactionDecision::Reply(response(ErrorCode::NONE)),
@@ -158,7 +156,7 @@ pub(super) fn decide_offsets(
     let producer = ProducerIdentity { id: request.producer_id, epoch: request.producer_epoch };
     let partition = TopicPartition { topic: OFFSETS_TOPIC, partition: offsets_partition };
     let response = |code| add_offsets_response(case.version, code);
-    let partitions = [partition].into_iter().collect_btree();
+    let partitions = [partition].into_iter().collect();
     match add(case, &request.transactional_id, producer, partitions, 0) {
         PartitionAddition::There => TransactionDecision::Reply(response(ErrorCode::NONE)),
         PartitionAddition::Added(next) => {

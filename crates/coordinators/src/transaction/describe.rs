@@ -1,7 +1,6 @@
 //! DescribeTransactions and ListTransactions (KIP-664, KIP-994, KIP-1152).
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use milena_protocol::api::describe_transactions::{
     DescribeTransactionsTopic, DescribeTransactionsTransaction,
 };
@@ -19,7 +18,7 @@ use super::state::TransactionState;
 
 pub(super) fn describe(
     id: &Text,
-    known: Option<(&TransactionMetadata, &BTreeSet<TopicPartition>)>,
+    known: Option<(&TransactionMetadata, &OrdSet<TopicPartition>)>,
 ) -> TransactionResponse {
     let reject = |error_code| DescribeTransactionsTransaction {
         error_code,
@@ -44,7 +43,7 @@ pub(super) fn describe(
     })
 }
 
-fn topics(partitions: &BTreeSet<TopicPartition>) -> Vec<DescribeTransactionsTopic> {
+fn topics(partitions: &OrdSet<TopicPartition>) -> Vec<DescribeTransactionsTopic> {
     let mut topics: Vec<DescribeTransactionsTopic> = Vec::new();
     for TopicPartition { topic, partition } in partitions {
         match topics.last_mut() {
@@ -71,7 +70,7 @@ pub(super) fn list<'a>(
     now: Timestamp,
     all: impl Iterator<Item = (&'a Text, &'a TransactionMetadata)>,
 ) -> ListTransactionsResponse {
-    let mut wanted = BTreeSet::new();
+    let mut wanted = OrdSet::new();
     let mut unknown = Vec::new();
     for name in &request.state_filters {
         match TransactionState::from_name(name) {

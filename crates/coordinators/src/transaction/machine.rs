@@ -9,11 +9,12 @@
 //! the driver returns the error to those requests and drops the effects. The state is then
 //! unchanged, and tasks that were due are retried soon.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
     ProducerIdentity, ReplayedRecord, RequestTicket,
@@ -58,11 +59,11 @@ pub struct TransactionMachine<R> {
     settings: TransactionSettings,
     /// The coordinator epoch, which is the leader epoch of the partition.
     coordinator_epoch: LeaderEpoch,
-    entries: BTreeMap<Text, TransactionEntry>,
+    entries: OrdMap<Text, TransactionEntry>,
     /// The next deadline of each entry.
-    timers: BTreeSet<(MonotonicTime, Text)>,
+    timers: OrdSet<(MonotonicTime, Text)>,
     /// When each waiting request times out.
-    waits: BTreeSet<(MonotonicTime, Text, RequestTicket)>,
+    waits: OrdSet<(MonotonicTime, Text, RequestTicket)>,
     end: Offset,
     /// The log end offset at the start of this step. It identifies the decision of this step.
     step_end: Offset,
@@ -157,9 +158,9 @@ impl<R: TransactionRules> TransactionMachine<R> {
         Self {
             settings,
             coordinator_epoch,
-            entries: BTreeMap::new(),
-            timers: BTreeSet::new(),
-            waits: BTreeSet::new(),
+            entries: OrdMap::new(),
+            timers: OrdSet::new(),
+            waits: OrdSet::new(),
             end: Offset::ZERO,
             step_end: Offset::ZERO,
             lost_at: Offset::NONE,
@@ -448,7 +449,7 @@ fn markers(
     id: &Text,
     transaction: &TransactionMetadata,
     attempt: MarkerAttempt,
-    partitions: BTreeSet<TopicPartition>,
+    partitions: OrdSet<TopicPartition>,
 ) -> Option<TransactionEffect> {
     Some(TransactionEffect::WriteMarkers(TransactionMarkers {
         transactional_id: id.clone(),

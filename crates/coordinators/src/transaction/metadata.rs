@@ -1,7 +1,6 @@
 //! The state of one transactional id, and its changes. Each change returns a new value.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::ids::{ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::partition::TopicPartition;
@@ -28,7 +27,7 @@ pub struct TransactionMetadata {
     /// The timeout in milliseconds after which an open transaction is aborted.
     pub timeout_ms: i32,
     pub state: TransactionState,
-    pub partitions: BTreeSet<TopicPartition>,
+    pub partitions: OrdSet<TopicPartition>,
     /// When the transaction started; −1 if there is none.
     pub started_at: Timestamp,
     pub updated_at: Timestamp,
@@ -54,7 +53,7 @@ impl TransactionMetadata {
             next_producer_id: ProducerId::NONE,
             timeout_ms,
             state: TransactionState::Empty,
-            partitions: BTreeSet::new(),
+            partitions: OrdSet::new(),
             started_at: Timestamp::NONE,
             updated_at: now,
             client_version: 0,
@@ -98,7 +97,7 @@ impl TransactionMetadata {
             producer,
             last_epoch,
             timeout_ms,
-            partitions: BTreeSet::new(),
+            partitions: OrdSet::new(),
             started_at: Timestamp::NONE,
             ..self.to(TransactionState::Empty, now)
         }
@@ -118,7 +117,7 @@ impl TransactionMetadata {
     /// Adds partitions to the transaction, and starts it if necessary.
     pub(super) fn with_partitions(
         &self,
-        added: BTreeSet<TopicPartition>,
+        added: OrdSet<TopicPartition>,
         client_version: i16,
         now: Timestamp,
     ) -> Self {
@@ -162,7 +161,7 @@ impl TransactionMetadata {
         let is_commit = self.state.decision()?;
         Some(Self {
             producer: self.holder(),
-            partitions: BTreeSet::new(),
+            partitions: OrdSet::new(),
             ..self.to(TransactionState::complete(is_commit), now)
         })
     }

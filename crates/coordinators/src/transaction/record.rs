@@ -3,7 +3,6 @@
 //! A record contains the whole state of one transactional id; a tombstone deletes it.
 
 use bytes::Bytes;
-use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::record::{self, read_key, read_value, split};
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};
 use milena_protocol::codec::Text;
@@ -101,7 +100,7 @@ fn transaction(value: TransactionLogValue) -> Option<TransactionMetadata> {
         next_producer_id: if is_decided { value.next_producer_id } else { ProducerId::NONE },
         timeout_ms: value.transaction_timeout_ms,
         state,
-        partitions: partitions.collect_btree(),
+        partitions: partitions.collect(),
         started_at: value.transaction_start_timestamp_ms,
         updated_at: value.transaction_last_update_timestamp_ms,
         client_version: value.client_transaction_version,

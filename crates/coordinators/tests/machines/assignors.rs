@@ -1,7 +1,8 @@
 //! Properties of the assignors for groups of all kinds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_coordinators::group::assignor::{
     AssignorKind, GroupAssignment, GroupSpec, MemberSubscription, PartitionsByTopic,
 };
@@ -17,9 +18,9 @@ fn topic(number: usize) -> Uuid {
 /// A group whose members and topics can change between assignments.
 #[derive(Clone, Debug, Default)]
 struct AssignedGroup {
-    topics: BTreeMap<Uuid, i32>,
-    members: BTreeMap<Text, BTreeSet<Uuid>>,
-    instances: BTreeMap<Text, Text>,
+    topics: OrdMap<Uuid, i32>,
+    members: OrdMap<Text, OrdSet<Uuid>>,
+    instances: OrdMap<Text, Text>,
     assignment: GroupAssignment,
 }
 
@@ -54,7 +55,7 @@ impl AssignedGroup {
         before.iter().filter(|(it, owner)| after.get(*it) != Some(*owner)).count()
     }
 
-    fn owners(&self) -> BTreeMap<(Uuid, PartitionIndex), Text> {
+    fn owners(&self) -> OrdMap<(Uuid, PartitionIndex), Text> {
         let each = |(id, partitions): (&Text, &PartitionsByTopic)| {
             let id = id.clone();
             let all = partitions.iter().flat_map(|(topic, indexes)| {
@@ -65,8 +66,8 @@ impl AssignedGroup {
         self.assignment.iter().flat_map(each).collect()
     }
 
-    fn loads(&self) -> BTreeMap<&Text, usize> {
-        let load = |partitions: &PartitionsByTopic| partitions.values().map(BTreeSet::len).sum();
+    fn loads(&self) -> OrdMap<&Text, usize> {
+        let load = |partitions: &PartitionsByTopic| partitions.values().map(OrdSet::len).sum();
         self.assignment.iter().map(|(id, partitions)| (id, load(partitions))).collect()
     }
 
@@ -83,7 +84,7 @@ impl AssignedGroup {
                 count += indexes.len();
             }
         }
-        let subscribed: BTreeSet<&Uuid> = self.members.values().flatten().collect();
+        let subscribed: OrdSet<&Uuid> = self.members.values().flatten().collect();
         let wanted: i32 = subscribed.iter().map(|topic| self.topics[*topic]).sum();
         assert_eq!(self.owners().len(), count, "a partition has two owners");
         assert_eq!(count, wanted as usize, "a partition has no owner");
@@ -218,7 +219,7 @@ fn range_orders_static_members_by_instance_id() {
     group.instances.insert("z".into(), "1".into());
     group.instances.insert("a".into(), "2".into());
     group.assign(AssignorKind::Range);
-    let first: BTreeSet<PartitionIndex> = [PartitionIndex(0), PartitionIndex(1)].into();
+    let first: OrdSet<PartitionIndex> = [PartitionIndex(0), PartitionIndex(1)].into();
     assert_eq!(group.assignment["z"][&topic(0)], first);
 }
 
@@ -257,8 +258,8 @@ fn a_thousand_members_share_ten_thousand_partitions() {
 /// A share group whose members and partitions can change between assignments.
 #[derive(Debug, Default)]
 struct SharingGroup {
-    topics: BTreeMap<Uuid, i32>,
-    members: BTreeMap<Text, BTreeSet<Uuid>>,
+    topics: OrdMap<Uuid, i32>,
+    members: OrdMap<Text, OrdSet<Uuid>>,
     assignment: GroupAssignment,
 }
 
@@ -266,7 +267,7 @@ impl SharingGroup {
     /// Computes an assignment, and checks that every member reads what it should.
     fn assign(&mut self) {
         let partitions = self.topics.iter().map(|(topic, count)| {
-            (*topic, (0..*count).map(PartitionIndex).collect::<BTreeSet<PartitionIndex>>())
+            (*topic, (0..*count).map(PartitionIndex).collect::<OrdSet<PartitionIndex>>())
         });
         let members = self
             .members
@@ -275,7 +276,7 @@ impl SharingGroup {
         let spec = ShareGroupSpec { members: members.collect(), partitions: partitions.collect() };
         self.assignment = share::assign(&spec);
         assert!(self.assignment.keys().eq(self.members.keys()), "every member has an assignment");
-        let mut read: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = BTreeMap::new();
+        let mut read: OrdMap<Uuid, OrdSet<PartitionIndex>> = OrdMap::new();
         for (id, partitions) in &self.assignment {
             let wanted = &self.members[id];
             assert!(partitions.keys().all(|topic| wanted.contains(topic)), "{id} reads too much");
@@ -301,11 +302,11 @@ proptest! {
         let mut group = SharingGroup { topics, ..Default::default() };
         let total: i32 = counts.iter().sum();
         for size in sizes {
-            let topics: BTreeSet<Uuid> = group.topics.keys().copied().collect();
+            let topics: OrdSet<Uuid> = group.topics.keys().copied().collect();
             let member = |at| (Text::from(format!("m{at}")), topics.clone());
             group.members = (0..size).map(member).collect();
             group.assign();
-            let shares = group.assignment.values().map(|it| it.values().map(BTreeSet::len).sum());
+            let shares = group.assignment.values().map(|it| it.values().map(OrdSet::len).sum());
             let shares: Vec<usize> = shares.collect();
             let (least, most) = (*shares.iter().min().unwrap(), *shares.iter().max().unwrap());
             prop_assert!(most - least <= 1, "{shares:?}");

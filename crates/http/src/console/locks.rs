@@ -3,11 +3,11 @@
 //! The server has no notion of a lock, so locks are recognized by the names that the usual recipes
 //! give their ephemeral znodes.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
@@ -57,7 +57,7 @@ fn lock_of(znode: &str) -> Option<(&str, bool)> {
 }
 
 fn lock_rows(sessions: &[ZooKeeperSession]) -> Vec<LockRow<'_>> {
-    let mut queues: BTreeMap<&str, Vec<Contender<'_>>> = BTreeMap::new();
+    let mut queues: OrdMap<&str, Vec<Contender<'_>>> = OrdMap::new();
     for session in sessions {
         for znode in &session.ephemeral_nodes {
             if let Some((path, is_shared)) = lock_of(&znode.path) {

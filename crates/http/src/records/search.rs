@@ -3,9 +3,10 @@
 //! Each partition is read in offset order whatever its timestamps are. A search therefore ends at
 //! one offset per partition, and a search that resumes there neither repeats nor skips a record.
 
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::collections::{BinaryHeap, VecDeque};
 use std::time::{Duration, Instant};
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::OffsetSpec;
 use milena_protocol::ids::{NodeId, Timestamp};
 use tokio::time::timeout;
@@ -105,7 +106,7 @@ struct Search<'a> {
     direction: Direction,
     deadline: Instant,
     /// Leaders that did not respond in time, and are not queried again.
-    silent: BTreeSet<NodeId>,
+    silent: OrdSet<NodeId>,
     undecoded: Option<UndecodedRecord>,
     read: usize,
 }
@@ -143,7 +144,7 @@ impl HttpRequestContext {
             filter,
             direction,
             deadline: Instant::now() + TIME_LIMIT,
-            silent: BTreeSet::new(),
+            silent: OrdSet::new(),
             undecoded: None,
             read: 0,
         };
@@ -178,10 +179,10 @@ impl HttpRequestContext {
         ranges: &[SearchRange],
         direction: Direction,
         since: Option<Timestamp>,
-    ) -> BTreeMap<i32, Timestamp> {
+    ) -> OrdMap<i32, Timestamp> {
         let filled: Vec<i32> =
             ranges.iter().filter(|range| range.size() > 0).map(|range| range.partition).collect();
-        let mut bounds = BTreeMap::new();
+        let mut bounds = OrdMap::new();
         if filled.len() <= MANY_PARTITIONS {
             return bounds;
         }

@@ -1,7 +1,6 @@
 //! Finds the records of a page whose transactions are not committed.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchPartitionResponse};
 use milena_protocol::ids::{Offset, ProducerId};
@@ -37,7 +36,7 @@ pub struct TransactionOutcomes {
     /// Aborted transactions that begin later, the last one first.
     ahead: Vec<FetchAbortedTransaction>,
     /// The producers with an aborted transaction at the current batch.
-    aborting: BTreeSet<ProducerId>,
+    aborting: OrdSet<ProducerId>,
     /// The offset from which outcomes are unknown.
     pub known_end: Option<Offset>,
 }
@@ -48,7 +47,7 @@ impl TransactionOutcomes {
         let mut ahead = committed.aborted_transactions.clone().unwrap_or_default();
         ahead.stable_sort_by(|a, b| b.first_offset.cmp(&a.first_offset));
         let known_end = batches(committed).last().map(|batch| batch.next_offset());
-        Self { ahead, aborting: BTreeSet::new(), known_end }
+        Self { ahead, aborting: OrdSet::new(), known_end }
     }
 
     /// Returns the state of a batch's records. Must be called for every batch, in order.

@@ -1,7 +1,6 @@
 //! Requests that carry several items for one broker.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_protocol::api::Request;
 
 /// A kind of request that carries several items at once.
@@ -22,5 +21,5 @@ pub trait BatchedRequest: Send + Sync + 'static {
     fn split_response(
         request: &Self::Request,
         response: <Self::Request as Request>::Response,
-    ) -> BTreeMap<Self::Key, Self::Reply>;
+    ) -> OrdMap<Self::Key, Self::Reply>;
 }

@@ -1,10 +1,10 @@
 //! Sends one kind of request to brokers, over one connection each. Items that arrive while a
 //! request is in flight are batched into the next one.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_protocol::ids::NodeId;
@@ -24,7 +24,7 @@ const MAX_QUEUED_ITEMS: usize = 10_000;
 
 /// The items of one request, and the callers that await their results.
 type PendingBatch<J> =
-    (Vec<<J as BatchedRequest>::Item>, BTreeMap<<J as BatchedRequest>::Key, BatchReplySender<J>>);
+    (Vec<<J as BatchedRequest>::Item>, OrdMap<<J as BatchedRequest>::Key, BatchReplySender<J>>);
 type BatchReplySender<J> = oneshot::Sender<Result<<J as BatchedRequest>::Reply, MissingResponse>>;
 
 /// Why there is no response.
@@ -44,7 +44,7 @@ struct QueuedItem<J: BatchedRequest> {
 /// Sends one kind of request to brokers.
 pub struct BatchingClient<J: BatchedRequest> {
     network: Arc<BrokerConnector>,
-    by_broker: Mutex<BTreeMap<NodeId, Sender<QueuedItem<J>>>>,
+    by_broker: Mutex<OrdMap<NodeId, Sender<QueuedItem<J>>>>,
 }
 
 impl<J: BatchedRequest> BatchingClient<J> {
@@ -95,7 +95,7 @@ async fn send_batches<J: BatchedRequest>(
         if items.is_empty() {
             continue;
         }
-        let mut responses = BTreeMap::new();
+        let mut responses = OrdMap::new();
         let requested =
             send_items::<J>(&network, broker, &mut connection, items, &mut responses).await;
         let missing = requested.err().unwrap_or(MissingResponse::NoResponse);
@@ -114,8 +114,8 @@ async fn send_batches<J: BatchedRequest>(
 /// Takes the first item of each key. A second item with the same key waits for the next request,
 /// because their results would be indistinguishable. Abandoned items are dropped.
 fn take_batch<J: BatchedRequest>(waiting: &mut Vec<QueuedItem<J>>) -> PendingBatch<J> {
-    let (mut items, mut replies) = (Vec::new(), BTreeMap::new());
-    let mut seen = BTreeSet::new();
+    let (mut items, mut replies) = (Vec::new(), OrdMap::new());
+    let mut seen = OrdSet::new();
     let mut others = Vec::new();
     for queued in waiting.drain(..).filter(|queued| !queued.reply.is_closed()) {
         if !seen.insert(J::key(&queued.item)) {
@@ -135,7 +135,7 @@ async fn send_items<J: BatchedRequest>(
     broker: NodeId,
     known: &mut Option<Connection>,
     items: Vec<J::Item>,
-    responses: &mut BTreeMap<J::Key, J::Reply>,
+    responses: &mut OrdMap<J::Key, J::Reply>,
 ) -> Result<(), MissingResponse> {
     let connection = match known.take().filter(|known| !known.is_lost()) {
         Some(connection) => connection,
@@ -183,8 +183,8 @@ mod tests {
             Vec::new()
         }
 
-        fn split_response(_: &ApiVersionsRequest, _: ApiVersionsResponse) -> BTreeMap<i64, ()> {
-            BTreeMap::new()
+        fn split_response(_: &ApiVersionsRequest, _: ApiVersionsResponse) -> OrdMap<i64, ()> {
+            OrdMap::new()
         }
     }
 

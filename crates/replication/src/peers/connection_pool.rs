@@ -1,8 +1,8 @@
 //! Single requests to other brokers, over one persistent connection each.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::collections::OrdMap;
 use milena_client::connection::Connection;
 use milena_protocol::api::Request;
 use milena_protocol::ids::NodeId;
@@ -14,7 +14,7 @@ use super::broker_connector::BrokerConnector;
 #[derive(Clone, Debug)]
 pub struct BrokerConnectionPool {
     network: BrokerConnector,
-    by_broker: Arc<Mutex<BTreeMap<NodeId, Arc<Connection>>>>,
+    by_broker: Arc<Mutex<OrdMap<NodeId, Arc<Connection>>>>,
 }
 
 impl BrokerConnectionPool {

@@ -1,9 +1,9 @@
 //! Logs an event that affects many partitions, such as a broker's death, as one line.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::NodeId;
 use milena_runtime::telemetry::names::TruncatedList;
 use parking_lot::Mutex;
@@ -34,7 +34,7 @@ pub enum PartitionEvent {
 /// Events that are not logged yet, each with its partitions.
 #[derive(Debug, Default)]
 pub struct PartitionEventDigest {
-    events: Mutex<BTreeMap<PartitionEvent, BTreeSet<String>>>,
+    events: Mutex<OrdMap<PartitionEvent, OrdSet<String>>>,
     noted: Notify,
 }
 

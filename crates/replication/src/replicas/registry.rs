@@ -1,9 +1,9 @@
 //! The partitions that this broker hosts, by topic and number.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::Access;
@@ -46,7 +46,7 @@ impl HostedPartitions {
 /// it.
 #[derive(Debug, Default)]
 pub struct PartitionRegistry {
-    topics: ArcSwap<BTreeMap<Uuid, Arc<HostedPartitions>>>,
+    topics: ArcSwap<OrdMap<Uuid, Arc<HostedPartitions>>>,
 }
 
 impl PartitionRegistry {

@@ -1,6 +1,6 @@
 //! The health rules for mirroring.
 
-use std::collections::BTreeMap;
+use milena_base::collections::OrdMap;
 
 use super::catalog::FindingKind;
 use super::finding::{AffectedItems, Finding};
@@ -17,9 +17,9 @@ type ProblemKey = (MirrorProblemKind, String, Option<String>);
 #[derive(Debug, Default)]
 pub(super) struct MirrorCheck {
     /// The first description of each problem; `None` if the caller may not see its topic.
-    problems: BTreeMap<ProblemKey, Option<String>>,
+    problems: OrdMap<ProblemKey, Option<String>>,
     /// By topic id, with whether the caller may see the topic.
-    switched: BTreeMap<String, (SwitchedEnds, bool)>,
+    switched: OrdMap<String, (SwitchedEnds, bool)>,
 }
 
 pub(super) struct MirrorFindings {

@@ -1,8 +1,6 @@
 //! What one broker finds wrong with the links, from its own report on them.
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_cluster::mirror::ledger::{MirrorPhase, Promotion};
 use serde::{Deserialize, Serialize};
 
@@ -48,9 +46,9 @@ pub struct SwitchedEnds {
     pub link: String,
     pub topic: String,
     /// By partition, where the former source's records end here.
-    pub copied: BTreeMap<i32, i64>,
+    pub copied: OrdMap<i32, i64>,
     /// By partition, the former source's high watermark.
-    pub source: BTreeMap<i32, i64>,
+    pub source: OrdMap<i32, i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +56,7 @@ pub struct SwitchedEnds {
 pub struct MirrorProblems {
     pub problems: Vec<MirrorProblem>,
     /// By topic id. Late writes show only once the parts of all brokers are joined.
-    pub switched: BTreeMap<String, SwitchedEnds>,
+    pub switched: OrdMap<String, SwitchedEnds>,
 }
 
 impl MirrorProblems {
@@ -163,12 +161,12 @@ impl LinkCheck<'_> {
     fn note_ends(&mut self, name: &str, topic: &NodeTopic, promotion: &Promotion) {
         let source = self.link.coordinator.as_ref().and_then(|it| it.source_ends.get(name));
         let source = (0..).zip(source.into_iter().flatten());
-        let source = source.filter_map(|(index, end)| Some((index, (*end)?))).collect_btree();
+        let source = source.filter_map(|(index, end)| Some((index, (*end)?))).collect();
         let led = topic.partitions.iter().filter_map(|it| Some((it.partition, it.switch_offset?)));
         let copied = match promotion.is_failover {
-            true => led.collect_btree(),
+            true => led.collect(),
             false if self.link.coordinator.is_none() => return,
-            false => (0..).zip(promotion.ends.iter().copied()).collect_btree(),
+            false => (0..).zip(promotion.ends.iter().copied()).collect(),
         };
         let (link, name) = (self.name.to_owned(), name.to_owned());
         let ends = SwitchedEnds { link, topic: name, copied, source };

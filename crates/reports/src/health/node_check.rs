@@ -1,7 +1,6 @@
 //! The health rules for what nodes report about themselves.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
@@ -46,7 +45,7 @@ pub(super) type NameFilter<'a> = &'a dyn Fn(ObservedName<'_>) -> bool;
 #[derive(Debug, Default)]
 pub(super) struct NodeCheck {
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
-    faults: BTreeMap<NodeId, &'static str>,
+    faults: OrdMap<NodeId, &'static str>,
     full_disks: Vec<String>,
     low_disks: Vec<String>,
     exhausted: Vec<String>,
@@ -60,8 +59,8 @@ pub(super) struct NodeCheck {
     hung: Vec<String>,
     joining_voters: Vec<String>,
     zookeeper_outages: Vec<String>,
-    registry_failures: BTreeSet<String>,
-    registry_warnings: BTreeSet<String>,
+    registry_failures: OrdSet<String>,
+    registry_warnings: OrdSet<String>,
     stalled: Vec<String>,
     long_transactions: Vec<String>,
     blocked_consumers: AffectedItems,
@@ -69,10 +68,10 @@ pub(super) struct NodeCheck {
     held_dead_letters: AffectedItems,
     certificates: Vec<String>,
     /// All nodes report the same ones.
-    ca_warnings: BTreeSet<String>,
+    ca_warnings: OrdSet<String>,
     balance: BalanceAdvice,
     /// By follower and leader.
-    slow_followers: BTreeMap<(NodeId, NodeId), SlowFollower>,
+    slow_followers: OrdMap<(NodeId, NodeId), SlowFollower>,
     /// How far each node's clock is ahead of the local one, in milliseconds.
     clocks: Vec<(NodeId, i64)>,
 }
@@ -88,7 +87,7 @@ pub(super) struct NodeFindings {
     pub quarantine_hint: Finding,
     pub mirror_hints: [Finding; 3],
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
-    pub faults: BTreeMap<NodeId, &'static str>,
+    pub faults: OrdMap<NodeId, &'static str>,
 }
 
 impl NodeCheck {

@@ -1,7 +1,6 @@
 //! Problems that only a node itself can detect, in the form in which it reports them to others.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -19,23 +18,23 @@ use crate::tier::TierProblems;
 #[serde(default)]
 pub struct NodeObservations {
     /// Groups that keep rebalancing, with the number of rebalances in the last few minutes.
-    pub restless_groups: BTreeMap<String, i32>,
+    pub restless_groups: OrdMap<String, i32>,
     /// Partitions whose `read_committed` consumers are blocked by an open transaction, with the
     /// duration in seconds.
-    pub held_readers: BTreeMap<String, u64>,
+    pub held_readers: OrdMap<String, u64>,
     /// Certificates that peers reject or soon will, with their validity periods.
-    pub certificates: BTreeMap<String, String>,
+    pub certificates: OrdMap<String, String>,
     /// What an operator has to do about the CA of a secure cluster, in sentences.
     pub ca_warnings: Vec<String>,
     /// Share groups whose dead letters cannot be written, with the count and the reason.
-    pub held_letters: BTreeMap<String, HeldLetters>,
+    pub held_letters: OrdMap<String, HeldLetters>,
     /// Unreadable ranges of the node's logs.
     pub damaged_ranges: Vec<DamageReport>,
     /// The current stalls, as sentences with marked [names](crate::format::names).
     pub stalls: Vec<String>,
     pub stalled_seconds: u64,
     /// Followers that have lagged for several seconds on partitions that the node leads.
-    pub slow_followers: BTreeMap<i32, SlowFollower>,
+    pub slow_followers: OrdMap<i32, SlowFollower>,
     /// Data directories and logs that are offline.
     pub offline_storage: OfflineStorage,
     /// Why it has just rejected records, if it lacks descriptors, maps or memory.

@@ -1,7 +1,6 @@
 //! Data directories and logs that are offline.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::NodeId;
 use milena_storage::{FailureScope, StorageFailure};
 use serde::{Deserialize, Serialize};
@@ -14,9 +13,9 @@ use super::finding::{AffectedItems, Finding};
 #[serde(default)]
 pub struct OfflineStorage {
     /// Data directories.
-    pub directories: BTreeMap<String, String>,
+    pub directories: OrdMap<String, String>,
     /// Logs in directories that are online, by the file or directory that failed.
-    pub logs: BTreeMap<String, String>,
+    pub logs: OrdMap<String, String>,
 }
 
 impl FromIterator<StorageFailure> for OfflineStorage {
@@ -36,7 +35,7 @@ impl FromIterator<StorageFailure> for OfflineStorage {
 #[derive(Debug, Default)]
 pub(super) struct OfflineStorageCheck {
     /// Causes by node and path. Apache Kafka and older releases report no cause.
-    directories: BTreeMap<(NodeId, String), Option<String>>,
+    directories: OrdMap<(NodeId, String), Option<String>>,
     logs: AffectedItems,
 }
 

@@ -1,7 +1,6 @@
 //! The health rules for tiered storage.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
@@ -20,9 +19,9 @@ pub(super) struct TierCheck {
     uploads: AffectedItems,
     broken: Vec<String>,
     /// All brokers report the controller's failure.
-    backup: BTreeSet<String>,
+    backup: OrdSet<String>,
     /// Whether the caller may see the topic, by its name. All brokers report the same topics.
-    untiered: BTreeMap<String, bool>,
+    untiered: OrdMap<String, bool>,
 }
 
 impl TierCheck {

@@ -1,14 +1,13 @@
 //! Deduplicates the items of a request. Otherwise each repetition, a few bytes long, would add a
 //! copy of a large group, topic or set of offsets to the response.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 /// The first occurrence of each name, in order.
 pub fn distinct(mut names: Vec<Text>) -> Vec<Text> {
-    let mut seen = BTreeSet::new();
+    let mut seen = OrdSet::new();
     names.retain(|name| seen.insert(name.clone()));
     names
 }
@@ -16,8 +15,8 @@ pub fn distinct(mut names: Vec<Text>) -> Vec<Text> {
 /// The partitions of groups that a request has named so far.
 #[derive(Debug, Default)]
 pub struct NamedOffsets {
-    whole_groups: BTreeSet<Text>,
-    groups: BTreeMap<Text, NamedPartitions>,
+    whole_groups: OrdSet<Text>,
+    groups: OrdMap<Text, NamedPartitions>,
 }
 
 impl NamedOffsets {
@@ -34,7 +33,7 @@ impl NamedOffsets {
 
 /// The partitions that a request has named so far, by the name or the id of their topic.
 #[derive(Debug, Default)]
-pub struct NamedPartitions(BTreeMap<(Text, Uuid), BTreeSet<PartitionIndex>>);
+pub struct NamedPartitions(OrdMap<(Text, Uuid), OrdSet<PartitionIndex>>);
 
 impl NamedPartitions {
     /// Removes the partitions that were named before, and notes the others.

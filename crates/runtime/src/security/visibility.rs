@@ -1,10 +1,9 @@
 //! Which names a requester may see in data that the node has collected with its own identity:
 //! health, metrics, statistics of clients and progress messages.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 
 use super::authorizer::{AclOperation, AclResource, Authorizer};
@@ -18,7 +17,7 @@ pub struct Visibility<'a> {
     image: Arc<MetadataImage>,
     sees_all: bool,
     /// The number of each hidden name, so that different names stay different.
-    placeholders: BTreeMap<String, usize>,
+    placeholders: OrdMap<String, usize>,
 }
 
 impl<'a> Visibility<'a> {
@@ -31,7 +30,7 @@ impl<'a> Visibility<'a> {
         // That permission allows reading the metadata log and all internal topics.
         let sees_all =
             authorizer.sees(requester, AclOperation::ClusterAction, AclResource::Cluster);
-        Self { authorizer, requester, image, sees_all, placeholders: BTreeMap::new() }
+        Self { authorizer, requester, image, sees_all, placeholders: OrdMap::new() }
     }
 
     /// Whether nothing needs to be hidden.
@@ -45,7 +44,7 @@ impl<'a> Visibility<'a> {
     }
 
     /// Removes the entries of the topics that the requester may not describe.
-    pub fn retain_topics<T>(&self, by_topic: &mut BTreeMap<String, T>) {
+    pub fn retain_topics<T>(&self, by_topic: &mut OrdMap<String, T>) {
         by_topic.retain(|topic, _| self.sees(AclResource::Topic(topic)));
     }
 
@@ -116,7 +115,6 @@ impl Authorizer {
 }
 
 /// Replaces the keys of a map, such as hidden names with their placeholders.
-pub fn rename_keys<T>(map: &mut BTreeMap<String, T>, mut rename: impl FnMut(&str) -> String) {
-    *map =
-        std::mem::take(map).into_iter().map(|(key, value)| (rename(&key), value)).collect_btree();
+pub fn rename_keys<T>(map: &mut OrdMap<String, T>, mut rename: impl FnMut(&str) -> String) {
+    *map = std::mem::take(map).into_iter().map(|(key, value)| (rename(&key), value)).collect();
 }

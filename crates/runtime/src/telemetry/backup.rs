@@ -1,7 +1,6 @@
 //! The failures of the tasks that keep the cluster's own state in the bucket.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use parking_lot::Mutex;
 
 /// One of those tasks.
@@ -31,7 +30,7 @@ impl BackupTask {
 
 /// The last error of each task that is failing.
 #[derive(Debug, Default)]
-pub struct BackupBoard(Mutex<BTreeMap<BackupTask, String>>);
+pub struct BackupBoard(Mutex<OrdMap<BackupTask, String>>);
 
 impl BackupBoard {
     /// Records the result of a task's attempt, and logs when it starts or stops failing.

@@ -5,8 +5,7 @@
 //!
 //! Logger names are a stable interface, which `log_macros` keeps when a file moves.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use parking_lot::Mutex;
 use tracing::Level as Verbosity;
 use tracing_subscriber::EnvFilter;
@@ -114,7 +113,7 @@ impl LogLevel {
 pub struct LoggerLevels {
     /// The filter at start.
     start: String,
-    changed: Mutex<BTreeMap<&'static str, LogLevel>>,
+    changed: Mutex<OrdMap<&'static str, LogLevel>>,
     apply: Box<dyn Fn(EnvFilter) + Send + Sync>,
 }
 
@@ -153,7 +152,7 @@ impl std::fmt::Debug for LoggerLevels {
 }
 
 /// The filter at start, followed by the changes. Of two levels for one module the later one counts.
-fn filter(start: &str, changed: &BTreeMap<&'static str, LogLevel>) -> String {
+fn filter(start: &str, changed: &OrdMap<&'static str, LogLevel>) -> String {
     let mut filter = start.to_owned();
     for (logger, level) in changed {
         filter.push(',');
@@ -187,9 +186,10 @@ fn level_of(targets: &Targets, logger: &str) -> LogLevel {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
     use std::fs;
     use std::path::{Path, PathBuf};
+
+    use milena_base::collections::OrdSet;
 
     use super::*;
     use crate::log_macros::LoggerName;
@@ -231,7 +231,7 @@ mod tests {
     /// Otherwise the level of the line could not be changed.
     #[test]
     fn every_log_line_belongs_to_a_listed_logger() {
-        let mut unlisted = BTreeSet::new();
+        let mut unlisted = OrdSet::new();
         for folder in ["src", "../replication/src", "../../broker/src"] {
             let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
             for (file, code) in product_code(&source) {

@@ -3,10 +3,10 @@
 //! The rates come from the counters that each request updates anyway, so they add no per-record
 //! cost. Only topics that change have samples: at most `MAX_HISTORIES`, about 10 MB in all.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
 use milena_reports::history::{Metric, Samples};
@@ -32,7 +32,7 @@ pub struct TopicRatesQuery;
 
 impl StatusQuery for TopicRatesQuery {
     const KIND: StatusKind = StatusKind::TopicRates;
-    type Report = BTreeMap<String, TopicRate>;
+    type Report = OrdMap<String, TopicRate>;
 }
 
 /// Requests the size in bytes of the partitions that a broker leads, by topic.
@@ -41,7 +41,7 @@ pub struct TopicSizesQuery;
 
 impl StatusQuery for TopicSizesQuery {
     const KIND: StatusKind = StatusKind::TopicSizes;
-    type Report = BTreeMap<String, u64>;
+    type Report = OrdMap<String, u64>;
 }
 
 /// Requests the last ten minutes of the named topic's rates, which earlier releases have too.
@@ -195,7 +195,7 @@ pub struct TopicRates(Mutex<RateTable>);
 
 #[derive(Debug, Default)]
 struct RateTable {
-    topics: BTreeMap<String, TopicSeries>,
+    topics: OrdMap<String, TopicSeries>,
     sampled_at: Option<Instant>,
 }
 
@@ -204,7 +204,7 @@ impl TopicRates {
     /// `record_bytes` gives the typical size of a topic's records in the log.
     pub fn sample(
         &self,
-        readings: BTreeMap<String, TopicReading>,
+        readings: OrdMap<String, TopicReading>,
         seconds: f64,
         record_bytes: impl Fn(&str) -> Option<f64>,
     ) {
@@ -231,22 +231,19 @@ impl TopicRates {
     }
 
     /// Returns the current rates of the busiest topics that have traffic.
-    pub fn busiest(&self) -> BTreeMap<String, TopicRate> {
+    pub fn busiest(&self) -> OrdMap<String, TopicRate> {
         let table = self.0.lock();
         let rates = table.topics.iter().map(|(topic, series)| (topic, series.latest.rate));
         let mut busy: Vec<_> = rates.filter(|(_, rate)| !rate.is_idle()).collect();
         busy.stable_sort_by(|(_, a), (_, b)| b.bytes().total_cmp(&a.bytes()));
-        busy.into_iter().take(MAX_LISTED).map(|(topic, rate)| (topic.clone(), rate)).collect_btree()
+        busy.into_iter().take(MAX_LISTED).map(|(topic, rate)| (topic.clone(), rate)).collect()
     }
 
     /// Returns the latest size of each topic that has records in partitions that this node leads.
-    pub fn sizes(&self) -> BTreeMap<String, u64> {
+    pub fn sizes(&self) -> OrdMap<String, u64> {
         let table = self.0.lock();
         let sizes = table.topics.iter().map(|(topic, it)| (topic, it.latest.size_bytes as u64));
-        sizes
-            .filter(|(_, size)| *size > 0)
-            .map(|(topic, size)| (topic.clone(), size))
-            .collect_btree()
+        sizes.filter(|(_, size)| *size > 0).map(|(topic, size)| (topic.clone(), size)).collect()
     }
 
     /// Returns a topic's rates in the last ten minutes, oldest first, from its first traffic on.

@@ -4,13 +4,12 @@
 //! no more topics. Then every manifest is claimed, after which its end no longer moves, and group
 //! offsets can be lowered to it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::{
@@ -140,7 +139,7 @@ pub async fn prepare_restore(
         let id = u128::from_be_bytes(id.0) as u64;
         writer = Some(Writer { fence: Fence { incarnation, leader_epoch: LeaderEpoch::NONE }, id });
     }
-    let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect_btree();
+    let stored: OrdSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
     count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
     let checks = check_partitions(store, &cluster, &checkpoints, writer).await?;
     let times = checks.values().map(|check| check.complete_at(&checkpoints));
@@ -155,8 +154,7 @@ pub async fn prepare_restore(
         TreeCheck::Intact(tree) => report.znodes = Some((tree.node_count, tree.saved_at)),
         TreeCheck::Lost(fault) => report.missing.push(fault),
     }
-    let topic_ids: BTreeSet<Uuid> =
-        cluster.metadata.topics.iter().map(|topic| topic.id).collect_btree();
+    let topic_ids: OrdSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
     offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
     share_offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
     for saved in offsets.iter_mut().chain(&mut share_offsets) {
@@ -177,7 +175,7 @@ pub async fn prepare_restore(
 /// Counts the partitions that were added after the metadata was saved.
 async fn count_added_partitions(
     store: &dyn Store,
-    stored: &BTreeSet<Uuid>,
+    stored: &OrdSet<Uuid>,
     topics: &mut [SavedTopic],
 ) -> Result<(), TierError> {
     let counts =
@@ -197,7 +195,7 @@ async fn check_partitions(
     cluster: &SavedCluster,
     checkpoints: &Checkpoints,
     writer: Option<Writer>,
-) -> Result<BTreeMap<TierPartition, PartitionCheck>, TierError> {
+) -> Result<OrdMap<TierPartition, PartitionCheck>, TierError> {
     let tiered = cluster.metadata.topics.iter().filter(|topic| topic.is_tiered());
     let partitions = tiered.flat_map(|topic| partitions_of(topic).map(move |it| (topic, it)));
     // Only one object is in memory at a time.
@@ -269,7 +267,7 @@ impl RestoreReport {
     fn add_topic(
         &mut self,
         topic: &mut SavedTopic,
-        checks: &BTreeMap<TierPartition, PartitionCheck>,
+        checks: &OrdMap<TierPartition, PartitionCheck>,
     ) {
         let mut restored = RestoredTopic {
             name: topic.name.clone(),
@@ -305,7 +303,7 @@ impl RestoreReport {
         self.topics.push(restored);
     }
 
-    fn add_unsaved(&mut self, cluster: &SavedCluster, mut stored: BTreeSet<Uuid>) {
+    fn add_unsaved(&mut self, cluster: &SavedCluster, mut stored: OrdSet<Uuid>) {
         let live = cluster.metadata.topics.iter().map(|topic| topic.id);
         for id in live.chain(cluster.metadata.deleted_topic_ids()) {
             stored.remove(&id);

@@ -7,12 +7,13 @@
 //! A background journal is not replayed if the page cache has survived. It is kept instead, until
 //! the sync thread has synced its segments.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_protocol::ids::Uuid;
 
@@ -51,13 +52,13 @@ pub(super) struct Replayed {
     /// Whether the journal is still there, because the segments have its bytes in the page cache.
     pub(super) has_kept_journal: bool,
     /// Descriptions of the damage that entries have replaced, by the names of the logs.
-    pub(super) repairs: BTreeMap<String, Vec<String>>,
+    pub(super) repairs: OrdMap<String, Vec<String>>,
     /// The unlinked buffer, which is slow to close.
     pub(super) old_buffer: Option<File>,
 }
 
 /// Entries by the name and topic id of their log.
-type EntriesByLog = BTreeMap<(String, Uuid), LogEntries>;
+type EntriesByLog = OrdMap<(String, Uuid), LogEntries>;
 
 /// Copies and removes both, and marks the logs that may have lost records. If the buffer has,
 /// `distrust_page_cache` is called before its files are removed.
@@ -232,7 +233,7 @@ fn topic_logs(
     disk: &dyn Disk,
     root: &Path,
     checkpoints: &CheckpointStore,
-) -> io::Result<BTreeSet<String>> {
+) -> io::Result<OrdSet<String>> {
     let present = disk.list(root)?.into_iter().filter(|it| it.is_directory || it.is_link);
     let recorded = checkpoints.logs(|_| true).into_iter().map(|log| log.to_string());
     let is_topic = |(topic, _): (&str, _)| topic != METADATA_TOPIC;

@@ -3,11 +3,12 @@
 //!
 //! A dirty page is one that differs from the medium, so writes through memory maps need no hook.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 
 /// The unit in which the kernel writes back, and marks as clean.
@@ -33,7 +34,7 @@ struct StoredFile {
     /// The shortest length to which the file was truncated since its last sync.
     truncated_to: Option<usize>,
     /// The pages that are clean although their write failed, by index, as the cache has them.
-    unwritten: BTreeMap<usize, Vec<u8>>,
+    unwritten: OrdMap<usize, Vec<u8>>,
 }
 
 /// What a sync has replaced.

@@ -19,8 +19,10 @@
 mod spent_sequences;
 pub(crate) mod window;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
+use milena_base::collections::OrdMap;
+use milena_base::sort::StableSort;
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::batch::{Batch, crc32c};
 
@@ -203,7 +205,7 @@ impl ProducerStateEntry {
 pub(crate) struct ProducerStateManager {
     by_id: HashMap<ProducerId, ProducerStateEntry>,
     /// Open transactions by first offset: the first of them bounds the last stable offset.
-    open: BTreeMap<Offset, ProducerId>,
+    open: OrdMap<Offset, ProducerId>,
     doubt: Option<ProducerDoubt>,
     spent: SpentSequences,
 }
@@ -514,7 +516,7 @@ impl ProducerStateManager {
                 transaction_start_offset: producer.transaction_start,
             })
             .collect();
-        active.sort_unstable_by_key(|producer| producer.producer_id);
+        active.stable_sort_by_key(|producer| producer.producer_id);
         active
     }
 

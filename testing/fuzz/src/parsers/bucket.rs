@@ -106,7 +106,7 @@ async fn fill_bucket() -> Result<Objects, TierError> {
     memory.overwrite(&layout::object_key(PARTITION, id), Some(page));
     writer.commit(&Change::AddPage { page: ManifestPage { id, end_offset: Offset(2) } }).await?;
     append(&mut writer, Offset(2)).await?;
-    Ok(memory.objects())
+    Ok(memory.objects().into_iter().collect())
 }
 
 async fn append(writer: &mut TierWriter, base_offset: Offset) -> Result<(), TierError> {

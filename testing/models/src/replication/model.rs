@@ -9,8 +9,7 @@
 //! - **Background syncs.** After a power cut, any part of a log's tail may be missing.
 //! - **acks=1 and the log start offset.** The properties do not concern them.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use stateright::{Model, Property};
 
 use super::comparison::{best_log, survives_any_damage};
@@ -43,7 +42,7 @@ pub struct ReplicationModel {
 pub struct ReplicationState {
     controller: Controller,
     replicas: Vec<Replica>,
-    messages: BTreeSet<ReplicationMessage>,
+    messages: OrdSet<ReplicationMessage>,
     /// All records that were ever below a leader's high watermark, and the last leader epoch in
     /// which some were.
     acknowledged: Log,
@@ -306,7 +305,7 @@ impl Model for ReplicationModel {
         let calm = ReplicationState {
             controller,
             replicas,
-            messages: BTreeSet::new(),
+            messages: OrdSet::new(),
             acknowledged: Log::default(),
             acknowledged_in: 0,
             acknowledged_by: 0,
@@ -458,7 +457,7 @@ impl Model for ReplicationModel {
         if self.scope.epochs > 1 && self.scope.records > 1 && !self.scope.compares_logs {
             properties.push(Property::<Self>::sometimes(SOME_EPOCHS, |_, state| {
                 let epochs = state.acknowledged.records().iter().map(|record| record.epoch);
-                epochs.collect::<BTreeSet<_>>().len() > 1
+                epochs.collect::<OrdSet<_>>().len() > 1
             }));
         }
         if self.scope.compares_logs {

@@ -1,6 +1,6 @@
 //! The manifest and the objects. Each object holds one offset.
 
-use std::collections::BTreeSet;
+use milena_base::collections::OrdSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Object {
@@ -38,7 +38,7 @@ impl Manifest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Bucket {
     pub(super) manifest: Manifest,
-    pub(super) objects: BTreeSet<Object>,
+    pub(super) objects: OrdSet<Object>,
     /// Commits that are under way. Their writers learn the result only by reading the manifest.
-    pub(super) commits: BTreeSet<Manifest>,
+    pub(super) commits: OrdSet<Manifest>,
 }

@@ -12,8 +12,7 @@
 //!
 //! It does not cover epoch overflow, group offsets, or producers that use older versions.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use stateright::{Model, Property};
 
 use super::coordinator::{TransactionCoordinator, TransactionStatus};
@@ -65,7 +64,7 @@ pub struct TransactionState {
     coordinator: TransactionCoordinator,
     partitions: [PartitionState; 2],
     producers: Vec<ModelProducer>,
-    messages: BTreeSet<TransactionMessage>,
+    messages: OrdSet<TransactionMessage>,
     crashes: u8,
 }
 
@@ -260,7 +259,7 @@ impl Model for TransactionModel {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
             Property::<Self>::always(ATOMIC, |_, state| {
-                let ends: BTreeSet<_> = Self::ends(state).collect();
+                let ends: OrdSet<_> = Self::ends(state).collect();
                 ends.iter().all(|(transaction, end)| !ends.contains(&(*transaction, !end)))
             }),
             Property::<Self>::always(COMMIT_REQUESTED, |_, state| {

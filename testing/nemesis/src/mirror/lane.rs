@@ -2,7 +2,6 @@
 //! promotion, writes on both sides, a reversal during writes, and the checks.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -166,7 +165,7 @@ impl Lane {
         let session = &self.mirror.session;
         let (link, topics) = (session.name.to_string(), Vec::new());
         let command = match is_failover {
-            true => MirrorCommand::Failover { link, topics, lags: BTreeMap::new() },
+            true => MirrorCommand::Failover { link, topics, lags: Default::default() },
             false => MirrorCommand::Promote { link, topics, fence: FenceMethod::ReadOnly },
         };
         session.command(command).await?;

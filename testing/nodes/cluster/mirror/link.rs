@@ -1,7 +1,5 @@
 //! A link as its operator sees it: commands and reports.
 
-use std::collections::BTreeMap;
-
 use milena_admin::brokers::query_all_brokers;
 use milena_client::admin::Admin;
 use milena_cluster::mirror::commands::{MirrorCommand, StoppedPartition};
@@ -105,7 +103,7 @@ impl Link {
 
     /// Returns once a broker reports the topic as writable.
     pub fn fail_over(&self, topic: &str) {
-        let (topics, lags) = (Vec::new(), BTreeMap::new());
+        let (topics, lags) = (Vec::new(), Default::default());
         self.execute(MirrorCommand::Failover { link: NAME.into(), topics, lags });
         until("the failover", || self.topic(topic).is_some_and(|it| !it.entry.is_mirror()));
     }

@@ -1,12 +1,12 @@
 //! Brokers in one process, on real directories, connected by direct calls, with a controller that
 //! decides immediately.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::controller::{self, Controller};
 use milena_cluster::metadata::delta::MetadataChanges;
@@ -70,21 +70,21 @@ const FETCH_VERSION: i16 = 18;
 
 /// The state shared by the nodes: which are running, which are partitioned, and the metadata.
 pub struct SimulatedNetwork {
-    brokers: Mutex<BTreeMap<NodeId, Arc<Broker>>>,
-    cut_off: Mutex<BTreeSet<NodeId>>,
+    brokers: Mutex<OrdMap<NodeId, Arc<Broker>>>,
+    cut_off: Mutex<OrdSet<NodeId>>,
     controller: Mutex<Controller>,
     /// The number of upcoming responses to corrupt.
     pub damaged: Mutex<usize>,
     /// The number of fetches that each node has sent.
-    fetches: Mutex<BTreeMap<NodeId, usize>>,
+    fetches: Mutex<OrdMap<NodeId, usize>>,
     /// How often each node has connected to a leader.
-    connections: Mutex<BTreeMap<NodeId, usize>>,
+    connections: Mutex<OrdMap<NodeId, usize>>,
 }
 
 pub struct ReplicationCluster {
     root: tempfile::TempDir,
     pub world: Arc<SimulatedNetwork>,
-    tasks: BTreeMap<NodeId, JoinSet<()>>,
+    tasks: OrdMap<NodeId, JoinSet<()>>,
     epochs: i64,
     is_wired: bool,
 }
@@ -340,7 +340,7 @@ impl ReplicationCluster {
         let mut cluster = Self {
             root: tempfile::tempdir().unwrap(),
             world: Arc::new(world),
-            tasks: BTreeMap::new(),
+            tasks: OrdMap::new(),
             epochs: 100,
             is_wired,
         };

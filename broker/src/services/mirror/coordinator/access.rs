@@ -1,9 +1,8 @@
 //! Copies ACLs and quotas. The ledger lists those that the link has created, and it changes and
 //! removes no others.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::sort::StableSort;
 use milena_client::admin::{
     Acl, AclFilter, AclOperation, AclPatternType, AclResourceType, Admin, QuotaEntity, Quotas,
 };
@@ -24,8 +23,8 @@ pub(super) async fn copy_acls(round: Round<'_>, source: &Admin) -> Result<(), Cl
     let all = AclFilter::default();
     let theirs = translate(round.view, source.describe_acls(&all).await?);
     let ours = round.local.describe_acls(&all).await?;
-    let [theirs, ours] = [theirs, ours].map(|acls| -> BTreeMap<String, Acl> {
-        acls.into_iter().map(|acl| (acl_key(&acl), acl)).collect_btree()
+    let [theirs, ours] = [theirs, ours].map(|acls| -> OrdMap<String, Acl> {
+        acls.into_iter().map(|acl| (acl_key(&acl), acl)).collect()
     });
     let removed: Vec<String> =
         copied_keys(round.view, ACL).filter(|key| !theirs.contains_key(key)).collect();
@@ -39,7 +38,7 @@ pub(super) async fn copy_acls(round: Round<'_>, source: &Admin) -> Result<(), Cl
     }
     let mut added: Vec<_> = theirs.into_iter().filter(|(key, _)| !ours.contains_key(key)).collect();
     // Denials first, so that no permission is wider in between.
-    added.sort_unstable_by_key(|(_, acl)| acl.permission.code());
+    added.stable_sort_by_key(|(_, acl)| acl.permission.code());
     for added in added.chunks(CHANGED_TOGETHER) {
         let (keys, acls): (Vec<String>, Vec<Acl>) = added.iter().cloned().unzip();
         note(round, keys, Vec::new()).await?;
@@ -50,8 +49,8 @@ pub(super) async fn copy_acls(round: Round<'_>, source: &Admin) -> Result<(), Cl
 
 /// The source's ACLs that concern applications, with this cluster's topic names.
 fn translate(view: &LinkView, acls: Vec<Acl>) -> Vec<Acl> {
-    let topics: BTreeMap<&str, _> =
-        view.topics.values().map(|it| (it.entry.source.name.as_str(), it)).collect_btree();
+    let topics: OrdMap<&str, _> =
+        view.topics.values().map(|it| (it.entry.source.name.as_str(), it)).collect();
     let prefix = &view.link.settings.prefix;
     let translate = |acl: Acl| match acl.resource_type {
         AclResourceType::Topic if acl.pattern == AclPatternType::Prefixed => {
@@ -79,7 +78,7 @@ fn translate(view: &LinkView, acls: Vec<Acl>) -> Vec<Acl> {
 /// Makes the quotas that the link has created equal to the source's.
 pub(super) async fn copy_quotas(round: Round<'_>, source: &Admin) -> Result<(), ClientError> {
     let (theirs, ours) = (by_key(source.quotas().await?), by_key(round.local.quotas().await?));
-    let copied: BTreeSet<String> = copied_keys(round.view, QUOTA).collect_btree();
+    let copied: OrdSet<String> = copied_keys(round.view, QUOTA).collect();
     let added: Vec<String> =
         theirs.keys().filter(|key| !ours.contains_key(*key)).cloned().collect();
     note(round, added, Vec::new()).await?;
@@ -100,8 +99,8 @@ pub(super) async fn copy_quotas(round: Round<'_>, source: &Admin) -> Result<(), 
     note(round, Vec::new(), removed).await
 }
 
-fn by_key(quotas: Vec<(QuotaEntity, Quotas)>) -> BTreeMap<String, (QuotaEntity, String, f64)> {
-    let mut all = BTreeMap::new();
+fn by_key(quotas: Vec<(QuotaEntity, Quotas)>) -> OrdMap<String, (QuotaEntity, String, f64)> {
+    let mut all = OrdMap::new();
     for (entity, values) in quotas {
         let parts: Vec<_> = entity.0.iter().map(|(subject, name)| (subject.name(), name)).collect();
         for (name, value) in values {

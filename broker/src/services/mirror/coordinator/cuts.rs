@@ -1,8 +1,6 @@
 //! Cuts the tails of a reversal, and completes cuts and reversals.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::client::Topics;
 use milena_cluster::mirror::commands::{LinkChange, StoppedPartition};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
@@ -19,7 +17,7 @@ use super::round::{LinkProgress, Round};
 #[derive(Debug, Default)]
 pub(super) struct CutKeeper {
     /// By reversing topic, the first round since which the source has confirmed all its partitions.
-    confirmed_in: BTreeMap<Uuid, u64>,
+    confirmed_in: OrdMap<Uuid, u64>,
 }
 
 /// Whether a cut or a reversal is in progress.
@@ -38,7 +36,7 @@ impl CutKeeper {
         progress: &LinkProgress,
         offsets: &OffsetCopier,
     ) -> Result<(), String> {
-        let (mut due, mut applied, mut rewound) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let (mut due, mut applied, mut rewound) = (Vec::new(), Vec::new(), OrdMap::new());
         let (before, mut reversed) = (std::mem::take(&mut self.confirmed_in), Vec::new());
         for (id, topic) in &round.view.topics {
             let mut is_confirmed = topic.entry.reversed_epoch.is_some();
@@ -108,7 +106,7 @@ fn stopped(key: TopicIdPartition, reported: &PartitionProgress, offset: i64) -> 
 /// Sets offsets above a cut back to it, or their groups would skip the records that come there.
 async fn rewind_groups(
     round: Round<'_>,
-    cuts: &BTreeMap<TopicPartition, Offset>,
+    cuts: &OrdMap<TopicPartition, Offset>,
 ) -> Result<(), String> {
     for (id, mut group) in read_local_groups(round, &|_| true).await? {
         let is_share = group.is_share;
@@ -130,15 +128,15 @@ async fn rewind_groups(
 async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Result<(), String> {
     let view = round.view;
     let mirrors = view.topics.values().filter(|it| it.entry.is_mirror());
-    let mirrors: BTreeMap<&str, Uuid> =
-        mirrors.map(|it| (it.image.name().as_str(), it.image.id())).collect_btree();
+    let mirrors: OrdMap<&str, Uuid> =
+        mirrors.map(|it| (it.image.name().as_str(), it.image.id())).collect();
     let copied = |group: &str, at: &TopicPartition| {
         let topic_id = *mirrors.get(at.topic.as_str())?;
         offsets.last_copied(group, TopicIdPartition::new(topic_id, at.partition))
     };
     let mut groups = Vec::from_iter(read_local_groups(round, &|_| true).await?);
     view.link.settings.group_selector()?.retain(&mut groups, |(id, _)| id)?;
-    let mut unknown = BTreeSet::new();
+    let mut unknown = OrdSet::new();
     for (id, group) in &mut groups {
         group.offsets.retain(|at, _| mirrors.contains_key(at.topic.as_str()));
         let uncopied = group.offsets.keys().filter(|at| copied(id, at).is_none());
@@ -174,9 +172,9 @@ async fn discard_local_progress(round: Round<'_>, offsets: &OffsetCopier) -> Res
 async fn read_starts(
     round: Round<'_>,
     names: &[&str],
-) -> Result<BTreeMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
+) -> Result<OrdMap<TopicPartition, (Offset, LeaderEpoch)>, String> {
     if names.is_empty() {
-        return Ok(BTreeMap::new());
+        return Ok(OrdMap::new());
     }
     let client = round.local.client();
     let metadata = client.refresh(Topics::Named(names), false).await.map_err(sentence)?;

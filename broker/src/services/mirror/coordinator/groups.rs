@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use milena_base::collections::OrdMap;
 use milena_client::admin::Admin;
 use milena_client::connection::Connection;
 use milena_client::{ClientError, Refused};
@@ -32,7 +33,7 @@ pub struct CommittedOffset {
     pub(super) metadata: Option<Text>,
 }
 
-pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+pub(super) type Offsets = OrdMap<TopicPartition, CommittedOffset>;
 
 #[derive(Debug, Default)]
 pub struct ListedGroup {
@@ -45,9 +46,9 @@ pub struct ListedGroup {
 
 #[derive(Debug, Default)]
 pub struct GroupListing {
-    pub(super) groups: BTreeMap<String, ListedGroup>,
+    pub(super) groups: OrdMap<String, ListedGroup>,
     /// The groups that cannot be read, with the reason.
-    pub skipped: BTreeMap<String, String>,
+    pub skipped: OrdMap<String, String>,
     /// Why groups may be missing until a later attempt.
     pub failure: Option<String>,
 }
@@ -105,7 +106,7 @@ impl GroupListing {
         let connection = admin.client().broker(id).await.map_err(sentence)?;
         let listed = connection.ask(&ListGroupsRequest::default()).await.map_err(sentence)?;
         Refused::check(listed.error_code, None).map_err(sentence)?;
-        let mut groups = BTreeMap::new();
+        let mut groups = OrdMap::new();
         for group in &listed.groups {
             let is_share = group.group_type.eq_ignore_ascii_case("share");
             let is_idle = |state: &&str| group.group_state.eq_ignore_ascii_case(state);

@@ -1,10 +1,9 @@
 //! Copies group offsets, behind the barrier of `milena_cluster::mirror::barrier`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::Admin;
 use milena_client::metadata::Metadata;
 use milena_cluster::mirror::barrier::{self, OffsetBarrier, OffsetCopy};
@@ -26,7 +25,7 @@ const COMMITTED_TOGETHER: usize = 64;
 #[derive(Debug, Default)]
 struct DueGroup {
     is_share: bool,
-    offsets: BTreeMap<TopicIdPartition, CommittedOffset>,
+    offsets: OrdMap<TopicIdPartition, CommittedOffset>,
 }
 
 /// The offsets that differ from those copied before.
@@ -36,7 +35,7 @@ pub(super) struct OffsetReading {
     read_at: Timestamp,
     /// Why it may lack offsets.
     failure: Option<String>,
-    groups: BTreeMap<String, DueGroup>,
+    groups: OrdMap<String, DueGroup>,
 }
 
 impl OffsetReading {
@@ -49,10 +48,10 @@ impl OffsetReading {
 pub(super) struct OffsetCopier {
     barrier: OffsetBarrier<OffsetReading>,
     /// By group, the source's offsets that were last dealt with, and when.
-    copied: BTreeMap<String, BTreeMap<TopicIdPartition, (Offset, Instant)>>,
+    copied: OrdMap<String, OrdMap<TopicIdPartition, (Offset, Instant)>>,
     has_read: bool,
-    rejected: BTreeMap<String, String>,
-    local_groups: BTreeSet<String>,
+    rejected: OrdMap<String, String>,
+    local_groups: OrdSet<String>,
     /// The groups that had offsets of mirrors, and no members, when a promotion began. An earlier
     /// coordinator may have copied them.
     inherited: Vec<String>,
@@ -73,7 +72,7 @@ impl OffsetCopier {
     /// Notes the groups whose offsets a new promotion must bring up to date.
     pub(super) async fn note_promotion(&mut self, round: Round<'_>) -> Result<(), String> {
         let mirrors = round.view.copying().map(|topic| topic.image.name().as_str());
-        let mirrors: BTreeSet<&str> = mirrors.collect_btree();
+        let mirrors: OrdSet<&str> = mirrors.collect();
         let mut groups = read_local_groups(round, &|_| true).await?;
         groups.retain(|_, group| {
             !group.has_members && group.offsets.keys().any(|at| mirrors.contains(at.topic.as_str()))
@@ -99,7 +98,7 @@ impl OffsetCopier {
         if listing.failure.is_some() || view.copying().next().is_none() {
             return Ok(listing);
         }
-        let known: BTreeSet<&String> = self.copied.keys().chain(&self.inherited).collect_btree();
+        let known: OrdSet<&String> = self.copied.keys().chain(&self.inherited).collect();
         let missing = known.into_iter().filter(|id| !listing.groups.contains_key(*id));
         let mut missing: Vec<String> = missing.cloned().collect();
         filter(&mut missing)?;
@@ -123,7 +122,7 @@ impl OffsetCopier {
         metadata: &Metadata,
         report: &mut CoordinatorReport,
     ) -> OffsetReading {
-        let mut by_source_name: BTreeMap<&str, &LinkedTopic> = BTreeMap::new();
+        let mut by_source_name: OrdMap<&str, &LinkedTopic> = OrdMap::new();
         for topic in round.view.topics.values() {
             let phase = &topic.entry.phase;
             let is_followed =
@@ -139,7 +138,7 @@ impl OffsetCopier {
             .failure
             .or(has_no_leader.then(|| "a group coordinator of the source is offline".into()));
         let mut reading =
-            OffsetReading { round: round.number, read_at, failure, groups: BTreeMap::new() };
+            OffsetReading { round: round.number, read_at, failure, groups: OrdMap::new() };
         if reading.failure.is_none() {
             self.copied.retain(|id, _| listing.groups.contains_key(id));
             self.rejected.retain(|id, _| listing.groups.contains_key(id));
@@ -169,7 +168,7 @@ impl OffsetCopier {
         &mut self,
         id: &str,
         group: ListedGroup,
-        topics: &BTreeMap<&str, &LinkedTopic>,
+        topics: &OrdMap<&str, &LinkedTopic>,
     ) -> DueGroup {
         let copied = self.copied.entry(id.to_owned()).or_default();
         let mut due = DueGroup { is_share: group.is_share, ..DueGroup::default() };
@@ -232,7 +231,7 @@ impl OffsetCopier {
             .any(|(key, end)| promoted_end(view, *key).is_some_and(|it| end.offset > it.0));
         if has_late_writes || !ends.failures.is_empty() {
             for (id, group) in &mut reading.groups {
-                let late = group.offsets.extract_if(.., |key, _| !is_mirror(key));
+                let late = group.offsets.extract(|key, _| !is_mirror(key)).into_iter();
                 let late: Vec<_> =
                     late.map(|(key, it)| (key, (it.offset, Instant::now()))).collect();
                 self.copied
@@ -397,7 +396,7 @@ impl OffsetCopier {
 pub(super) async fn read_local_groups(
     round: Round<'_>,
     is_wanted: &(dyn Fn(&str) -> bool + Sync),
-) -> Result<BTreeMap<String, ListedGroup>, String> {
+) -> Result<OrdMap<String, ListedGroup>, String> {
     let image = &round.view.image;
     let is_offline = |id: Uuid| {
         image

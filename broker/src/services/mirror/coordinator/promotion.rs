@@ -1,7 +1,6 @@
 //! Carries out planned switches, by the rules of `milena_cluster::mirror::promotion`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::Admin;
 use milena_cluster::mirror::barrier::SourceEnds;
 use milena_cluster::mirror::commands::LinkChange;
@@ -20,7 +19,7 @@ use super::round::{LinkProgress, Round};
 const MAX_FINAL_GAP: i64 = 1 << 42;
 
 /// Topics by the id of an attempt.
-type Attempts<'a> = BTreeMap<i64, (PromotionAttempt, Vec<&'a LinkedTopic>)>;
+type Attempts<'a> = OrdMap<i64, (PromotionAttempt, Vec<&'a LinkedTopic>)>;
 
 fn group_by_attempt(
     view: &LinkView,
@@ -56,9 +55,9 @@ pub(super) struct SwitchEvidence<'a> {
 
 #[derive(Debug, Default)]
 pub(super) struct Promoter {
-    fenced: BTreeMap<i64, FencedPromotion>,
+    fenced: OrdMap<i64, FencedPromotion>,
     /// The topics that this coordinator has seen without a fence, and has not fenced since.
-    unfenced: BTreeSet<Uuid>,
+    unfenced: OrdSet<Uuid>,
 }
 
 impl Promoter {
@@ -166,9 +165,9 @@ impl FencedPromotion {
         attempt: i64,
         topics: &[&LinkedTopic],
         evidence: &SwitchEvidence<'_>,
-    ) -> Result<BTreeMap<String, Vec<i64>>, String> {
+    ) -> Result<OrdMap<String, Vec<i64>>, String> {
         let view = round.view;
-        let (mut ends, mut by_topic, mut awaited) = (SourceEnds::new(), BTreeMap::new(), None);
+        let (mut ends, mut by_topic, mut awaited) = (SourceEnds::new(), OrdMap::new(), None);
         for topic in topics {
             let LinkageReading { linkage, failures } = evidence.linkage;
             let fence = linkage.get(&topic.entry.source.name).and_then(|it| it.fence.as_ref());

@@ -1,8 +1,8 @@
 //! Creates mirrors, and keeps their partitions, leader epochs and settings in line with the source.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
 use milena_client::client::{Client, Topics};
 use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::ConfigResource;
@@ -116,7 +116,7 @@ async fn skip_late_topics(
     round: Round<'_>,
     client: &Client,
     names: &[&str],
-    skipped: &mut BTreeMap<String, String>,
+    skipped: &mut OrdMap<String, String>,
 ) -> Result<(), String> {
     let connection = client.any().await.map_err(sentence)?;
     let linkage = source::describe_linkage(&connection, names).await.map_err(sentence)?;
@@ -152,7 +152,7 @@ fn batches(mirrors: Vec<NewMirror>) -> Vec<Vec<NewMirror>> {
 async fn create(
     round: Round<'_>,
     mirrors: Vec<NewMirror>,
-    skipped: &mut BTreeMap<String, String>,
+    skipped: &mut OrdMap<String, String>,
 ) -> Result<bool, String> {
     if mirrors.len() > 1 && round.submit(LinkChange::Add(mirrors.clone())).await.is_ok() {
         return Ok(true);
@@ -203,8 +203,8 @@ async fn configure(
     round: Round<'_>,
     client: &Client,
     metadata: &Metadata,
-) -> Result<BTreeMap<String, String>, String> {
-    let (view, mut warnings) = (round.view, BTreeMap::new());
+) -> Result<OrdMap<String, String>, String> {
+    let (view, mut warnings) = (round.view, OrdMap::new());
     let topics: Vec<&LinkedTopic> =
         view.copying().filter(|it| source::find(metadata, &it.entry.source).is_some()).collect();
     let names: Vec<&str> = topics.iter().map(|topic| topic.entry.source.name.as_str()).collect();
@@ -261,11 +261,11 @@ fn changes(
     topic: &LinkedTopic,
     described: &[SourceSetting],
     copied: CopiedSettings,
-) -> BTreeMap<String, Option<String>> {
+) -> OrdMap<String, Option<String>> {
     let current = view.image.config(&ConfigResource::topic(topic.image.name().clone()));
     let is_unsupported =
         |key: &str| copied.unsupported.iter().any(|it| it.split('=').next() == Some(key));
-    let mut changes = BTreeMap::new();
+    let mut changes = OrdMap::new();
     for key in current.iter().flat_map(|overrides| overrides.keys()) {
         let is_gone = !copied.overrides.contains_key(key.as_str())
             && !is_unsupported(key)

@@ -1,8 +1,7 @@
 //! What a coordinator looks at every few seconds: the source's ends, topics that mirror each other,
 //! and the lag of compacted topics.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_client::client::Client;
 use milena_client::metadata::Metadata;
 use milena_cluster::configs::topic_keys;
@@ -21,7 +20,7 @@ pub(super) async fn source_ends(
     round: Round<'_>,
     client: &Client,
     metadata: &Metadata,
-) -> Result<BTreeMap<String, Vec<Option<i64>>>, String> {
+) -> Result<OrdMap<String, Vec<Option<i64>>>, String> {
     let mut topics: Vec<&LinkedTopic> = round.view.topics.values().collect();
     let promoted = topics.iter().filter(|topic| !topic.entry.is_mirror());
     let names: Vec<&str> = promoted.map(|topic| topic.entry.source.name.as_str()).collect();
@@ -37,7 +36,7 @@ pub(super) async fn source_ends(
                 && it.phase.promotion().is_none_or(|it| it.epoch > promoted)
         })
     });
-    let mut ends = BTreeMap::new();
+    let mut ends = OrdMap::new();
     for topic in topics {
         let offsets = topic.keys().map(|key| reading.ends.get(&key).map(|end| end.offset));
         ends.insert(topic.image.name().to_string(), offsets.collect());
@@ -88,7 +87,7 @@ pub(super) async fn note_current(round: Round<'_>, now_ms: i64) -> Result<(), St
     if topics.is_empty() {
         return Ok(());
     }
-    let (progress, mut times) = (round.progress().await, BTreeMap::new());
+    let (progress, mut times) = (round.progress().await, OrdMap::new());
     let mut partitions = Vec::new();
     for (topic, due_at) in topics {
         let oldest = topic.keys().map(|key| progress.get(&key)?.current_at).min().flatten();

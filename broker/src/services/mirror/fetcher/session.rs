@@ -1,9 +1,9 @@
 //! The partitions of a lane, and its incremental fetch session (KIP-227): a request names only
 //! those that have changed, so idle ones cost nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::mirror::partition::SourceRequest;
 use milena_protocol::api::fetch::{
     FetchForgottenTopic, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
@@ -81,11 +81,11 @@ pub(super) struct LaneSession {
     id: i32,
     /// The epoch of the next request; 0 starts a session.
     epoch: i32,
-    assignments: BTreeMap<TopicPartition, Assignment>,
-    sent: BTreeMap<TopicPartition, SentFetch>,
+    assignments: OrdMap<TopicPartition, Assignment>,
+    sent: OrdMap<TopicPartition, SentFetch>,
     /// The partitions whose next request may differ from the one in the session.
-    changed: BTreeSet<TopicPartition>,
-    names: BTreeMap<Uuid, Text>,
+    changed: OrdSet<TopicPartition>,
+    names: OrdMap<Uuid, Text>,
 }
 
 impl LaneSession {

@@ -163,7 +163,7 @@ impl<'a> LinkReports<'a> {
             copied_records: self.parts.iter().map(|part| part.value.copied_records).sum(),
             group_offsets: self.coordinator.as_ref().map(group_offsets).unwrap_or_default(),
             has_listed_topics: coordinator.has_listed_topics,
-            skipped_topics: coordinator.skipped_topics.clone(),
+            skipped_topics: coordinator.skipped_topics.clone().into_iter().collect_btree(),
             promotion_wait: coordinator.promotion_wait.clone(),
             access_error: coordinator.access_error.clone(),
             topics,
@@ -358,7 +358,7 @@ fn group_offsets(coordinator: &Reported<'_, CoordinatorReport>) -> GroupOffsetsS
         current_at: report.offsets_current_at,
         age_seconds: report.offsets_current_at.map(|at| age(at, coordinator.now)),
         wait: report.offsets_wait.clone(),
-        skipped_groups: report.skipped_groups.clone(),
+        skipped_groups: report.skipped_groups.clone().into_iter().collect_btree(),
         local_groups: report.local_groups.clone(),
         active_groups: report.active_groups.clone(),
     }

@@ -1,6 +1,5 @@
 //! What the last truncation of a partition has removed, and has not been copied again.
 
-use milena_base::collect::CollectBTree;
 use milena_cluster::mirror::ledger::MirroredTopic;
 use milena_cluster::mirror::progress::PartitionProgress;
 use milena_protocol::ids::NodeId;
@@ -39,6 +38,6 @@ pub(super) fn note_tail<'a>(
         offset: cut.offset,
         end_offset: cut.end_offset,
         has_earlier_records,
-        files: files.collect_btree(),
+        files: files.collect(),
     });
 }

@@ -3,8 +3,8 @@
 //! Brokers and partitions are indexes into the model.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 
 use crate::balance::model::{
@@ -69,7 +69,7 @@ pub(super) struct Layout<'a> {
     pub(super) topic_of: Vec<usize>,
     /// The replicas of each topic on each broker; empty for a topic with one partition.
     topic_counts: Vec<Vec<i32>>,
-    obstacles: BTreeSet<Obstacle>,
+    obstacles: OrdSet<Obstacle>,
 }
 
 impl<'a> Layout<'a> {
@@ -94,7 +94,7 @@ impl<'a> Layout<'a> {
             replicas,
             topic_of,
             topic_counts,
-            obstacles: BTreeSet::new(),
+            obstacles: OrdSet::new(),
         };
         for partition in 0..model.partitions.len() {
             for slot in 0..layout.replicas[partition].len() {
@@ -286,7 +286,7 @@ impl<'a> Layout<'a> {
 
     /// Records the rule that forbids most moves between two brokers.
     pub(super) fn block_pair(&mut self, goal: MoveReason, (from, to): (usize, usize)) {
-        let mut rules: BTreeMap<BalanceRule, usize> = BTreeMap::new();
+        let mut rules: OrdMap<BalanceRule, usize> = OrdMap::new();
         for partition in &self.brokers[from].hosted {
             let rule = self.may_move(*partition, (from, to), goal).err();
             *rules.entry(rule.unwrap_or(BalanceRule::PartitionSizes)).or_default() += 1;
@@ -338,7 +338,7 @@ impl<'a> Layout<'a> {
 fn empty_tallies(model: &ClusterModel, open: &[usize]) -> Vec<BrokerTally> {
     let capacities = open.iter().map(|broker| Some(model.brokers[*broker].disk?.total as f64));
     let mean = capacities.sum::<Option<f64>>().map(|total| total / open.len() as f64);
-    let mut racks = BTreeMap::new();
+    let mut racks = OrdMap::new();
     let tallies = model.brokers.iter().enumerate().map(|(index, broker)| BrokerTally {
         rack: broker.rack.as_deref().map_or(index, |rack| *racks.entry(rack).or_insert(index)),
         weight: broker.disk.zip(mean).map_or(1.0, |(disk, mean)| disk.total as f64 / mean),

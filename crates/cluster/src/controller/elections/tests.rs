@@ -1,8 +1,9 @@
 //! Explores every order in which up to five replicas fail, return and catch up, and checks the
 //! elected leaders.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset, Uuid};
 use milena_protocol::metadata_record::{
     ConfigRecord, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
@@ -27,12 +28,12 @@ enum ReplicaFault {
 /// all acknowledged records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ElectionState {
-    live: BTreeSet<NodeId>,
+    live: OrdSet<NodeId>,
     leader: NodeId,
-    isr: BTreeSet<NodeId>,
-    elr: BTreeSet<NodeId>,
+    isr: OrdSet<NodeId>,
+    elr: OrdSet<NodeId>,
     last_known: Vec<NodeId>,
-    complete: BTreeSet<NodeId>,
+    complete: OrdSet<NodeId>,
 }
 
 #[derive(Clone)]
@@ -40,7 +41,7 @@ struct ElectionModel {
     controller: Controller,
     min_in_sync: usize,
     /// The replicas that have all acknowledged records.
-    complete: BTreeSet<NodeId>,
+    complete: OrdSet<NodeId>,
 }
 
 impl ElectionModel {
@@ -171,17 +172,17 @@ fn epoch_of(id: NodeId) -> BrokerEpoch {
 
 /// The expected leader after an event: the current one if it is live and in sync; else the first
 /// live replica of the ISR in assignment order; else of the ELR; else none.
-fn expected(before: &ElectionState, live: &BTreeSet<NodeId>) -> NodeId {
+fn expected(before: &ElectionState, live: &OrdSet<NodeId>) -> NodeId {
     if live.contains(&before.leader) && before.isr.contains(&before.leader) {
         return before.leader;
     }
     // The assignment is in the order of the ids.
-    let of = |set: &BTreeSet<NodeId>| set.intersection(live).next().copied();
+    let of = |set: &OrdSet<NodeId>| set.intersection(live).next().copied();
     of(&before.isr).or_else(|| of(&before.elr)).unwrap_or(NodeId::NONE)
 }
 
 /// Maps each reachable state and event to the next state.
-type StateGraph = BTreeMap<ElectionState, BTreeMap<ReplicaFault, ElectionState>>;
+type StateGraph = OrdMap<ElectionState, OrdMap<ReplicaFault, ElectionState>>;
 
 /// Visits every state, applies every possible event to it, and checks the result.
 fn explore(begin: ElectionModel) -> StateGraph {
@@ -193,7 +194,7 @@ fn explore(begin: ElectionModel) -> StateGraph {
             continue;
         }
         check_demotions(&world);
-        let mut steps = BTreeMap::new();
+        let mut steps = OrdMap::new();
         for step in world.moves() {
             let mut next = world.clone();
             next.apply(step);
@@ -264,7 +265,7 @@ fn the_first_complete_replica_leads_in_every_order_of_failures() {
                 let key = begin.key();
                 let graph = explore(begin);
                 states += graph.len();
-                steps += graph.values().map(BTreeMap::len).sum::<usize>();
+                steps += graph.values().map(OrdMap::len).sum::<usize>();
                 ways += patterns(&graph, &key, false);
             }
         }

@@ -1,8 +1,6 @@
 //! Operators' commands about links.
 
-use std::collections::BTreeSet;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, ProducerId, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
@@ -221,8 +219,7 @@ impl LedgerEdit<'_> {
     /// long as its link, which would otherwise mirror it again.
     pub(super) fn forget_deleted_topics(&mut self) {
         let image = self.image;
-        let restorable: BTreeSet<Uuid> =
-            DeletedTopic::all(image).map(|it| it.topic.id).collect_btree();
+        let restorable: OrdSet<Uuid> = DeletedTopic::all(image).map(|it| it.topic.id).collect();
         let is_gone = |id: Uuid| image.topic_by_id(id).is_none() && !restorable.contains(&id);
         for (id, entry) in ledger::topics(image).filter(|(id, _)| is_gone(*id)) {
             if entry.is_mirror() || ledger::link(image, &entry.link).is_none() {

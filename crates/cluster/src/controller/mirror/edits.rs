@@ -1,7 +1,6 @@
 //! The records of one decision about links, and the changes that commands and steps share.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord};
@@ -125,7 +124,7 @@ impl<'a> LedgerEdit<'a> {
         self.raise_all(topic, epoch);
         let phase =
             MirrorPhase::Promoted(Promotion { epoch: epoch.0, at: self.now.0, ..promotion });
-        let accepted_gaps = BTreeMap::new();
+        let accepted_gaps = OrdMap::new();
         self.set_topic(
             topic,
             &MirroredTopic { phase, reversed_epoch: None, accepted_gaps, ..entry },
@@ -139,7 +138,7 @@ impl<'a> LedgerEdit<'a> {
         partitions: &[StoppedPartition],
         edit: impl Fn(&mut Self, &mut Entry<'a>, &StoppedPartition),
     ) -> bool {
-        let mut by_topic: BTreeMap<&str, BTreeMap<i32, &StoppedPartition>> = BTreeMap::new();
+        let mut by_topic: OrdMap<&str, OrdMap<i32, &StoppedPartition>> = OrdMap::new();
         for stopped in partitions {
             by_topic.entry(&stopped.topic_id).or_default().insert(stopped.partition, stopped);
         }

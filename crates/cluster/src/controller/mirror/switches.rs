@@ -1,8 +1,6 @@
 //! The commands that change which cluster takes a topic's writes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Uuid};
 
@@ -55,7 +53,7 @@ impl<'a> LedgerEdit<'a> {
         &mut self,
         name: &str,
         topics: &[String],
-        lags: &BTreeMap<String, KnownLag>,
+        lags: &OrdMap<String, KnownLag>,
     ) -> Result<bool, ControllerError> {
         let entries = self.entries(name, topics)?;
         // A mirror that was restored from the bucket may have outlived its link.
@@ -112,7 +110,7 @@ impl<'a> LedgerEdit<'a> {
             };
             let exists = |it: &&(i32, i64)| (0..topic.partition_count()).contains(&it.0);
             let entry = MirroredTopic {
-                cuts: reversed.restarted.iter().filter(exists).map(cut).collect_btree(),
+                cuts: reversed.restarted.iter().filter(exists).map(cut).collect(),
                 link: link.to_owned(),
                 source: reversed.source.clone(),
                 created_at: reversed.promoted_at.unwrap_or(self.now.0),
@@ -130,8 +128,8 @@ impl<'a> LedgerEdit<'a> {
     /// Takes the promoted topics that are not reversed out of a link that mirrors again. Otherwise
     /// it would neither copy the source's topics of those names nor report them as skipped.
     fn detach_promoted(&mut self, link: &str, reversed: &[ReversedTopic]) {
-        let reversed: BTreeSet<Uuid> =
-            reversed.iter().filter_map(|it| Uuid::parse(&it.topic_id)).collect_btree();
+        let reversed: OrdSet<Uuid> =
+            reversed.iter().filter_map(|it| Uuid::parse(&it.topic_id)).collect();
         for (id, entry) in ledger::topics(self.image) {
             let is_cut = entry.cuts.values().any(|cut| cut.is_pending);
             if entry.link == link && !entry.is_mirror() && !is_cut && !reversed.contains(&id) {

@@ -2,8 +2,7 @@
 
 mod restore;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -82,8 +81,8 @@ fn named_twice() -> ControllerError {
     )
 }
 
-fn counts<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize> {
-    let mut counts = BTreeMap::new();
+fn counts<'a>(names: impl Iterator<Item = &'a str>) -> OrdMap<&'a str, usize> {
+    let mut counts = OrdMap::new();
     for name in names {
         *counts.entry(name).or_default() += 1;
     }
@@ -129,7 +128,7 @@ impl Controller {
             controller: self,
             quota: if validate_only { &mut unlimited } else { quota },
             records: Vec::new(),
-            taken: BTreeMap::new(),
+            taken: OrdMap::new(),
             next_broker: self
                 .balanced_start()
                 .unwrap_or_else(|| topics.first().map_or(0, |topic| usize::from(topic.id.0[15]))),
@@ -206,7 +205,7 @@ impl Controller {
     ) -> ControllerDecision<Vec<Result<(Text, Uuid), ControllerError>>> {
         let found: Vec<Result<&TopicImage, ControllerError>> =
             topics.iter().map(|wanted| self.find(wanted)).collect();
-        let mut counts: BTreeMap<Uuid, usize> = BTreeMap::new();
+        let mut counts: OrdMap<Uuid, usize> = OrdMap::new();
         for topic in found.iter().flatten() {
             *counts.entry(topic.id()).or_default() += 1;
         }
@@ -391,7 +390,7 @@ impl Controller {
             let message = "The manual partition assignment includes an empty replica list.";
             return invalid(message.into());
         }
-        let mut distinct = BTreeSet::new();
+        let mut distinct = OrdSet::new();
         if let Some(twice) = replicas.iter().find(|id| !distinct.insert(**id)) {
             return invalid(format!(
                 "The manual partition assignment includes the broker {twice} more than once."
@@ -441,7 +440,7 @@ struct TopicCreation<'a> {
     quota: &'a mut MutationQuota,
     records: Vec<MetadataRecord>,
     /// The topics of this request, keyed by their names in metrics.
-    taken: BTreeMap<String, Text>,
+    taken: OrdMap<String, Text>,
     next_broker: usize,
 }
 
@@ -504,7 +503,7 @@ impl TopicCreation<'_> {
     }
 
     fn collision(&self, metric_name: &str) -> Option<&Text> {
-        let existing = self.controller.metric_names.get(metric_name).and_then(BTreeSet::first);
+        let existing = self.controller.metric_names.get(metric_name).and_then(OrdSet::first);
         existing.or_else(|| self.taken.get(metric_name))
     }
 

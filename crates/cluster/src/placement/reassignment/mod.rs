@@ -5,9 +5,7 @@
 //! planned with the same target, so that restarting it changes nothing. A reassignment completes
 //! only when all its new replicas are in sync, so fenced brokers are never a target.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
@@ -24,7 +22,7 @@ pub struct ReassignmentPlan {
     pub shrinking: Vec<PlannedMove>,
     /// Fenced brokers that would lose replicas through these reassignments. They could keep them if
     /// they were started.
-    pub missed: BTreeSet<NodeId>,
+    pub missed: OrdSet<NodeId>,
     /// Partitions that no live broker can take.
     pub unplaceable: Vec<TopicPartition>,
 }
@@ -97,7 +95,7 @@ impl ClusterSnapshot {
         }
         let goal = PlacementGoal::Among(nodes.to_vec());
         let mut counts = ReplicaCounts::of(&self.partitions);
-        let mut wanted = BTreeMap::new();
+        let mut wanted = OrdMap::new();
         let is_selected = |id: &TopicPartition| {
             id.topic == topic && index.is_none_or(|index| id.partition == index)
         };
@@ -124,19 +122,19 @@ impl ClusterSnapshot {
     pub fn replacement_replicas<'a>(
         &self,
         lost: impl Iterator<Item = &'a TopicPartition>,
-    ) -> BTreeMap<TopicPartition, Vec<NodeId>> {
+    ) -> OrdMap<TopicPartition, Vec<NodeId>> {
         let mut counts = ReplicaCounts::of(&self.partitions);
-        let factors: BTreeMap<&TopicPartition, usize> = self
+        let factors: OrdMap<&TopicPartition, usize> = self
             .partitions
             .iter()
             .map(|partition| (&partition.id, partition.target().len()))
-            .collect_btree();
+            .collect();
         let replacements = lost.map(|id| {
             let factor = factors.get(id).copied().unwrap_or(1);
             let goal = PlacementGoal::ReplicationFactor(id.topic.to_string(), factor);
             (id.clone(), self.fill(&goal, &vec![None; factor], &mut counts))
         });
-        replacements.collect_btree()
+        replacements.collect()
     }
 
     /// One slot for each replica that the partition should have, empty where a replica leaves.

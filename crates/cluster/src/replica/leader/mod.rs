@@ -10,11 +10,10 @@
 //! | fetches count in one leader epoch and one broker epoch | an offset can be another record in another leader epoch, and a restarted broker may have lost records |
 //! | fetches count once the follower has recorded this epoch | so that its log wins a [comparison](super::comparison) if this one is lost |
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId};
 
@@ -88,10 +87,10 @@ pub struct PartitionLeader<R = KafkaReplicaRules> {
     log_start_offset: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
-    followers: BTreeMap<NodeId, FollowerProgress>,
+    followers: OrdMap<NodeId, FollowerProgress>,
     proposals: ProposalTracker,
     /// The producers whose first sequence gap has been returned as retriable.
-    retried_gaps: BTreeSet<ProducerId>,
+    retried_gaps: OrdSet<ProducerId>,
     stepped_at: MonotonicTime,
     rules: PhantomData<R>,
 }
@@ -115,9 +114,9 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             log_start_offset: Offset::ZERO,
             log_end_offset,
             high_watermark: high_watermark.min(log_end_offset),
-            followers: followers.collect_btree(),
+            followers: followers.collect(),
             proposals: ProposalTracker::default(),
-            retried_gaps: BTreeSet::new(),
+            retried_gaps: OrdSet::new(),
             standing,
             stepped_at: now,
             rules: PhantomData,

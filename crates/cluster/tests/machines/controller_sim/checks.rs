@@ -1,7 +1,6 @@
 //! The controller's invariants.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId};
 
@@ -23,7 +22,7 @@ pub struct MetadataTransition<'a> {
     pub may_lose: bool,
     pub min_in_sync: usize,
     pub has_eligible: bool,
-    pub hosts: &'a BTreeMap<NodeId, BrokerHost>,
+    pub hosts: &'a OrdMap<NodeId, BrokerHost>,
 }
 
 /// Checks that a partition without any eligible replica is led by its last known leader as soon as
@@ -48,15 +47,15 @@ fn last_leader_returns(
 
 #[derive(Debug, Default)]
 pub struct ControllerInvariants {
-    leaders: BTreeMap<(PartitionKey, LeaderEpoch), NodeId>,
-    epochs: BTreeMap<NodeId, BrokerEpoch>,
+    leaders: OrdMap<(PartitionKey, LeaderEpoch), NodeId>,
+    epochs: OrdMap<NodeId, BrokerEpoch>,
     blocks: Vec<(i64, i64)>,
     /// The acknowledged records of the partitions that never lost any.
-    acknowledged: BTreeMap<PartitionKey, Vec<u64>>,
+    acknowledged: OrdMap<PartitionKey, Vec<u64>>,
     /// Partitions with one replica, or whose leader was elected when there was only one.
-    alone: BTreeMap<PartitionKey, NodeId>,
+    alone: OrdMap<PartitionKey, NodeId>,
     /// Partitions that were allowed to lose records.
-    pub unclean: BTreeSet<PartitionKey>,
+    pub unclean: OrdSet<PartitionKey>,
 }
 
 impl ControllerInvariants {

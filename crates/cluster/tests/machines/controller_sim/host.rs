@@ -1,7 +1,6 @@
 //! A broker's machine: its disks, which outlive processes, and the running process.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::controller::isr::IsrChange;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
@@ -22,7 +21,7 @@ pub struct BrokerHost {
     pub directories: Vec<Uuid>,
     /// The directories that failed since the process started.
     pub failed: Vec<Uuid>,
-    pub logs: BTreeMap<PartitionKey, ReplicaLog>,
+    pub logs: OrdMap<PartitionKey, ReplicaLog>,
     pub process: Option<BrokerProcess>,
     /// The broker epoch stored on disk, if all acknowledged records are on disk too.
     pub witness: Option<BrokerEpoch>,
@@ -41,7 +40,7 @@ pub struct BrokerProcess {
     pub view: MetadataImage,
     pub wants_stop: bool,
     /// ISR proposals whose outcome it does not know yet.
-    pub pending: BTreeMap<PartitionKey, PendingProposal>,
+    pub pending: OrdMap<PartitionKey, PendingProposal>,
 }
 
 /// A leader's proposals for one partition epoch.
@@ -50,7 +49,7 @@ pub struct PendingProposal {
     pub change: IsrChange,
     /// All replicas proposed in that epoch, since a duplicate of any proposal may still be
     /// accepted.
-    pub counted: BTreeSet<NodeId>,
+    pub counted: OrdSet<NodeId>,
     /// Whether it names an ineligible replica, so that a new proposal is needed.
     pub is_refused: bool,
 }
@@ -62,7 +61,7 @@ impl BrokerHost {
             id: NodeId(id),
             directories: Vec::new(),
             failed: Vec::new(),
-            logs: BTreeMap::new(),
+            logs: OrdMap::new(),
             process: None,
             witness: None,
             starts: 0,
@@ -98,7 +97,7 @@ impl BrokerHost {
             epoch: None,
             view: MetadataImage::default(),
             wants_stop: false,
-            pending: BTreeMap::new(),
+            pending: OrdMap::new(),
         });
     }
 

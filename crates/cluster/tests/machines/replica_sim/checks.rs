@@ -1,7 +1,6 @@
 //! Invariants of replication, with one checker for each.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 
 use crate::replica_sim::log::{SimulatedLog, SimulatedRecord};
@@ -14,7 +13,7 @@ pub fn ensure(holds: bool, violation: impl FnOnce() -> Violation) -> Result<(), 
 
 #[derive(Debug)]
 pub struct ReplicaInvariants {
-    leaders: BTreeMap<LeaderEpoch, (NodeId, u64)>,
+    leaders: OrdMap<LeaderEpoch, (NodeId, u64)>,
     /// All records that were ever below a leader's high watermark, and so were visible to
     /// consumers. They include all that acks=all has acknowledged.
     pub shown: Vec<SimulatedRecord>,
@@ -32,7 +31,7 @@ pub struct ReplicaInvariants {
 impl ReplicaInvariants {
     pub fn new(promises: bool) -> Self {
         Self {
-            leaders: BTreeMap::new(),
+            leaders: OrdMap::new(),
             shown: Vec::new(),
             acknowledged_by: Vec::new(),
             displayed_in: LeaderEpoch::NONE,

@@ -5,9 +5,7 @@
 //! member can join their records. If the partitions cannot be split evenly, the first members get
 //! one more. The previous assignment has no influence.
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -20,7 +18,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
         let instance_id = spec.members.get(id).and_then(|member| member.instance_id);
         (instance_id.is_none(), instance_id, *id)
     });
-    let mut subscribers: BTreeMap<Uuid, Vec<&Text>> = BTreeMap::new();
+    let mut subscribers: OrdMap<Uuid, Vec<&Text>> = OrdMap::new();
     for id in &order {
         let topics = spec.members.get(id).map(|member| member.topics);
         for topic in topics.into_iter().flatten() {
@@ -28,7 +26,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
         }
     }
     let mut assignment: GroupAssignment =
-        order.iter().map(|id| ((*id).clone(), PartitionsByTopic::new())).collect_btree();
+        order.iter().map(|id| ((*id).clone(), PartitionsByTopic::new())).collect();
     for (topic, members) in subscribers {
         let count = spec.partition_count(&topic);
         let members_count = i32::try_from(members.len()).unwrap_or(i32::MAX);
@@ -43,7 +41,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
             if next < end
                 && let Some(partitions) = assignment.get_mut(member)
             {
-                partitions.insert(topic, (next..end).map(PartitionIndex).collect_btree());
+                partitions.insert(topic, (next..end).map(PartitionIndex).collect());
             }
             next = end;
         }

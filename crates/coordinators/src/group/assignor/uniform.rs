@@ -6,9 +6,7 @@
 //! partitions, unowned ones go to the least loaded subscribers, and then partitions move from more
 //! to less loaded members as long as a single move reduces the imbalance.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -28,13 +26,13 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> GroupAssignment {
         draft.balance();
     }
     let AssignmentDraft { members, .. } = draft;
-    members.into_iter().map(|member| (member.id.clone(), member.partitions)).collect_btree()
+    members.into_iter().map(|member| (member.id.clone(), member.partitions)).collect()
 }
 
 #[derive(Debug)]
 struct MemberLoad<'a> {
     id: &'a Text,
-    topics: &'a BTreeSet<Uuid>,
+    topics: &'a OrdSet<Uuid>,
     partitions: PartitionsByTopic,
     load: usize,
 }
@@ -68,14 +66,12 @@ impl<'a> AssignmentDraft<'a> {
     /// Starts with the previous assignment, without partitions that a member no longer subscribes
     /// to.
     fn of(spec: &GroupSpec<'a>) -> Self {
-        let topics: BTreeSet<Uuid> =
-            spec.members.values().flat_map(|member| member.topics.iter().copied()).collect_btree();
-        let mut free: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = topics
+        let topics: OrdSet<Uuid> =
+            spec.members.values().flat_map(|member| member.topics.iter().copied()).collect();
+        let mut free: OrdMap<Uuid, OrdSet<PartitionIndex>> = topics
             .iter()
-            .map(|topic| {
-                (*topic, (0..spec.partition_count(topic)).map(PartitionIndex).collect_btree())
-            })
-            .collect_btree();
+            .map(|topic| (*topic, (0..spec.partition_count(topic)).map(PartitionIndex).collect()))
+            .collect();
         let mut members = Vec::with_capacity(spec.members.len());
         for (id, subscriber) in &spec.members {
             let mut partitions = PartitionsByTopic::new();
@@ -83,8 +79,8 @@ impl<'a> AssignmentDraft<'a> {
             for (topic, owned) in subscriber.owned.into_iter().flatten() {
                 let free = free.get_mut(topic).filter(|_| subscriber.topics.contains(topic));
                 let Some(free) = free else { continue };
-                let kept: BTreeSet<_> =
-                    owned.iter().copied().filter(|index| free.remove(index)).collect_btree();
+                let kept: OrdSet<_> =
+                    owned.iter().copied().filter(|index| free.remove(index)).collect();
                 load += kept.len();
                 if !kept.is_empty() {
                     partitions.insert(*topic, kept);
@@ -144,7 +140,7 @@ impl<'a> AssignmentDraft<'a> {
 
     /// Returns the subscribers of each topic, starting with the topics that have the fewest.
     fn subscribers(&self) -> Vec<(Uuid, Vec<usize>)> {
-        let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
+        let mut subscribers: OrdMap<Uuid, Vec<usize>> = OrdMap::new();
         for (at, member) in self.members.iter().enumerate() {
             for topic in member.topics {
                 subscribers.entry(*topic).or_default().push(at);
@@ -162,14 +158,14 @@ impl<'a> AssignmentDraft<'a> {
     /// Gives each free partition to the subscriber with the fewest partitions. Topics with few
     /// subscribers come first, so that later topics can even out the differences.
     fn spread(&mut self) {
-        let mut free: BTreeMap<Uuid, Vec<PartitionIndex>> = BTreeMap::new();
+        let mut free: OrdMap<Uuid, Vec<PartitionIndex>> = OrdMap::new();
         for (topic, partition) in std::mem::take(&mut self.free) {
             free.entry(topic).or_default().push(partition);
         }
         for (topic, members) in self.subscribers() {
             let Some(partitions) = free.remove(&topic) else { continue };
-            let mut by_load: BTreeSet<(usize, usize)> =
-                members.iter().map(|at| (self.load(*at), *at)).collect_btree();
+            let mut by_load: OrdSet<(usize, usize)> =
+                members.iter().map(|at| (self.load(*at), *at)).collect();
             for partition in partitions {
                 let Some((load, at)) = by_load.pop_first() else { break };
                 if let Some(member) = self.members.get_mut(at) {
@@ -199,10 +195,10 @@ impl<'a> AssignmentDraft<'a> {
         let owns = |draft: &Self, at: usize| {
             draft.members.get(at).is_some_and(|member| member.partitions.contains_key(&topic))
         };
-        let mut by_load: BTreeSet<(usize, usize)> =
-            members.iter().map(|at| (self.load(*at), *at)).collect_btree();
-        let mut owners: BTreeSet<(usize, usize)> =
-            by_load.iter().copied().filter(|(_, at)| owns(self, *at)).collect_btree();
+        let mut by_load: OrdSet<(usize, usize)> =
+            members.iter().map(|at| (self.load(*at), *at)).collect();
+        let mut owners: OrdSet<(usize, usize)> =
+            by_load.iter().copied().filter(|(_, at)| owns(self, *at)).collect();
         let mut moved = false;
         while let (Some((most, from)), Some((least, to))) =
             (owners.last().copied(), by_load.first().copied())

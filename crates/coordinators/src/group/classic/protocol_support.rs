@@ -1,8 +1,7 @@
 //! Counts the protocols that the members support, and the size of their metadata. The counts are
 //! updated as members come and go, so that a joining member does not cost a scan of all others.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_protocol::codec::Text;
 
 use super::member::ClassicGroupMember;
@@ -10,7 +9,7 @@ use super::member::ClassicGroupMember;
 /// The number of members that support each protocol, and the size of all members' metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ProtocolSupport {
-    supporters: BTreeMap<Text, usize>,
+    supporters: OrdMap<Text, usize>,
     bytes: usize,
 }
 

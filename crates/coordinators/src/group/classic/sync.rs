@@ -1,9 +1,7 @@
 //! SyncGroup: the leader sends the assignment, and all members get their part.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
@@ -86,11 +84,11 @@ impl ClassicGroup {
             self.prepare_rebalance(now, settings, outputs);
             return;
         }
-        let mut parts: BTreeMap<Text, Bytes> = request
+        let mut parts: OrdMap<Text, Bytes> = request
             .assignments
             .into_iter()
             .map(|part| (part.member_id, Bytes::copy_from_slice(&part.assignment)))
-            .collect_btree();
+            .collect();
         for (id, member) in &mut self.members {
             member.assignment = parts.remove(id).unwrap_or_default();
         }

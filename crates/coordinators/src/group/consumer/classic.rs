@@ -5,10 +5,9 @@
 //! partitions in the subscription, and SyncGroup returns its new assignment. There is no leader,
 //! and members do not wait for each other.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
@@ -262,7 +261,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         topics: &MetadataImage,
         settings: &ConsumerGroupSettings,
     ) -> (Vec<CoordinatorRecord>, Vec<LeaveGroupMemberResponse>) {
-        let mut gone: BTreeSet<Text> = BTreeSet::new();
+        let mut gone: OrdSet<Text> = OrdSet::new();
         let mut responses = Vec::with_capacity(leaving.len());
         for leaver in leaving {
             let found = self.leaver(leaver);
@@ -282,7 +281,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return (Vec::new(), responses);
         }
         let context = GroupContext { now, topics, settings };
-        (self.remove_members(&context, gone.iter().collect_btree()), responses)
+        (self.remove_members(&context, gone.iter().collect()), responses)
     }
 
     /// The member that leaves. An administrator can name a static member by its instance id alone.
@@ -317,7 +316,7 @@ fn reported(
         rack_id: said.rack_id.as_ref().map(Text::detach).or_else(|| before.rack_id.clone()),
         client_id: caller.client_id.detach(),
         client_host: caller.host.detach(),
-        topics: said.topics.iter().map(Text::detach).collect_btree(),
+        topics: said.topics.iter().map(Text::detach).collect(),
         expression: None,
         rebalance_timeout_ms: updated_timeout(
             request.rebalance_timeout_ms,

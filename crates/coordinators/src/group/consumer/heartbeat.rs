@@ -1,6 +1,5 @@
 //! ConsumerGroupHeartbeat, with which members join, report their partitions, and leave.
 
-use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::PatternError;
@@ -346,14 +345,14 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return Ok((records.list, response));
         }
         let id = member.id.clone();
-        Ok((self.remove_members(context, [&id].into_iter().collect_btree()), response))
+        Ok((self.remove_members(context, [&id].into_iter().collect()), response))
     }
 
     /// Removes members, and reassigns their partitions if an assignment is due.
     pub(super) fn remove_members(
         &mut self,
         context: &GroupContext<'_>,
-        gone: std::collections::BTreeSet<&Text>,
+        gone: milena_base::collections::OrdSet<&Text>,
     ) -> Vec<CoordinatorRecord> {
         let mut records = record_builder(&self.id);
         gone.iter().for_each(|id| records.delete_member(id));
@@ -579,7 +578,7 @@ fn updated_member(
 ) -> ConsumerGroupMember {
     let names = request.subscribed_topic_names.as_ref();
     let topics = match names {
-        Some(names) => names.iter().map(Text::detach).collect_btree(),
+        Some(names) => names.iter().map(Text::detach).collect(),
         None => before.topics.clone(),
     };
     ConsumerGroupMember {

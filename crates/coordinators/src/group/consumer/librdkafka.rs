@@ -1,7 +1,6 @@
 //! What the heartbeats of librdkafka mean, where they differ from those of Kafka's consumer.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 
@@ -26,7 +25,7 @@ pub(super) fn is_premature_report(request: &ConsumerGroupHeartbeatRequest) -> bo
 /// it until then. Repeating it always would cost the client quadratic time in its partitions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnconfirmedAssignments {
-    members: BTreeSet<Text>,
+    members: OrdSet<Text>,
 }
 
 impl UnconfirmedAssignments {

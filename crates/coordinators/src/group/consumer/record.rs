@@ -1,10 +1,9 @@
 //! The records of consumer groups (types 3 to 8 and 16 in `__consumer_offsets`).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::record::{read_key, read_optional, split};
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::consumer_group::{
@@ -86,7 +85,7 @@ pub(super) fn record_builder(group_id: &Text) -> RecordBuilder {
 pub(super) fn target_value(
     partitions: &PartitionsByTopic,
 ) -> ConsumerGroupTargetAssignmentMemberValue {
-    let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
+    let each = |(topic, partitions): (&_, &OrdSet<_>)| {
         let partitions = partitions.iter().copied().collect();
         ConsumerGroupTargetAssignmentMemberTopicPartition { topic_id: *topic, partitions }
     };
@@ -132,7 +131,7 @@ pub(super) fn member_value(member: &ConsumerGroupMember) -> ConsumerGroupMemberM
 fn owned_value(
     owned: &OwnedPartitions,
 ) -> Vec<ConsumerGroupCurrentMemberAssignmentTopicPartitions> {
-    let each = |(topic, partitions): (&_, &BTreeMap<_, i32>)| {
+    let each = |(topic, partitions): (&_, &OrdMap<_, i32>)| {
         ConsumerGroupCurrentMemberAssignmentTopicPartitions {
             topic_id: *topic,
             partitions: partitions.keys().copied().collect(),
@@ -153,7 +152,7 @@ pub(super) fn describe_member(
     member.rack_id = detach(&value.rack_id);
     member.client_id = value.client_id.detach();
     member.client_host = value.client_host.detach();
-    member.topics = value.subscribed_topic_names.iter().map(Text::detach).collect_btree();
+    member.topics = value.subscribed_topic_names.iter().map(Text::detach).collect();
     member.expression = detach(&value.subscribed_topic_regex).filter(|text| !text.is_empty());
     member.rebalance_timeout_ms = value.rebalance_timeout_ms;
     member.assignor = detach(&value.server_assignor);
@@ -170,7 +169,7 @@ pub(super) fn describe_member(
             .supported_protocols
             .iter()
             .filter({
-                let mut named = BTreeSet::new();
+                let mut named = OrdSet::new();
                 move |protocol| named.insert(&protocol.name)
             })
             .map(protocol)

@@ -1,6 +1,5 @@
 //! Applies records to a group. Its logged state changes nowhere else.
 
-use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Timestamp;
@@ -62,7 +61,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             }
             ConsumerGroupRecord::Expression(key, Some(value)) => {
                 let expression = ResolvedExpression {
-                    topics: value.topics.iter().map(Text::detach).collect_btree(),
+                    topics: value.topics.iter().map(Text::detach).collect(),
                     version: value.version,
                     timestamp: value.timestamp,
                 };

@@ -1,8 +1,6 @@
 //! Resolves subscriptions to topics, and detects changes of these topics.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::pattern::{PatternError, StepBudget};
 use milena_protocol::codec::Text;
@@ -21,11 +19,11 @@ pub(super) fn matching(
     expression: &str,
     topics: &MetadataImage,
     visible: &TopicFilter,
-) -> Result<BTreeSet<Text>, PatternError> {
+) -> Result<OrdSet<Text>, PatternError> {
     let mut budget = StepBudget::for_all_names();
     let pattern = expression::compile(expression, &mut budget)?;
     let mut matcher = pattern.matcher(budget);
-    let mut matching = BTreeSet::new();
+    let mut matching = OrdSet::new();
     for name in topics.topics().map(|topic| topic.name()) {
         if matcher.is_match(name)? && visible.allows(name) {
             matching.insert(name.clone());
@@ -37,7 +35,7 @@ pub(super) fn matching(
 /// The topic names that a member subscribes to, including those that match its expression.
 pub(super) fn names<'a>(
     member: &'a ConsumerGroupMember,
-    expressions: &'a BTreeMap<Text, ResolvedExpression>,
+    expressions: &'a OrdMap<Text, ResolvedExpression>,
 ) -> impl Iterator<Item = &'a Text> {
     let expression = member.expression.as_ref().and_then(|it| expressions.get(it));
     member.topics.iter().chain(expression.into_iter().flat_map(|it| &it.topics))
@@ -45,9 +43,9 @@ pub(super) fn names<'a>(
 
 pub(super) fn subscribed(
     member: &ConsumerGroupMember,
-    expressions: &BTreeMap<Text, ResolvedExpression>,
+    expressions: &OrdMap<Text, ResolvedExpression>,
     topics: &MetadataImage,
-) -> BTreeSet<Uuid> {
+) -> OrdSet<Uuid> {
     let id = |name: &Text| topics.topic(name).map(|topic| topic.id());
-    names(member, expressions).filter_map(id).collect_btree()
+    names(member, expressions).filter_map(id).collect()
 }

@@ -5,9 +5,8 @@
 //! partition counts differ by at most one, and partitions do not move as long as this holds.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Uuid;
@@ -17,26 +16,26 @@ use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
 
 #[derive(Clone, Copy, Debug)]
 pub struct ShareSubscription<'a> {
-    pub topics: &'a BTreeSet<Uuid>,
+    pub topics: &'a OrdSet<Uuid>,
     pub owned: Option<&'a PartitionsByTopic>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct ShareGroupSpec<'a> {
-    pub members: BTreeMap<&'a Text, ShareSubscription<'a>>,
+    pub members: OrdMap<&'a Text, ShareSubscription<'a>>,
     pub partitions: PartitionsByTopic,
 }
 
 /// Computes the assignment. Each partition of a topic with subscribers goes to at least one of
 /// them, and each member gets a partition of each set of topics that it shares with others.
 pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
-    let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
+    let mut subscribers: OrdMap<Uuid, Vec<usize>> = OrdMap::new();
     for (at, member) in spec.members.values().enumerate() {
         for topic in member.topics.iter().filter(|topic| spec.partitions.contains_key(*topic)) {
             subscribers.entry(*topic).or_default().push(at);
         }
     }
-    let mut alike: BTreeMap<Vec<usize>, Vec<Uuid>> = BTreeMap::new();
+    let mut alike: OrdMap<Vec<usize>, Vec<Uuid>> = OrdMap::new();
     for (topic, members) in subscribers {
         alike.entry(members).or_default().push(topic);
     }
@@ -52,14 +51,14 @@ pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
             }
         }
     }
-    spec.members.keys().map(|id| (*id).clone()).zip(assigned).collect_btree()
+    spec.members.keys().map(|id| (*id).clone()).zip(assigned).collect()
 }
 
 /// A member that reads topics with others.
 #[derive(Debug, Default)]
 struct Reader {
     /// Its partitions, as indexes into the list.
-    partitions: BTreeSet<usize>,
+    partitions: OrdSet<usize>,
     quota: usize,
 }
 
@@ -90,11 +89,8 @@ impl TopicShare {
             indexes.map(move |index| TopicIdPartition::new(topic, *index))
         };
         let partitions: Vec<TopicIdPartition> = topics.iter().flat_map(of_topic).collect();
-        let places: BTreeMap<TopicIdPartition, usize> = partitions
-            .iter()
-            .enumerate()
-            .map(|(place, partition)| (*partition, place))
-            .collect_btree();
+        let places: OrdMap<TopicIdPartition, usize> =
+            partitions.iter().enumerate().map(|(place, partition)| (*partition, place)).collect();
         let all: Vec<&ShareSubscription<'_>> = spec.members.values().collect();
         let owned = |at: &usize| -> Vec<usize> {
             let owned = all.get(*at).and_then(|member| member.owned).into_iter().flatten();
@@ -137,8 +133,8 @@ impl TopicShare {
     /// Gives each partition its target number of readers.
     fn distribute(mut self) -> Vec<Vec<TopicIdPartition>> {
         let with_room = self.readers.iter().enumerate().filter(|(_, reader)| reader.room() > 0);
-        let mut open: BTreeSet<(Reverse<usize>, usize)> =
-            with_room.map(|(at, reader)| (Reverse(reader.room()), at)).collect_btree();
+        let mut open: OrdSet<(Reverse<usize>, usize)> =
+            with_room.map(|(at, reader)| (Reverse(reader.room()), at)).collect();
         // Partitions without any reader come first: later ones may need an exchange.
         for sharing in 1..=self.sharing {
             for place in 0..self.partitions.len() {

@@ -1,8 +1,6 @@
 //! ShareGroupHeartbeat, with which members join, stay and leave.
 
-use std::collections::BTreeSet;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatAssignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
@@ -182,10 +180,9 @@ impl ShareGroup {
         let planned = plan.assignment.as_ref().and_then(|it| it.get(&updated.id));
         let target = planned.or_else(|| self.targets.get(&updated.id));
         // The assignment may be older than the subscription.
-        let subscribed: BTreeSet<_> = subscribed_ids(updated, context.topics).collect_btree();
+        let subscribed: OrdSet<_> = subscribed_ids(updated, context.topics).collect();
         let target = target.into_iter().flatten().filter(|(topic, _)| subscribed.contains(*topic));
-        let assigned =
-            target.map(|(topic, partitions)| (*topic, partitions.clone())).collect_btree();
+        let assigned = target.map(|(topic, partitions)| (*topic, partitions.clone())).collect();
         let mut member = ShareGroupMember { assigned, ..updated.clone() };
         if updated.epoch != plan.assignment_epoch {
             member.epoch = plan.assignment_epoch;
@@ -236,7 +233,7 @@ impl ShareGroup {
             member_epoch: request.member_epoch,
             ..Default::default()
         };
-        (self.remove_members(context, [&request.member_id].into_iter().collect_btree()), response)
+        (self.remove_members(context, [&request.member_id].into_iter().collect()), response)
     }
 
     /// Removes members that leave or whose session has expired, and reassigns their partitions if
@@ -247,7 +244,7 @@ impl ShareGroup {
     pub(super) fn remove_members(
         &mut self,
         context: &GroupContext<'_>,
-        gone: BTreeSet<&Text>,
+        gone: OrdSet<&Text>,
     ) -> Vec<CoordinatorRecord> {
         let mut records = record_builder(&self.id);
         gone.iter().for_each(|id| records.delete_member(id));
@@ -289,7 +286,7 @@ fn updated_member(
     request: &ShareGroupHeartbeatRequest,
 ) -> ShareGroupMember {
     let topics = match &request.subscribed_topic_names {
-        Some(names) => names.iter().map(Text::detach).collect_btree(),
+        Some(names) => names.iter().map(Text::detach).collect(),
         None => before.topics.clone(),
     };
     ShareGroupMember {

@@ -5,9 +5,9 @@
 //! therefore first records the intended change, then requests the state change, and responds
 //! afterwards.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
@@ -60,7 +60,7 @@ impl ShareGroup {
             };
             return ShareGroupStep::respond(ticket, Reply::AlterShareOffsets(response));
         }
-        let mut starts = BTreeMap::new();
+        let mut starts = OrdMap::new();
         let mut altered = StatesByTopic::new();
         let mut responses = Vec::with_capacity(requested.len());
         for topic in requested {
@@ -134,7 +134,7 @@ impl ShareGroup {
     fn add_other_partitions(
         &self,
         altered: &mut StatesByTopic,
-        starts: &mut BTreeMap<TopicIdPartition, Option<Offset>>,
+        starts: &mut OrdMap<TopicIdPartition, Option<Offset>>,
         topics: &MetadataImage,
     ) {
         let nothing = PartitionStates::default();
@@ -197,7 +197,7 @@ impl ShareGroup {
         }
         let mut states = self.states.clone().unwrap_or_default();
         let mut deleted = Vec::new();
-        let mut named = BTreeSet::new();
+        let mut named = OrdSet::new();
         let mut responses = Vec::with_capacity(requested.len());
         for topic in requested {
             if !named.insert(topic.topic_name.clone()) {

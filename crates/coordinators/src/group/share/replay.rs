@@ -1,6 +1,5 @@
 //! Applies records to a group. Its logged state changes nowhere else.
 
-use milena_base::collect::CollectBTree;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Timestamp;
@@ -25,8 +24,7 @@ impl ShareGroup {
                 member.rack_id = value.rack_id.as_ref().map(Text::detach);
                 member.client_id = value.client_id.detach();
                 member.client_host = value.client_host.detach();
-                member.topics =
-                    value.subscribed_topic_names.iter().map(Text::detach).collect_btree();
+                member.topics = value.subscribed_topic_names.iter().map(Text::detach).collect();
             }
             ShareGroupRecord::Member(key, None) => {
                 self.members.remove(&key.member_id);

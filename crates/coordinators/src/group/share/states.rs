@@ -4,9 +4,7 @@
 //! its state exists, then *initialized*, and only then is it assigned to members. While the states
 //! of a topic are being deleted, the topic is *deleting*.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::share_group::{
@@ -18,11 +16,11 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicStates {
     pub name: Text,
-    pub partitions: BTreeSet<PartitionIndex>,
+    pub partitions: OrdSet<PartitionIndex>,
 }
 
 /// Partitions by topic id; topics without partitions are omitted.
-pub type StatesByTopic = BTreeMap<Uuid, TopicStates>;
+pub type StatesByTopic = OrdMap<Uuid, TopicStates>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionStates {
@@ -30,7 +28,7 @@ pub struct PartitionStates {
     /// Partitions that have a state.
     pub initialized: StatesByTopic,
     /// Topics whose states are being deleted, with their names.
-    pub deleting: BTreeMap<Uuid, Text>,
+    pub deleting: OrdMap<Uuid, Text>,
 }
 
 impl PartitionStates {
@@ -50,11 +48,8 @@ impl PartitionStates {
             let has = |index: &PartitionIndex| {
                 known.is_some_and(|known| known.partitions.contains(index))
             };
-            let partitions: BTreeSet<PartitionIndex> = topic
-                .partitions()
-                .map(|(index, _)| index)
-                .filter(|index| !has(index))
-                .collect_btree();
+            let partitions: OrdSet<PartitionIndex> =
+                topic.partitions().map(|(index, _)| index).filter(|index| !has(index)).collect();
             if !partitions.is_empty() {
                 let name = topic.name().clone();
                 missing.insert(topic.id(), TopicStates { name, partitions });
@@ -83,9 +78,9 @@ impl PartitionStates {
         &mut self,
         topic: Uuid,
         topics: &MetadataImage,
-    ) -> BTreeSet<PartitionIndex> {
+    ) -> OrdSet<PartitionIndex> {
         let known = [self.initializing.remove(&topic), self.initialized.remove(&topic)];
-        let mut partitions = BTreeSet::new();
+        let mut partitions = OrdSet::new();
         for states in known.into_iter().flatten() {
             partitions.extend(states.partitions);
             self.deleting.insert(topic, states.name);
@@ -101,9 +96,9 @@ impl PartitionStates {
     }
 
     /// All topics with a state, or with one that is being created or deleted.
-    pub(super) fn topics(&self) -> BTreeSet<Uuid> {
+    pub(super) fn topics(&self) -> OrdSet<Uuid> {
         let known = self.initializing.keys().chain(self.initialized.keys());
-        known.chain(self.deleting.keys()).copied().collect_btree()
+        known.chain(self.deleting.keys()).copied().collect()
     }
 
     /// Removes topics that do not exist any more. Their states are deleted by the share
@@ -141,16 +136,16 @@ impl PartitionStates {
     pub(super) fn of_value(value: &ShareGroupStatePartitionMetadataValue) -> Self {
         let read = |topics: &[ShareGroupStatePartitionMetadataTopicPartitions]| -> StatesByTopic {
             let each = |topic: &ShareGroupStatePartitionMetadataTopicPartitions| {
-                let partitions = topic.partitions.iter().copied().collect_btree();
+                let partitions = topic.partitions.iter().copied().collect();
                 (topic.topic_id, TopicStates { name: topic.topic_name.detach(), partitions })
             };
-            topics.iter().filter(|topic| !topic.partitions.is_empty()).map(each).collect_btree()
+            topics.iter().filter(|topic| !topic.partitions.is_empty()).map(each).collect()
         };
         let deleting = value.deleting_topics.iter();
         Self {
             initializing: read(&value.initializing_topics),
             initialized: read(&value.initialized_topics),
-            deleting: deleting.map(|it| (it.topic_id, it.topic_name.detach())).collect_btree(),
+            deleting: deleting.map(|it| (it.topic_id, it.topic_name.detach())).collect(),
         }
     }
 }

@@ -1,8 +1,6 @@
 //! How a share group handles heartbeats and completed changes of partition states.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{CoordinatorRecord, RequestTicket};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -47,7 +45,7 @@ impl ShareGroup {
         let names = request.subscribed_topic_names.as_deref().filter(|_| !leaves);
         let missing = self.missing_states(names, topics);
         let may_create = !missing.is_empty() && !self.is_pausing(now.instant);
-        let named: BTreeSet<&Text> = names.into_iter().flatten().collect_btree();
+        let named: OrdSet<&Text> = names.into_iter().flatten().collect();
         let waits = may_create && missing.values().any(|states| named.contains(&states.name));
         let mut step = ShareGroupStep::default();
         if leaves || names.is_some() {
@@ -189,7 +187,7 @@ impl ShareGroup {
         let is_known = |topic: &Uuid| {
             self.states.as_ref().is_some_and(|states| states.initialized.contains_key(topic))
         };
-        let mut starts: BTreeMap<TopicIdPartition, Option<Offset>> = BTreeMap::new();
+        let mut starts: OrdMap<TopicIdPartition, Option<Offset>> = OrdMap::new();
         for (topic, states) in &missing {
             let start = is_known(topic).then_some(Offset(0));
             starts.extend(

@@ -1,6 +1,5 @@
 //! Timeouts of sessions, due assignments, and members that wait.
 
-use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
@@ -35,7 +34,7 @@ impl ShareGroup {
         next.volatile_state.timers.retain(|id| self.members.contains_key(id));
         let late = next.volatile_state.timers.expired(now.instant, |_, _| false);
         if !late.is_empty() {
-            let records = next.remove_members(&context, late.iter().collect_btree());
+            let records = next.remove_members(&context, late.iter().collect());
             next.decided(records, &mut step);
         }
         next.admit_late(&context, &mut step);

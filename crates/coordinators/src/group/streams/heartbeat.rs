@@ -1,6 +1,5 @@
 //! StreamsGroupHeartbeat, with which members join, report their tasks, and leave.
 
-use milena_base::collect::CollectBTree;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::streams_group_heartbeat::{
@@ -368,7 +367,7 @@ fn updated_member(
     let tags = request
         .client_tags
         .as_ref()
-        .map(|tags| tags.iter().map(|tag| (tag.key.detach(), tag.value.detach())).collect_btree());
+        .map(|tags| tags.iter().map(|tag| (tag.key.detach(), tag.value.detach())).collect());
     let process_id = request.process_id.as_ref().map(Text::detach);
     StreamsGroupMember {
         instance_id: updated_text(request.instance_id.as_ref(), before.instance_id.as_ref()),

@@ -1,6 +1,5 @@
 //! Validation and decoding of heartbeat requests.
 
-use milena_base::collect::CollectBTree;
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatTaskIds,
 };
@@ -59,7 +58,7 @@ pub(super) fn reported_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<T
                 (role, TaskId { subtopology: subtopology.clone(), partition: *partition })
             })
         });
-        each.collect_btree()
+        each.collect()
     };
     let mut tasks = of(TaskRole::Active, active);
     tasks.extend(of(TaskRole::Standby, standby));

@@ -1,8 +1,6 @@
 //! The topology that the members of a streams group run, in the form of its record.
 
-use std::collections::BTreeSet;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::metadata::topic_names;
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatCopartitionGroup, StreamsGroupHeartbeatKeyValue,
@@ -83,13 +81,13 @@ pub(super) fn check_size(topology: &StreamsGroupTopologyValue) -> Result<(), Gro
     Ok(())
 }
 
-pub(super) fn topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<&Text> {
+pub(super) fn topics(topology: &StreamsGroupTopologyValue) -> OrdSet<&Text> {
     let each = topology.subtopologies.iter().flat_map(|it| {
         let internal = it.repartition_source_topics.iter().chain(&it.state_changelog_topics);
         let names = it.source_topics.iter().chain(&it.repartition_sink_topics);
         names.chain(internal.map(|topic| &topic.name))
     });
-    each.collect_btree()
+    each.collect()
 }
 
 /// The topics whose records a subtopology processes.

@@ -1,7 +1,6 @@
 //! A consumer with its view of the group.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     ConsumerGroupHeartbeatTopicPartitions,
@@ -27,9 +26,9 @@ pub struct SimulatedConsumer {
     pub expression: Option<&'static str>,
     pub epoch: i32,
     /// The partitions that it reads now.
-    pub owned: BTreeSet<ConsumedPartition>,
+    pub owned: OrdSet<ConsumedPartition>,
     /// Its last assignment.
-    pub reported: BTreeSet<ConsumedPartition>,
+    pub reported: OrdSet<ConsumedPartition>,
     /// When it finishes revoking partitions.
     pub revokes_until: Option<u64>,
     /// Whether its owned partitions have changed since its last report.
@@ -59,8 +58,8 @@ impl SimulatedConsumer {
             topics: vec!["t"],
             expression: None,
             epoch: 0,
-            owned: BTreeSet::new(),
-            reported: BTreeSet::new(),
+            owned: OrdSet::new(),
+            reported: OrdSet::new(),
             revokes_until: None,
             has_news: false,
             says_all: true,

@@ -1,7 +1,6 @@
 //! A group and its consumers under faults, and the checks that they recover.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::CoordinatorRecord;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::group::GroupRequestContext;
@@ -136,7 +135,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
     pub fn check_owners(&self) -> Result<(), String> {
         for consumer in &self.consumers {
             let Some(member) = self.group.member(&consumer.id) else { continue };
-            let known: BTreeSet<ConsumedPartition> =
+            let known: OrdSet<ConsumedPartition> =
                 member.owned().map(|(topic, index)| (topic, index.0)).collect();
             if !consumer.owned.is_subset(&known) {
                 return Err(format!("{} reads {:?} unknown", consumer.id, consumer.owned));
@@ -412,8 +411,8 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
     /// Checks that all members have their target assignment, and every subscribed partition has a
     /// reader.
     fn check_healed(&mut self) -> Result<(), String> {
-        let ids: BTreeSet<&str> = self.consumers.iter().map(|it| it.id.as_str()).collect();
-        let members: BTreeSet<&str> = self.group.members().map(|it| it.id.as_str()).collect();
+        let ids: OrdSet<&str> = self.consumers.iter().map(|it| it.id.as_str()).collect();
+        let members: OrdSet<&str> = self.group.members().map(|it| it.id.as_str()).collect();
         if ids != members {
             return Err(format!("{ids:?} run, and {members:?} are in the group"));
         }
@@ -422,17 +421,17 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         if self.group.state() != expected {
             return Err(format!("the group is {:?}", self.group.state()));
         }
-        let mut read = BTreeSet::new();
+        let mut read = OrdSet::new();
         for consumer in &self.consumers {
             let member = self.group.member(&consumer.id).ok_or("a member is gone")?;
-            let has: BTreeSet<ConsumedPartition> =
+            let has: OrdSet<ConsumedPartition> =
                 member.owned().map(|(topic, index)| (topic, index.0)).collect();
             if consumer.owned != has || !member.pending.is_empty() {
                 return Err(format!("{} reads {:?}, not {has:?}", consumer.id, consumer.owned));
             }
             read.extend(has);
         }
-        let wanted: BTreeSet<ConsumedPartition> = self
+        let wanted: OrdSet<ConsumedPartition> = self
             .topics
             .image
             .topics()

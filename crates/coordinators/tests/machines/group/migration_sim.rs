@@ -5,9 +5,9 @@
 //! `MIGRATION_SEEDS=1000000 cargo test -r -p milena-coordinators group::migration_sim` runs that
 //! many schedules.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::RequestTicket;
 use milena_coordinators::group::GroupSettings;
 use milena_protocol::api::consumer_group_heartbeat::{
@@ -47,7 +47,7 @@ struct MigratingClient {
     joiner: JoiningMember,
     phase: MigrationPhase,
     /// The partitions that it reads.
-    owned: BTreeSet<i32>,
+    owned: OrdSet<i32>,
     /// The last time it learned that it is in the group.
     last_contact_at: u64,
     /// Members of the consumer protocol generate their own ids.
@@ -60,7 +60,7 @@ impl MigratingClient {
             is_classic,
             joiner: JoiningMember { metadata: owning(&[]), version: 5, ..JoiningMember::new() },
             phase: MigrationPhase::Out,
-            owned: BTreeSet::new(),
+            owned: OrdSet::new(),
             last_contact_at: 0,
             incarnation: 0,
         }
@@ -229,7 +229,7 @@ impl MigrationSimulation {
     }
 
     fn check(&mut self) {
-        let mut owned = BTreeSet::new();
+        let mut owned = OrdSet::new();
         for client in &self.clients {
             for partition in &client.owned {
                 assert!(owned.insert(*partition), "{partition} has two readers");

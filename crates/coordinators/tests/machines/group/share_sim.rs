@@ -5,9 +5,9 @@
 //! A seed determines the whole run: `SHARE_GROUP_SEEDS=N` runs that many, `SHARE_GROUP_SEED=S`
 //! shows one.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::RequestTicket;
 use milena_coordinators::group::{
     GroupRequest, GroupSettings, Reply, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
@@ -35,7 +35,7 @@ struct ShareConsumer {
     id: String,
     topics: &'static [&'static str],
     epoch: i32,
-    read: BTreeSet<(Uuid, i32)>,
+    read: OrdSet<(Uuid, i32)>,
     next_at: u64,
     /// Whether its next request names its topics, although it does not join.
     says_all: bool,
@@ -49,7 +49,7 @@ struct ShareGroupSimulation {
     topics: Topics,
     consumers: Vec<ShareConsumer>,
     born: usize,
-    states: BTreeSet<(Uuid, i32)>,
+    states: OrdSet<(Uuid, i32)>,
     /// State changes in progress, with their completion times.
     under_way: Vec<(u64, ShareStatesEffect)>,
     /// A planted bug: the share coordinators report states that they did not create.
@@ -71,7 +71,7 @@ impl ShareGroupSimulation {
             topics,
             consumers: Vec::new(),
             born: 0,
-            states: BTreeSet::new(),
+            states: OrdSet::new(),
             under_way: Vec::new(),
             are_lying,
             is_bad: true,
@@ -124,7 +124,7 @@ impl ShareGroupSimulation {
                     id: format!("m{}", self.born),
                     topics,
                     epoch: 0,
-                    read: BTreeSet::new(),
+                    read: OrdSet::new(),
                     next_at: self.now(),
                     says_all: false,
                     requested: None,
@@ -150,7 +150,7 @@ impl ShareGroupSimulation {
                 // The requested changes may still be applied, without any report.
                 for (_, effect) in std::mem::take(&mut self.under_way) {
                     if self.rng.chance(500) {
-                        self.perform(&effect, &BTreeMap::new());
+                        self.perform(&effect, &OrdMap::new());
                     }
                 }
             }
@@ -194,7 +194,7 @@ impl ShareGroupSimulation {
     fn perform(
         &mut self,
         effect: &ShareStatesEffect,
-        failed: &BTreeMap<TopicIdPartition, ErrorCode>,
+        failed: &OrdMap<TopicIdPartition, ErrorCode>,
     ) {
         let ShareStatesChange::Create { starts, .. } = &effect.change else { return };
         if !self.are_lying {
@@ -233,7 +233,7 @@ impl ShareGroupSimulation {
     fn finish_change(&mut self, done_at: u64) -> Result<(), String> {
         let place = self.under_way.iter().position(|(at, _)| *at == done_at);
         let (_, effect) = self.under_way.remove(place.ok_or("no change is under way")?);
-        let mut failed = BTreeMap::new();
+        let mut failed = OrdMap::new();
         if self.goes_wrong(150)
             && let ShareStatesChange::Create { starts, .. } = &effect.change
         {
@@ -334,11 +334,11 @@ impl ShareGroupSimulation {
     /// Checks that every partition of a subscribed topic has a reader, and that members with the
     /// same subscription have equal shares.
     fn check_healed(&mut self) -> Result<(), String> {
-        let mut expected = BTreeSet::new();
-        let mut read = BTreeSet::new();
+        let mut expected = OrdSet::new();
+        let mut read = OrdSet::new();
         for consumer in &self.consumers {
             let topics = consumer.topics.iter().filter_map(|name| self.topics.image.topic(name));
-            let own: BTreeSet<(Uuid, i32)> = topics
+            let own: OrdSet<(Uuid, i32)> = topics
                 .flat_map(|topic| topic.partitions().map(|(index, _)| (topic.id(), index.0)))
                 .collect();
             if consumer.read.is_empty() && !own.is_empty() {

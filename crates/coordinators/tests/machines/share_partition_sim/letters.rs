@@ -1,7 +1,6 @@
 //! Tracks the dead letters that were written and those that are expected.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::OrdSet;
 use milena_coordinators::share::partition::DeadLetters;
 use milena_coordinators::share::state::DeliveryState;
 
@@ -13,8 +12,8 @@ use crate::share_partition_sim::store::StateStore;
 pub struct DeadLetterTracker {
     /// The dead letters that the machine has requested to be written.
     pub begun: Option<Vec<DeadLetters>>,
-    written: BTreeSet<i64>,
-    needed: BTreeSet<i64>,
+    written: OrdSet<i64>,
+    needed: OrdSet<i64>,
 }
 
 impl DeadLetterTracker {

@@ -1,7 +1,6 @@
 //! The reference model, with one entry for each offset.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_coordinators::share::partition::{AcknowledgeType, ShareSettings};
 use milena_coordinators::share::state::DeliveryState;
 
@@ -52,12 +51,12 @@ pub struct Model {
     pub entries: Vec<Entry>,
     pub settings: ShareSettings,
     /// When each offset last failed with each delivery count, under any leader.
-    failures: BTreeMap<(i64, i16), u64>,
+    failures: OrdMap<(i64, i16), u64>,
 }
 
 impl Model {
     pub fn new(settings: ShareSettings) -> Self {
-        Self { entries: Vec::new(), settings, failures: BTreeMap::new() }
+        Self { entries: Vec::new(), settings, failures: OrdMap::new() }
     }
 
     pub fn grow(&mut self, end: i64) {

@@ -1,9 +1,9 @@
 //! A share partition, its members and the share coordinator under faults, compared with the model.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::share::partition::{
     AcknowledgeId, AcknowledgeType, Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange,
@@ -47,14 +47,14 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     model: Model,
     /// The records that each member believes it holds.
     members: [Vec<Range<i64>>; MEMBERS],
-    requests: BTreeMap<u64, Request>,
+    requests: OrdMap<u64, Request>,
     last_request: u64,
     write: Option<ShareStateChange>,
     letters: DeadLetterTracker,
     /// Records that a member has finished, or that were delivered too often.
-    ended: BTreeSet<i64>,
+    ended: OrdSet<i64>,
     /// Records whose completion was confirmed to a member.
-    confirmed: BTreeSet<i64>,
+    confirmed: OrdSet<i64>,
     /// Since when the leader has timed all appends with the current delay.
     observed_since: u64,
     is_traced: bool,
@@ -104,12 +104,12 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             machine: SharePartition::begin(begin),
             model: Model::new(settings),
             members: Default::default(),
-            requests: BTreeMap::new(),
+            requests: OrdMap::new(),
             last_request: 0,
             write: None,
             letters: DeadLetterTracker::default(),
-            ended: BTreeSet::new(),
-            confirmed: BTreeSet::new(),
+            ended: OrdSet::new(),
+            confirmed: OrdSet::new(),
             observed_since: 0,
             is_traced,
             report: Report::default(),

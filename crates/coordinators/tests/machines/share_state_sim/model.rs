@@ -1,7 +1,6 @@
 //! The state of a share partition with one entry for each offset.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_coordinators::share::state::{DeliveryState, StateBatch};
 use milena_protocol::ids::Offset;
 use milena_seeds::Rng;
@@ -10,7 +9,7 @@ use milena_seeds::Rng;
 const END: u64 = 40;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Model(BTreeMap<i64, (i16, DeliveryState)>);
+pub struct Model(OrdMap<i64, (i16, DeliveryState)>);
 
 impl Model {
     pub fn of(batches: &[StateBatch]) -> Self {

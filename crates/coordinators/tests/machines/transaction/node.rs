@@ -1,8 +1,8 @@
 //! A transaction coordinator with a log in memory, and short forms of requests.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord, ProducerIdentity,
     ReplayedRecord, RequestTicket,
@@ -39,7 +39,7 @@ pub struct TransactionFixture {
     pub now: u64,
     pub epoch: i32,
     pub is_read_only: bool,
-    pub responses: BTreeMap<RequestTicket, TransactionResponse>,
+    pub responses: OrdMap<RequestTicket, TransactionResponse>,
     /// Markers that were requested and are not reported yet.
     pub markers: Vec<TransactionMarkers>,
     pub appends: usize,
@@ -74,7 +74,7 @@ impl TransactionFixture {
             now: 0,
             epoch: 0,
             is_read_only: false,
-            responses: BTreeMap::new(),
+            responses: OrdMap::new(),
             markers: Vec::new(),
             appends: 0,
             tickets: 0,
@@ -202,7 +202,7 @@ impl TransactionFixture {
             TransactionResponse::AddPartitions(response) => {
                 let results = response.topic_results.iter();
                 let all = results.flat_map(|topic| &topic.results_by_partition);
-                let codes: BTreeSet<ErrorCode> =
+                let codes: OrdSet<ErrorCode> =
                     all.map(|partition| partition.partition_error_code).collect();
                 assert_eq!(codes.len(), 1, "{response:?}");
                 Err(*codes.first().unwrap())

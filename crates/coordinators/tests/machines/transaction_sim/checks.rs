@@ -1,8 +1,7 @@
 //! Invariants: one checker for the coordinator's log, and one for the records that transactions
 //! write.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};
 use milena_coordinators::transaction::{
     TransactionMarkers, TransactionMetadata, TransactionState, record,
@@ -21,11 +20,11 @@ pub fn ensure(holds: bool, text: impl FnOnce() -> String) -> Result<(), Violatio
 /// Checks that the committed log of the coordinator does not contradict itself.
 #[derive(Clone, Debug, Default)]
 pub struct LogCheck {
-    ids: BTreeMap<Text, TransactionMetadata>,
+    ids: OrdMap<Text, TransactionMetadata>,
     /// The transactional id of each producer id, which never changes.
-    owners: BTreeMap<ProducerId, Text>,
+    owners: OrdMap<ProducerId, Text>,
     /// The last decision of each producer, and all earlier ones.
-    decisions: BTreeMap<ProducerIdentity, (bool, BTreeSet<bool>)>,
+    decisions: OrdMap<ProducerIdentity, (bool, OrdSet<bool>)>,
     pub ended: u64,
 }
 
@@ -33,7 +32,7 @@ impl LogCheck {
     pub fn committed(
         &mut self,
         record: &CoordinatorRecord,
-        partitions: &BTreeMap<i32, TransactionalPartition>,
+        partitions: &OrdMap<i32, TransactionalPartition>,
     ) -> Result<(), Violation> {
         let replayed = ReplayedRecord {
             offset: Offset(0),
@@ -92,7 +91,7 @@ impl LogCheck {
 fn check_marked(
     id: &Text,
     transaction: &TransactionMetadata,
-    partitions: &BTreeMap<i32, TransactionalPartition>,
+    partitions: &OrdMap<i32, TransactionalPartition>,
 ) -> Result<(), Violation> {
     for partition in &transaction.partitions {
         let known = partitions
@@ -116,9 +115,9 @@ struct TransactionFate {
 
 #[derive(Clone, Debug, Default)]
 pub struct FateCheck {
-    fates: BTreeMap<TransactionUid, TransactionFate>,
+    fates: OrdMap<TransactionUid, TransactionFate>,
     /// The producer that got each epoch.
-    holders: BTreeMap<ProducerIdentity, usize>,
+    holders: OrdMap<ProducerIdentity, usize>,
 }
 
 impl FateCheck {

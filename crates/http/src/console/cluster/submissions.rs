@@ -4,7 +4,6 @@
 //! only remembers which moves were submitted together and where they began, so that one button can
 //! stop or revert them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,7 +11,7 @@ use maud::{Markup, html};
 use milena_admin::reassignment::{
     ClusterSnapshot, MigrationError, PlacementGoal, PlannedMove, ReplicaMigration, start_moves,
 };
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::ApiKey;
@@ -166,7 +165,7 @@ impl Submission {
 
     /// Returns what the moves in progress are waiting for.
     fn obstacles(&self, image: &MetadataImage) -> Vec<String> {
-        let (mut fenced, mut leaderless) = (BTreeSet::<NodeId>::new(), 0_usize);
+        let (mut fenced, mut leaderless) = (OrdSet::<NodeId>::new(), 0_usize);
         for planned in self.in_progress(image) {
             fenced.extend(planned.after.iter().copied().filter(|id| !image.is_live(*id)));
             if on_course(image, planned).is_some_and(|it| it.leader == NodeId::NONE) {
@@ -274,7 +273,7 @@ pub async fn revert(
         Failure::not_found("this node does not know the reassignment, or it is still running")
     })?;
     let before = ended.moves.iter().map(|it| (it.id.clone(), it.before.clone()));
-    let goal = PlacementGoal::Replicas(before.collect_btree());
+    let goal = PlacementGoal::Replicas(before.collect());
     let revert = NewSubmission {
         title: format!("Undo: {}", ended.title),
         migration: ReplicaMigration { goal, may_shrink: false },

@@ -1,13 +1,11 @@
 //! A position in a topic: an offset for each partition, written as `0-17.1-250`.
 
-use std::collections::BTreeMap;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 
 use crate::context::error::Failure;
 
 /// Offsets by partition.
-pub type Cursor = BTreeMap<i32, i64>;
+pub type Cursor = OrdMap<i32, i64>;
 
 pub fn parse(text: &str) -> Result<Cursor, Failure> {
     let entry = |part: &str| {
@@ -16,7 +14,7 @@ pub fn parse(text: &str) -> Result<Cursor, Failure> {
     };
     let entries: Option<Vec<_>> = text.split_terminator('.').map(entry).collect();
     let invalid = || Failure::bad_request("the position in this link is invalid; search again");
-    Ok(entries.ok_or_else(invalid)?.into_iter().collect_btree())
+    Ok(entries.ok_or_else(invalid)?.into_iter().collect())
 }
 
 pub fn format(cursor: &Cursor) -> String {

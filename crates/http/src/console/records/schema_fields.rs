@@ -7,10 +7,8 @@
 //! | `value_prefix` | The bytes before the encoded data, if it is edited as JSON |
 //! | `value_notice` | Why the JSON is missing or incomplete |
 
-use std::collections::BTreeMap;
-
 use maud::html;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdMap;
 use milena_schemas::decoder::{Decoded, Encoded};
 use milena_schemas::json_tokens::indent;
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER};
@@ -34,8 +32,8 @@ pub async fn decode(
     bytes_query: Option<String>,
 ) -> FormInput {
     let Ok(draft) = Draft::read(&input, i32::MAX) else { return input };
-    let mut fields: BTreeMap<String, String> =
-        input.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect_btree();
+    let mut fields: OrdMap<String, String> =
+        input.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let mut decoder = context.decoder();
     for part in PARTS {
         let Some(stored) = encoded(&draft, topic, part) else { continue };

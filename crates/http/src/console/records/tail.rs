@@ -2,7 +2,6 @@
 //! partitions and holds no connection to their leaders.
 
 use maud::{Markup, html};
-use milena_base::collect::CollectBTree;
 
 use super::cursor::{self, Cursor};
 use super::list;
@@ -24,7 +23,7 @@ pub fn button(topic: &str, filters: &str, logs: Option<&[SearchRange]>) -> Marku
     let path = records_path(topic);
     let ends: Option<Cursor> = logs.map(|logs| {
         let filled = logs.iter().filter(|log| log.until > 0);
-        filled.map(|log| (log.partition, log.until)).collect_btree()
+        filled.map(|log| (log.partition, log.until)).collect()
     });
     html! {
         @if let Some(ends) = &ends {

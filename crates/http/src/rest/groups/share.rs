@@ -1,13 +1,11 @@
 //! Share groups: list, describe, delete, and their lag per partition.
 
-use std::collections::BTreeSet;
-
 use axum::Json;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use milena_admin::brokers::RESPONSE_TIMEOUT;
 use milena_admin::groups::SHARE;
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 use milena_client::admin::{DescribedGroup, TopicPartition, WaitingRecords};
 use milena_client::consumer::Isolation;
@@ -94,8 +92,8 @@ impl ShareGroup {
     fn of(call: &HttpRequestContext, group: &DescribedGroup, lag: Option<TotalLag>) -> Self {
         let id = encode_path_segment(&group.group);
         let path = format!("/share-groups/{id}");
-        let read: BTreeSet<&TopicPartition> =
-            group.members.iter().flat_map(|member| &member.assigned).collect_btree();
+        let read: OrdSet<&TopicPartition> =
+            group.members.iter().flat_map(|member| &member.assigned).collect();
         Self {
             kind: "KafkaShareGroup",
             metadata: call.resource(&path, &format!("/share-group={id}")),

@@ -1,9 +1,9 @@
 //! Partitions of this broker whose logs are not open: those that wait for their turn after the
 //! start or the creation of a large topic, and those that are retried after a failure.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use milena_base::collections::OrdSet;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::{Mutex, MutexGuard};
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 pub(crate) struct OpeningQueue {
     unopened: Mutex<UnopenedLogs>,
     /// Queued partitions that clients have requested. They are opened next.
-    wanted: Mutex<BTreeSet<TopicIdPartition>>,
+    wanted: Mutex<OrdSet<TopicIdPartition>>,
     waiting_count: AtomicUsize,
     grew: Notify,
 }
@@ -46,10 +46,10 @@ impl OpeningQueue {
 /// The logs that are not open.
 #[derive(Debug, Default)]
 pub(crate) struct UnopenedLogs {
-    waiting: BTreeSet<TopicIdPartition>,
-    deferred: BTreeSet<TopicIdPartition>,
+    waiting: OrdSet<TopicIdPartition>,
+    deferred: OrdSet<TopicIdPartition>,
     /// The waiting logs of replicas that were assigned during this process.
-    new: BTreeSet<TopicIdPartition>,
+    new: OrdSet<TopicIdPartition>,
 }
 
 impl UnopenedLogs {
@@ -99,14 +99,14 @@ impl UnopenedLogs {
     /// Takes the next queued logs, the requested ones first.
     fn take_next(
         &mut self,
-        wanted: &mut BTreeSet<TopicIdPartition>,
+        wanted: &mut OrdSet<TopicIdPartition>,
         count: usize,
     ) -> Vec<TopicIdPartition> {
         let mut next = Vec::new();
         while next.len() < count
             && let Some(partition) = wanted.pop_first()
         {
-            next.extend(self.waiting.take(&partition));
+            next.extend(self.waiting.remove(&partition).then_some(partition));
         }
         while next.len() < count
             && let Some(partition) = self.waiting.pop_first()

@@ -7,9 +7,9 @@
 //! The file `removed-logs` in the first data directory lists the waiting logs as lines of
 //! `topicId partition`. Without it, a start could not tell them from stray logs, which it keeps.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -35,7 +35,7 @@ struct RemovedLog {
 
 #[derive(Default)]
 struct WaitingLogs {
-    by_name: BTreeMap<LogName, RemovedLog>,
+    by_name: OrdMap<LogName, RemovedLog>,
     /// Whether the file lacks some of them, or remains although none is left.
     is_file_outdated: bool,
 }
@@ -143,7 +143,7 @@ impl RemovedLogs {
         let Some(first) = directories.all().first() else { return };
         let listed = Frame::Trailer.read(&**first.disk(), &first.path().join(FILE), parse);
         // A damaged file is no evidence for a deletion.
-        let Some(listed) = listed.unwrap_or(Some(BTreeSet::new())) else { return };
+        let Some(listed) = listed.unwrap_or(Some(OrdSet::new())) else { return };
         for directory in directories.all() {
             for log in directory.partitions() {
                 let key = log.topic_id.map(|id| TopicIdPartition::new(id, log.partition));
@@ -158,8 +158,8 @@ impl RemovedLogs {
 }
 
 /// Reads the text of the file; `None` if a line is malformed.
-pub fn parse(text: &str) -> Option<BTreeSet<TopicIdPartition>> {
-    let mut listed = BTreeSet::new();
+pub fn parse(text: &str) -> Option<OrdSet<TopicIdPartition>> {
+    let mut listed = OrdSet::new();
     for line in text.lines() {
         let (topic_id, index) = line.split_once(' ')?;
         let index = PartitionIndex(index.parse().ok()?);

@@ -5,10 +5,10 @@
 //! next fetch waits for its syncs. So have the replicas that the balancer is copying, or
 //! acknowledgements would wait behind their large responses.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
@@ -33,7 +33,7 @@ pub struct LaneKey {
 #[derive(Debug)]
 pub struct FetcherLane {
     key: LaneKey,
-    members: Mutex<BTreeMap<TopicIdPartition, Arc<Partition>>>,
+    members: Mutex<OrdMap<TopicIdPartition, Arc<Partition>>>,
     /// Signals that the partitions or their leader's address have changed.
     pub(super) changed: Notify,
     /// Signals that a throttle has changed, so that withheld partitions may be fetched sooner. This
@@ -55,8 +55,8 @@ pub struct FetcherManager {
 
 #[derive(Debug, Default)]
 struct LaneAssignments {
-    lanes: BTreeMap<LaneKey, Arc<FetcherLane>>,
-    of: BTreeMap<TopicIdPartition, LaneKey>,
+    lanes: OrdMap<LaneKey, Arc<FetcherLane>>,
+    of: OrdMap<TopicIdPartition, LaneKey>,
 }
 
 impl FetcherLane {

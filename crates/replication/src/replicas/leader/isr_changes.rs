@@ -3,11 +3,11 @@
 //! One request is in flight at a time; newer proposals wait for the next one. The leaders decide
 //! when to propose, and how to handle a response or its absence.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_cluster::controller::isr::{IsrChange, LeaderAndIsr};
 use milena_cluster::replica::CommittedIsr;
@@ -97,7 +97,7 @@ fn change(proposed: &PartitionProposal) -> IsrChange {
 
 /// The controller's results, indexed by partition because a returning broker proposes for all
 /// partitions at once.
-type AlterPartitionResults = BTreeMap<(Uuid, PartitionIndex), Result<LeaderAndIsr, ErrorCode>>;
+type AlterPartitionResults = OrdMap<(Uuid, PartitionIndex), Result<LeaderAndIsr, ErrorCode>>;
 
 fn responses(response: &AlterPartitionResponse) -> Result<AlterPartitionResults, ErrorCode> {
     let by_partition = |(topic_id, index, outcome)| ((topic_id, index), outcome);

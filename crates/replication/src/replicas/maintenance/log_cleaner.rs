@@ -9,10 +9,10 @@
 //! Before each pass the other replicas are queried, so that it keeps the tombstones and transaction
 //! markers that they lack (`milena_cluster::replica::tombstones`).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::replica::tombstones::{self, ReplicatedEnd, SafeTombstoneRules};
 use milena_protocol::ids::Offset;
@@ -47,15 +47,15 @@ struct LogCleaner {
 #[derive(Default)]
 struct CleanerState {
     /// Logs that are being compacted.
-    taken: BTreeSet<TopicIdPartition>,
+    taken: OrdSet<TopicIdPartition>,
     /// The logs whose other replicas have not confirmed a sync. They wait until no other is due.
-    postponed: BTreeSet<TopicIdPartition>,
+    postponed: OrdSet<TopicIdPartition>,
     /// Logs that cannot be compacted. They are not retried until a repair or a restart.
-    uncleanable: BTreeSet<TopicIdPartition>,
+    uncleanable: OrdSet<TopicIdPartition>,
     /// The expired tombstones and markers that the latest pass of a log kept, if any.
-    retained: BTreeMap<TopicIdPartition, u64>,
+    retained: OrdMap<TopicIdPartition, u64>,
     /// Logs whose retained tombstones were logged.
-    warned: BTreeSet<TopicIdPartition>,
+    warned: OrdSet<TopicIdPartition>,
     /// The number of repairs when the logs were last examined.
     repairs: u64,
 }
@@ -237,7 +237,7 @@ impl LogCleaner {
         let now = context.clock.now();
         let mut dirtiest: Option<(Arc<Partition>, CompactionHandle, f64)> = None;
         let mut dirtiest_ratio = 0f64;
-        let mut there = BTreeSet::new();
+        let mut there = OrdSet::new();
         let mut logs = self.logs.lock();
         let repairs = context.metrics.observed.damage.changes();
         if std::mem::replace(&mut logs.repairs, repairs) != repairs {

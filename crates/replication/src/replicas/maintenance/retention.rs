@@ -1,9 +1,9 @@
 //! Deletes segments that exceed the retention time or size.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::Uuid;
 use milena_runtime::system::blocking;
@@ -55,7 +55,7 @@ fn apply_retention(context: &MaintenanceContext, to_all: bool) -> bool {
         return false;
     }
     let now = context.clock.now();
-    let (mut segments, mut partitions) = (0, BTreeSet::new());
+    let (mut segments, mut partitions) = (0, OrdSet::new());
     for partition in context.replicas.all() {
         if !to_all && !short.contains(&partition.directory_id()) {
             continue;

@@ -1,11 +1,11 @@
 //! Reads all logs of a node at a limited rate, so that damage is found while other replicas still
 //! have a copy. `log_repair` repairs what it finds in partitions.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_runtime::system::blocking;
@@ -41,7 +41,7 @@ pub async fn scrub_logs<F: Future<Output = ()>>(
 /// Gives the compacted logs of Apache Kafka or an earlier release their gap witnesses without
 /// waiting for a pass, and compares their offsets. Later passes compare what is left.
 async fn adopt_logs(context: &MaintenanceContext) {
-    let mut scanned = BTreeSet::new();
+    let mut scanned = OrdSet::new();
     for round in 0..ADOPTION_ROUNDS {
         sleep(Duration::from_secs(1 << round)).await;
         for (topic_id, index) in unconfirmed_logs(context).await {

@@ -1,9 +1,9 @@
 //! Carries out what [`IncompleteReplica`] decides for replicas that may lack records, and lists
 //! the losses of this broker.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::incomplete::{
@@ -184,7 +184,7 @@ impl ReplicaManager {
     /// Lets the replicas that may lack records decide again. Blocks.
     pub fn review_incomplete(&self) {
         let mut unopened = self.unopened.lock();
-        let mut partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = BTreeMap::new();
+        let mut partitions: OrdMap<Uuid, OrdSet<PartitionIndex>> = OrdMap::new();
         self.incomplete.with(|replicas| {
             replicas.retain(|key, _| {
                 self.registry

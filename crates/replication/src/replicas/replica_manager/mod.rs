@@ -1,12 +1,12 @@
 //! All partitions of this broker. Metadata changes reach them only here: logs are opened, led or
 //! followed, configured and deleted.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::balance::ledger;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::delta::MetadataChanges;
@@ -72,10 +72,10 @@ pub struct ReplicaManager {
     unopened: OpeningQueue,
     removed: RemovedLogs,
     /// Partitions whose logs could not be opened, led or followed, for any reason.
-    failed: RwLock<BTreeSet<TopicIdPartition>>,
+    failed: RwLock<OrdSet<TopicIdPartition>>,
     incomplete: IncompleteReplicas,
     /// The replicas that replace others in reassignments, until they are known to be synced.
-    replacements: Mutex<BTreeSet<TopicIdPartition>>,
+    replacements: Mutex<OrdSet<TopicIdPartition>>,
     /// Whether the cluster had a bucket when the topics were last configured.
     has_bucket: AtomicBool,
 }
@@ -236,8 +236,8 @@ impl ReplicaManager {
     }
 
     /// The followers that do not keep up with the partitions that this broker leads, by their ids.
-    pub fn slow_followers(&self) -> BTreeMap<i32, SlowFollower> {
-        let mut found = BTreeMap::<i32, SlowFollower>::new();
+    pub fn slow_followers(&self) -> OrdMap<i32, SlowFollower> {
+        let mut found = OrdMap::<i32, SlowFollower>::new();
         for partition in self.all() {
             for (node, records, time) in partition.slow_followers(SLOW_AFTER) {
                 let slow = SlowFollower { partitions: 1, records, seconds: time.as_secs() };
@@ -369,7 +369,7 @@ impl ReplicaManager {
         let mut unopened = self.unopened.lock();
         // Read under the lock: an older image may name leaders that have changed since.
         let image = &self.image();
-        let mut partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = BTreeMap::new();
+        let mut partitions: OrdMap<Uuid, OrdSet<PartitionIndex>> = OrdMap::new();
         for TopicIdPartition { topic_id, partition: index } in unopened.take_next(OPENED_TOGETHER) {
             partitions.entry(topic_id).or_default().insert(index);
         }

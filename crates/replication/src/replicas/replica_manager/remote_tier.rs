@@ -3,9 +3,9 @@
 //! Such a leader would give new records the offsets of uploaded ones. It waits until its tiering
 //! task has claimed the manifest and, if necessary, continued the log at the bucket's end.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::PartitionEpochState;
@@ -95,7 +95,7 @@ impl ReplicaManager {
 
     fn reapply_role(&self, hosted: &Partition) {
         let mut unopened = self.unopened.lock();
-        let mut partitions = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut partitions = OrdMap::<_, OrdSet<_>>::new();
         partitions.entry(hosted.topic_id()).or_default().insert(hosted.index());
         self.apply_roles(&mut unopened, &self.image(), &partitions, usize::MAX, false);
         self.lanes.announce();

@@ -1,10 +1,9 @@
 //! Applies the metadata to this broker's partitions: leads, follows or deletes them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 use milena_cluster::balance::ledger;
 use milena_cluster::controller::directories::DirectoryAssignment;
@@ -75,11 +74,11 @@ impl ReplicaManager {
         &self,
         unopened: &mut UnopenedLogs,
         image: &MetadataImage,
-        partitions: &BTreeMap<Uuid, BTreeSet<PartitionIndex>>,
+        partitions: &OrdMap<Uuid, OrdSet<PartitionIndex>>,
         logs: usize,
         are_expected: bool,
     ) {
-        let mut configs: BTreeMap<Uuid, TopicConfig> = BTreeMap::new();
+        let mut configs: OrdMap<Uuid, TopicConfig> = OrdMap::new();
         for topic_id in partitions.keys() {
             if let Some(topic) = image.topic_by_id(*topic_id) {
                 configs.insert(*topic_id, self.configs.topic(image, topic.name()));
@@ -154,7 +153,7 @@ impl ReplicaManager {
         let deferred = self.open(&to_open);
         // Otherwise the next attempt would take the missing log for a lost one.
         let new = to_open.iter().filter(|it| !it.is_expected).map(ReplicaAssignment::key);
-        let new: BTreeSet<TopicIdPartition> = new.collect_btree();
+        let new: OrdSet<TopicIdPartition> = new.collect();
         unopened.mark_new(deferred.iter().copied().filter(|key| new.contains(key)));
         unopened.defer(deferred);
         self.replacements.lock().extend(replacements);

@@ -7,12 +7,13 @@
 //! another one is closed instead. A client whose address has reached its limit is rejected
 //! immediately.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -34,7 +35,7 @@ struct ConnectionQuotaState {
     by_listener: HashMap<Arc<str>, ConnectionGroup>,
     by_address: HashMap<IpAddr, usize>,
     /// Connections that may be closed for new ones, in that order.
-    idle: BTreeMap<EvictionRank, IdleConnection>,
+    idle: OrdMap<EvictionRank, IdleConnection>,
     /// Numbers the entries of `idle`, so that each has a rank of its own.
     last_number: u64,
     shortage: LogSuppressor,
@@ -149,7 +150,7 @@ impl ConnectionQuotas {
             all: ConnectionGroup::default(),
             by_listener: HashMap::new(),
             by_address: HashMap::new(),
-            idle: BTreeMap::new(),
+            idle: OrdMap::new(),
             last_number: 0,
             shortage: LogSuppressor::default(),
         };

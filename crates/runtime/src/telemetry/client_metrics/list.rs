@@ -1,7 +1,6 @@
 //! Merges reports on the same clients from several sources.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
 
 use super::summary::{ClientDetails, ClientSummary};
@@ -12,8 +11,8 @@ const MAX_LISTED: usize = 2_000;
 /// Merges client lists, the longest waits first. A client that has sent metrics to several brokers
 /// appears once, with its latest ones.
 pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec<ClientSummary> {
-    let mut measured: BTreeMap<String, ClientSummary> = BTreeMap::new();
-    let mut others: BTreeMap<(String, String), ClientSummary> = BTreeMap::new();
+    let mut measured: OrdMap<String, ClientSummary> = OrdMap::new();
+    let mut others: OrdMap<(String, String), ClientSummary> = OrdMap::new();
     for client in lists.into_iter().flatten() {
         let known = match &client.client_instance_id {
             Some(id) => measured.get_mut(id),
@@ -31,7 +30,7 @@ pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec
             (None, None) => _ = others.insert(program(&client), client),
         }
     }
-    let mut programs = BTreeSet::new();
+    let mut programs = OrdSet::new();
     for client in measured.values_mut() {
         let program = program(client);
         client.connections += others.get(&program).map_or(0, |other| other.connections);
@@ -60,7 +59,7 @@ pub fn connected_clients(
 
 /// Merges the client details from several brokers, keeping the latest for each client.
 pub fn merge_details(lists: impl IntoIterator<Item = Vec<ClientDetails>>) -> Vec<ClientDetails> {
-    let mut clients: BTreeMap<Option<String>, ClientDetails> = BTreeMap::new();
+    let mut clients: OrdMap<Option<String>, ClientDetails> = OrdMap::new();
     for client in lists.into_iter().flatten() {
         let id = client.summary.client_instance_id.clone();
         let is_newer = |known: &ClientDetails| client.summary.age_ms < known.summary.age_ms;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::collect::CollectBTree;
 use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
 use milena_protocol::ids::Uuid;
 use milena_protocol::otlp::PointKind;
@@ -131,7 +132,7 @@ impl ClientDetails {
         };
         Self {
             summary: ClientSummary::of(id, age, report),
-            attributes: report.about.clone(),
+            attributes: report.about.clone().into_iter().collect_btree(),
             metrics: report.figures.iter().map(value).collect(),
         }
     }

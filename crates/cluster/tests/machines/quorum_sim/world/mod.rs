@@ -6,11 +6,11 @@ mod driver;
 mod faults;
 mod network;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::quorum::{
     BatchContent, CorrelationId, LeaderBatch, LogGeneration, QuorumEnvelope, QuorumInput,
     QuorumMembership, QuorumParticipant, QuorumRules, QuorumTimeouts, ReplicaKey, ReplicatedBatch,
@@ -93,16 +93,16 @@ pub struct World<R> {
     rng: Rng,
     bug: DriverBug,
     now: u64,
-    nodes: BTreeMap<NodeId, Node<R>>,
-    events: BTreeMap<(u64, u64), Event>,
+    nodes: OrdMap<NodeId, Node<R>>,
+    events: OrdMap<(u64, u64), Event>,
     event_count: u64,
-    calls: BTreeMap<u64, Call>,
+    calls: OrdMap<u64, Call>,
     call_count: u64,
     /// Directed links that lose all messages.
-    cut: BTreeSet<(NodeId, NodeId)>,
+    cut: OrdSet<(NodeId, NodeId)>,
     has_changing_addresses: bool,
     /// The node that the address of another one leads to.
-    routes: BTreeMap<NodeId, NodeId>,
+    routes: OrdMap<NodeId, NodeId>,
     snapshots: Vec<Snapshot>,
     checks: Checks,
     proposals: u64,
@@ -138,14 +138,14 @@ impl<R: QuorumRules> World<R> {
             rng,
             bug,
             now: 0,
-            nodes: BTreeMap::new(),
-            events: BTreeMap::new(),
+            nodes: OrdMap::new(),
+            events: OrdMap::new(),
             event_count: 0,
-            calls: BTreeMap::new(),
+            calls: OrdMap::new(),
             call_count: 0,
-            cut: BTreeSet::new(),
+            cut: OrdSet::new(),
             has_changing_addresses: false,
-            routes: BTreeMap::new(),
+            routes: OrdMap::new(),
             snapshots: Vec::new(),
             checks: Checks::default(),
             proposals: 0,

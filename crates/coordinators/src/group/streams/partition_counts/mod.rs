@@ -4,9 +4,7 @@
 //! of the subtopologies that write to it. Co-partitioned topics must have the same count. A
 //! changelog has one partition per task.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::streams_group::{
@@ -44,10 +42,10 @@ pub(super) enum TopologyProblem {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResolvedTopology {
     /// The number of partitions of internal topics, as far as it could be decided.
-    pub internal_counts: BTreeMap<Text, i32>,
+    pub internal_counts: OrdMap<Text, i32>,
     /// The number of tasks by subtopology, and whether they have state; empty while there is a
     /// problem.
-    pub tasks: BTreeMap<Text, (i32, bool)>,
+    pub tasks: OrdMap<Text, (i32, bool)>,
     pub problem: Option<TopologyProblem>,
 }
 
@@ -77,9 +75,8 @@ pub(super) fn resolve(
 ) -> Result<ResolvedTopology, GroupError> {
     let subtopologies = &topology.subtopologies;
     let count_of = |name: &Text| topics.topic(name).map(|topic| topic.partition_count());
-    let external: BTreeSet<&Text> =
-        subtopologies.iter().flat_map(|it| &it.source_topics).collect_btree();
-    let mut counts: BTreeMap<&Text, i32> = BTreeMap::new();
+    let external: OrdSet<&Text> = subtopologies.iter().flat_map(|it| &it.source_topics).collect();
+    let mut counts: OrdMap<&Text, i32> = OrdMap::new();
     let mut missing: Vec<&str> = Vec::new();
     for name in &external {
         match count_of(name) {
@@ -99,8 +96,8 @@ pub(super) fn resolve(
         return Ok(resolved);
     }
     check_input_partitions(subtopologies, &counts)?;
-    let mut to_create: BTreeMap<&Text, InternalTopicSpec> = BTreeMap::new();
-    let mut tasks = BTreeMap::new();
+    let mut to_create: OrdMap<&Text, InternalTopicSpec> = OrdMap::new();
+    let mut tasks = OrdMap::new();
     for subtopology in subtopologies {
         let of_sources = topology::sources(subtopology).filter_map(|name| counts.get(name));
         let task_count = of_sources.max().copied().unwrap_or(0);
@@ -141,7 +138,7 @@ pub(super) fn resolve(
 
 fn check_input_partitions(
     subtopologies: &[StreamsGroupTopologySubtopology],
-    counts: &BTreeMap<&Text, i32>,
+    counts: &OrdMap<&Text, i32>,
 ) -> Result<(), GroupError> {
     let inputs = subtopologies.iter().flat_map(topology::sources);
     let count: i64 = inputs.filter_map(|name| counts.get(name).copied()).map(i64::from).sum();
@@ -172,16 +169,16 @@ fn specify(topic: &StreamsGroupTopologyTopicInfo, partitions: i32) -> InternalTo
 /// Derives the partition counts of repartition topics from the topics that feed them.
 fn count_repartition_topics<'a>(
     subtopologies: &'a [StreamsGroupTopologySubtopology],
-    counts: &mut BTreeMap<&'a Text, i32>,
+    counts: &mut OrdMap<&'a Text, i32>,
 ) -> Result<(), GroupError> {
     let invalid = |message| Err(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message));
-    let mut writers: BTreeMap<&Text, Vec<usize>> = BTreeMap::new();
+    let mut writers: OrdMap<&Text, Vec<usize>> = OrdMap::new();
     for (index, subtopology) in subtopologies.iter().enumerate() {
         for name in &subtopology.repartition_sink_topics {
             writers.entry(name).or_default().push(index);
         }
     }
-    let mut open: BTreeSet<&Text> = BTreeSet::new();
+    let mut open: OrdSet<&Text> = OrdSet::new();
     for topic in subtopologies.iter().flat_map(|it| &it.repartition_source_topics) {
         if !writers.contains_key(&topic.name) {
             return invalid(format!(
@@ -229,7 +226,7 @@ fn count_repartition_topics<'a>(
 /// Gives co-partitioned topics the same count, or returns why that is impossible.
 fn join_counts<'a>(
     subtopologies: &'a [StreamsGroupTopologySubtopology],
-    counts: &mut BTreeMap<&'a Text, i32>,
+    counts: &mut OrdMap<&'a Text, i32>,
 ) -> Result<(), String> {
     for subtopology in subtopologies {
         for group in &subtopology.copartition_groups {

@@ -4,8 +4,9 @@ mod clients;
 mod faults;
 mod markers;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
     CoordinatorMachine as _, CoordinatorOutput, CoordinatorRecord, ProducerIdentity,
     ReplayedRecord, RequestTicket,
@@ -108,7 +109,7 @@ enum DelayedOutput {
 
 struct RunningCoordinator<R> {
     machine: TransactionMachine<R>,
-    pending: BTreeMap<RequestTicket, PendingProducerRequest>,
+    pending: OrdMap<RequestTicket, PendingProducerRequest>,
     releases: VecDeque<(usize, DelayedOutput)>,
 }
 
@@ -121,13 +122,13 @@ pub struct TransactionSimulation<R: TransactionRules> {
     sequence: u64,
     /// The number of ticks at this moment.
     ticks: u64,
-    events: BTreeMap<(u64, u64), TransactionEvent>,
+    events: OrdMap<(u64, u64), TransactionEvent>,
     live: Option<RunningCoordinator<R>>,
     epoch: i32,
     tickets: u64,
     log: Vec<CoordinatorRecord>,
     committed: usize,
-    partitions: BTreeMap<i32, TransactionalPartition>,
+    partitions: OrdMap<i32, TransactionalPartition>,
     clients: Vec<SimulatedProducer>,
     producer_ids: i64,
     uids: TransactionUid,
@@ -148,7 +149,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
             now: 0,
             sequence: 0,
             ticks: 0,
-            events: BTreeMap::new(),
+            events: OrdMap::new(),
             live: None,
             epoch: 0,
             tickets: 0,

@@ -8,10 +8,10 @@
 //!
 //! Each is a checkpoint with the lines `topicId partition directoryId` and a trailer.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::LogDirectory;
@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 /// The requested directory of each replica.
 pub(crate) struct RequestedDirectories {
     place: Option<(Arc<LogDirectory>, PathBuf)>,
-    requests: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
+    requests: Mutex<OrdMap<TopicIdPartition, Uuid>>,
 }
 
 impl RequestedDirectories {
@@ -68,7 +68,7 @@ impl RequestedDirectories {
         }
     }
 
-    fn write(&self, requests: &BTreeMap<TopicIdPartition, Uuid>) {
+    fn write(&self, requests: &OrdMap<TopicIdPartition, Uuid>) {
         let Some((directory, path)) = &self.place else { return };
         let lines = requests.iter().map(|(TopicIdPartition { topic_id, partition }, directory)| {
             format!("{topic_id} {partition} {directory}\n")
@@ -88,8 +88,8 @@ impl RequestedDirectories {
 }
 
 /// Reads the text of the file; `None` if a line is malformed.
-pub fn parse(text: &str) -> Option<BTreeMap<TopicIdPartition, Uuid>> {
-    let mut requests = BTreeMap::new();
+pub fn parse(text: &str) -> Option<OrdMap<TopicIdPartition, Uuid>> {
+    let mut requests = OrdMap::new();
     for line in text.strip_prefix("0\n")?.lines().skip(1) {
         let mut fields = line.split(' ');
         let topic_id = Uuid::parse(fields.next()?)?;

@@ -4,12 +4,12 @@
 pub(super) mod adopted_offsets;
 mod sources;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_base::collections::OrdMap;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::{DamageReport, UndecidedTransaction};
@@ -50,7 +50,7 @@ pub async fn repair_logs(context: Arc<MaintenanceContext>) {
         let metrics = context.metrics.clone();
         directory.on_suspected_log(move || metrics.observed.damage.changed.notify_one());
     }
-    let mut pending: BTreeMap<TopicIdPartition, PendingLog> = BTreeMap::new();
+    let mut pending: OrdMap<TopicIdPartition, PendingLog> = OrdMap::new();
     loop {
         let due_at = Instant::now();
         let new = || PendingLog { due_at, failures: 0, skip: None };
@@ -61,8 +61,7 @@ pub async fn repair_logs(context: Arc<MaintenanceContext>) {
             let log = pending.entry(key).or_insert_with(new);
             (log.due_at, log.skip) = (due_at, Some(offsets));
         }
-        let due = pending.extract_if(.., |_, log| log.due_at <= due_at);
-        for (key, mut log) in due.collect::<Vec<_>>() {
+        for (key, mut log) in pending.extract(|_, log| log.due_at <= due_at) {
             if attempt(&context, key, &mut log).await {
                 pending.insert(key, log);
             }

@@ -3,11 +3,11 @@
 //! The requests use the debugging replica id (-2), which leaders and followers of every release and
 //! of Apache Kafka serve. `milena_storage` decides which batches are accepted.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_client::connection::Connection;
 use milena_protocol::api::fetch::FetchReplicaState;
@@ -49,7 +49,7 @@ pub(super) enum SourceFailure {
 /// Why no source completed a repair.
 #[derive(Default)]
 struct SourceFailures {
-    replicas: BTreeMap<NodeId, SourceFailure>,
+    replicas: OrdMap<NodeId, SourceFailure>,
     remote: Option<String>,
     merge: Option<&'static str>,
 }
@@ -58,12 +58,12 @@ struct SourceFailures {
 pub(super) struct RepairSources<'a> {
     context: &'a MaintenanceContext,
     partition: &'a Partition,
-    connections: BTreeMap<NodeId, Result<Connection, String>>,
+    connections: OrdMap<NodeId, Result<Connection, String>>,
 }
 
 impl<'a> RepairSources<'a> {
     pub(super) fn new(context: &'a MaintenanceContext, partition: &'a Partition) -> Self {
-        Self { context, partition, connections: BTreeMap::new() }
+        Self { context, partition, connections: OrdMap::new() }
     }
 
     /// Repairs a range or a prefix of it. Offsets in `skip` are skipped if no replica has them.
