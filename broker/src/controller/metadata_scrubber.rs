@@ -13,7 +13,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_replication::replicas::maintenance::MaintenanceContext;
 use milena_replication::replicas::maintenance::scrubber::{scrub_log, throttle};
 use milena_reports::health::DamageReport;
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_storage::{DamagedRange, verify_snapshot};
 use tokio::time::sleep;
 
@@ -35,7 +35,7 @@ pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: Contro
         let mut damage = scrub_log(&context, log).await.unwrap_or_default();
         damage.retain(|range| range.offsets.end > log.offsets().log_start_offset);
         let directory = context.config.metadata_location.join(metadata_log::DIRECTORY);
-        match erased::spawn_blocking(move || verify_snapshots(&directory)).await {
+        match blocking::spawn(move || verify_snapshots(&directory)).await {
             Ok(Ok((bytes, mut found))) => {
                 damage.append(&mut found);
                 throttle(&context, bytes).await;

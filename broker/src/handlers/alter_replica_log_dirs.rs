@@ -13,7 +13,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 
 use crate::broker::Broker;
 
@@ -24,7 +24,7 @@ pub async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let is_allowed = broker.allows(&context, AclOperation::Alter, AclResource::Cluster);
-    let responded = erased::spawn_blocking(move || {
+    let responded = blocking::spawn(move || {
         respond(&request, |topic, index, path| {
             if !is_allowed {
                 return ErrorCode::CLUSTER_AUTHORIZATION_FAILED;

@@ -19,7 +19,7 @@ use milena_replication::replicas::partition::deletion::DeleteRecordsError;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::audit::{self, AuditedChange};
 use milena_runtime::security::{AclOperation, AclResourceType};
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
@@ -32,7 +32,7 @@ pub async fn handle(
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = tokio::time::Instant::now() + timeout;
     // Each new log start offset is written to disk before the response.
-    let deleted = erased::spawn_blocking(move || delete_all(&broker, &context, request));
+    let deleted = blocking::spawn(move || delete_all(&broker, &context, request));
     // The task is lost only when the broker stops.
     let (mut response, deleted) = deleted.await.unwrap_or_default();
     let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);

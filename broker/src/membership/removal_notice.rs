@@ -13,7 +13,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_replication::replicas::replay::each_batch;
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_storage::LogReader;
 
 use crate::controller::QuorumView;
@@ -99,7 +99,7 @@ impl NodeMembership {
         }
         let local = local.clone();
         let search = move || local.metadata_log().is_some_and(|log| was_never_removed(log, id));
-        Ok(match erased::spawn_blocking(search).await {
+        Ok(match blocking::spawn(search).await {
             Ok(true) => Self::Broker(BrokerEpoch(-1)),
             _ => Self::Nothing,
         })

@@ -17,7 +17,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_reports::lag::PartitionLag;
-use milena_runtime::system::{erased, tasks};
+use milena_runtime::system::{blocking, tasks};
 use milena_runtime::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 use tokio::sync::Semaphore;
 
@@ -112,7 +112,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     let remote = remote_lags(broker, remote_offsets(broker, &rows.rows)).await;
     let Ok(turn) = SCRAPE_PERMITS.acquire().await else { return state };
     let broker = Arc::clone(broker);
-    let measured = erased::spawn_blocking(move || {
+    let measured = blocking::spawn(move || {
         // This task keeps running after a timeout, so it must own the permit.
         let _turn = turn;
         add_group_states((&broker, &remote), rows.rows, &mut state);

@@ -12,7 +12,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
 use milena_reports::lag::{MAX_MARKER_LAG, PartitionLag};
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use tokio::time::timeout;
 
 use crate::broker::Broker;
@@ -82,7 +82,7 @@ async fn find_locally(
         return OnlyMarkers::new();
     }
     let (tiering, deadline) = (Arc::clone(&broker.tiering), Instant::now() + limit);
-    let finding = erased::spawn_blocking(move || {
+    let finding = blocking::spawn(move || {
         let in_time = candidates.into_iter().take_while(|_| Instant::now() < deadline);
         let found = in_time.filter(|(replica, (_, unread))| {
             matches!(tiering.first_timestamp_from(replica, *unread, false), Ok(None))

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_runtime::telemetry::state::NodeState;
 use serde_json::json;
 use tokio::time::MissedTickBehavior;
@@ -22,7 +22,7 @@ pub async fn export_metrics(broker: Arc<Broker>) {
         let state = NodeState { client_series: 0, ..node_state::of_node(&broker, None).await };
         let (metrics, now) = (broker.metrics.clone(), broker.clock.now());
         let resource = settings.resource(&broker.cluster_id, broker.node_id.0);
-        let request = erased::spawn_blocking(move || {
+        let request = blocking::spawn(move || {
             let metrics = metrics.encode_for_otlp(state, now);
             json!({ "resourceMetrics": [{
                 "resource": resource,

@@ -19,8 +19,8 @@ use milena_replication::replicas::error_codes::produce_code;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::replica_syncs::sync_in_sync_replicas;
 use milena_runtime::config::Config;
+use milena_runtime::system::blocking;
 use milena_runtime::system::clock::WallClock;
-use milena_runtime::system::erased;
 use tokio::time::timeout;
 
 use super::super::load;
@@ -126,7 +126,7 @@ impl PartitionMigration {
         reader.read_to_end(&mut |entry| source.apply(entry)).await?;
         // Even with an empty source, the target may hold half of an earlier copy.
         let (kind, partition) = (self.topic.kind, Arc::clone(&self.partition));
-        let planned = erased::spawn_blocking(move || {
+        let planned = blocking::spawn(move || {
             load::read_log(partition.reader(), &mut |entry| target.apply(entry))?;
             Ok(plan_copy(kind, &source, &target))
         });

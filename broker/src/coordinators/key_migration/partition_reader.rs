@@ -14,7 +14,7 @@ use milena_protocol::record::run::Batches;
 use milena_replication::peers::BrokerConnector;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_storage::ReadLimit;
 use tokio::time::{Instant, sleep};
 
@@ -151,7 +151,7 @@ impl PartitionReader {
             return Ok(Chunk { records: Bytes::new(), high_watermark });
         }
         let limit = ReadLimit::new(offsets.log_end_offset, CHUNK_BYTES as usize);
-        let read = erased::spawn_blocking(move || {
+        let read = blocking::spawn(move || {
             let slice = partition.reader().read(from, limit).map_err(|error| error.to_string())?;
             // A copy, because the mapping may fault while the records are decoded.
             let records = Bytes::copy_from_slice(&slice.records);

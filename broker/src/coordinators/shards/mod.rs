@@ -14,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_replication::replicas::event_digest::PartitionEvent;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_runtime::telemetry::stages;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -315,7 +315,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         let count = self.topic.count(&self.resources).unwrap_or(1);
         let migration = self.migration.as_ref().filter(|_| placement == KeyPlacement::Kafka);
         let mut migration = migration.and_then(|it| it.of_partition(partition, epoch, count));
-        let loaded = erased::spawn_blocking(move || {
+        let loaded = blocking::spawn(move || {
             let last_gap = load::read_log(source.reader(), &mut |entry| {
                 if let Some(migration) = &mut migration {
                     migration.apply(entry);

@@ -14,8 +14,8 @@ use milena_cluster::tier::{
     BucketOwner, DeletedTopic, SavedCluster, SavedMetadata, is_bucket_unused, settings_revision,
 };
 use milena_protocol::ids::{Offset, Uuid};
+use milena_runtime::system::blocking;
 use milena_runtime::system::entropy::new_uuid;
-use milena_runtime::system::erased;
 use milena_runtime::telemetry::backup::BackupTask;
 use milena_tier::TierError;
 use milena_tier::backup::{EmptyBucket, create_cluster, load_cluster, purge_topic, save_cluster};
@@ -129,7 +129,7 @@ async fn save(
     let may_adopt =
         is_unused || broker.resolver(&image).broker(broker_keys::MILENA_TIER_OVERWRITE_BUCKET);
     let shared = Arc::clone(broker);
-    let reading = erased::spawn_blocking(move || {
+    let reading = blocking::spawn(move || {
         let purging = DeletedTopic::all(&image).filter(|deleted| deleted.is_purging);
         let purging: Vec<Uuid> = purging.map(|deleted| deleted.topic.id).collect();
         (SavedMetadata::of(&shared.resolver(&image)), purging)

@@ -12,7 +12,7 @@ use milena_cluster::tier::BucketOwner;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_replication::replicas::partition::Partition;
 use milena_reports::tier::FlushedPartition;
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_runtime::telemetry::backup::BackupTask;
 use milena_tier::backup::{
     SavedTree, check_owner, delete_stale_trees, has_tree, load_tree, save_tree,
@@ -190,7 +190,7 @@ impl TreeSaver<'_> {
         partition: Arc<Partition>,
     ) -> Result<(Offset, TreeBackup, u64), String> {
         let mut standby = std::mem::take(&mut self.standby);
-        let reading = erased::spawn_blocking(move || {
+        let reading = blocking::spawn(move || {
             let (end, backup) = standby.back_up(&partition)?;
             let mut hasher = DefaultHasher::new();
             backup.records.hash(&mut hasher);

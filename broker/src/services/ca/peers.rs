@@ -10,7 +10,7 @@ use milena_auth::node_certificate::NodeCertificate;
 use milena_client::metadata::host_and_port;
 use milena_cluster::trust::NodeStanding;
 use milena_runtime::config::{NODE_LISTENER, SecureFiles};
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 
 use super::identity::protocol::{CA_PROTOCOL, CaRequest, CaResponse, MemberRequest};
 use super::identity::{CaConnection, IdentityFiles};
@@ -122,7 +122,7 @@ impl CaPeers<'_> {
             }
             connection.call(&request).map_err(failed)
         };
-        let response = erased::spawn_blocking(exchange).await.map_err(|error| error.to_string());
+        let response = blocking::spawn(exchange).await.map_err(|error| error.to_string());
         response.and_then(|response| response).unwrap_or_else(CaResponse::Retry)
     }
 }

@@ -15,7 +15,7 @@ use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_runtime::system::named_task::TaskBoard;
-use milena_runtime::system::{erased, tasks};
+use milena_runtime::system::{blocking, tasks};
 use milena_schemas::registry::{Change, Registry};
 use tokio::time::{Instant, sleep};
 
@@ -150,7 +150,7 @@ impl SchemaRegistry {
             replay.apply(&chunk)
         } else {
             let mut taken = std::mem::take(replay);
-            let done = erased::spawn_blocking(move || (taken.apply(&chunk), taken)).await;
+            let done = blocking::spawn(move || (taken.apply(&chunk), taken)).await;
             let (applied, taken) = done.map_err(|error| error.to_string())?;
             *replay = taken;
             applied

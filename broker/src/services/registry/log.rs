@@ -13,7 +13,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::partition_waiters::WaiterRegistration;
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_storage::ReadLimit;
 use tokio::time::timeout;
 
@@ -153,7 +153,7 @@ impl SchemaRegistry {
         let aborted = match aborted {
             None if batches.any(|batch| batch.attributes().is_transactional()) => {
                 let log = partition.reader().clone();
-                let found = erased::spawn_blocking(move || log.aborted_in(&slice, end)).await;
+                let found = blocking::spawn(move || log.aborted_in(&slice, end)).await;
                 let found = found.map_err(|error| error.to_string())?;
                 if partition.is_only_remote(offset) {
                     return Err("the records have just left the disk".to_owned());

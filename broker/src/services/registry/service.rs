@@ -10,7 +10,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use milena_runtime::config::Config;
 use milena_runtime::security::{AuditLog, Authorizer};
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_schemas::registry::{IdEvidence, Registry, RegistryError, TextMemo, Work, code};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -174,7 +174,7 @@ impl SchemaRegistry {
         run: impl FnOnce(&Self, &mut Work<'_>) -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<T, RegistryError> {
         let (permit, service) = (self.workers.clone().acquire_owned().await, self.clone());
-        let done = erased::spawn_blocking(move || {
+        let done = blocking::spawn(move || {
             // The work continues if the client disconnects, so it must own the permit.
             let _permit = permit;
             run(&service, &mut Work::blocking(&service.memo))

@@ -49,7 +49,7 @@ pub fn share_coordinators(
         },
         |shard, ShareCoordinatorEffect::DeleteRecordsBefore(offset)| {
             let partition = Arc::clone(shard.partition());
-            blocking::spawn(move || delete_records(&partition, offset));
+            drop(blocking::spawn(move || delete_records(&partition, offset)));
         },
     )
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use milena_cluster::tier::Impasse;
 use milena_protocol::ids::{NodeId, Offset};
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_storage::{ReadError, StorageError};
 use milena_tier::TierError;
 
@@ -137,6 +137,6 @@ impl From<ReadError> for TieringError {
 pub(super) async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, TieringError> + Send + 'static,
 ) -> Result<T, TieringError> {
-    let done = erased::spawn_blocking(work).await;
+    let done = blocking::spawn(work).await;
     done.unwrap_or_else(|_| Err(TieringError::Log("the broker is stopping".to_owned())))
 }

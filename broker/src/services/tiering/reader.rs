@@ -17,7 +17,7 @@ use milena_cluster::tier::{AbortedRange, Manifest};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::{erased, tasks};
+use milena_runtime::system::{blocking, tasks};
 use milena_storage::{
     AbortedTransaction, ReadError, ReadLimit, ReadSlice, StorageError, remote_batches,
 };
@@ -336,7 +336,7 @@ async fn read_local(
         return Ok(slice);
     }
     let reader = Arc::clone(reader);
-    let read = erased::spawn_blocking(move || reader.read_blocking(from, limit)).await;
+    let read = blocking::spawn(move || reader.read_blocking(from, limit)).await;
     // The broker is shutting down.
     read.unwrap_or(Ok(ReadSlice { records: Bytes::new(), first_offset: from }))
 }

@@ -10,7 +10,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_storage::{
     AbortedTransaction, FoundOffset, LogReader, ReadError, ReadLimit, StorageError, remote_batches,
 };
@@ -66,7 +66,7 @@ impl Tiering {
         }
         let on_disk = |it: &TimestampSearch| (it.partition.reader().clone(), it.wanted, it.upper);
         let on_disk: Vec<_> = searches.iter().map(on_disk).collect();
-        let locals = erased::spawn_blocking(move || {
+        let locals = blocking::spawn(move || {
             let found = on_disk.into_iter().map(|it| search_local(&it.0, it.1, it.2));
             found.collect::<Vec<_>>()
         });
@@ -157,7 +157,7 @@ impl Tiering {
     ) -> Result<Option<FoundOffset>, ReadError> {
         // The disk comes first, so that records that leave it meanwhile are found in the bucket.
         let reader = Arc::clone(partition.reader());
-        let local = erased::spawn_blocking(move || search_local(&reader, wanted, upper)).await;
+        let local = blocking::spawn(move || search_local(&reader, wanted, upper)).await;
         // The task is lost only when the broker stops.
         let local = local.unwrap_or(Err(StorageError::Deleted.into()))?;
         self.add_remote(partition, wanted, local).await

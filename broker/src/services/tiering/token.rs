@@ -13,7 +13,7 @@ use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken, settings_revision};
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
-use milena_runtime::system::{entropy, erased};
+use milena_runtime::system::{blocking, entropy};
 use milena_tier::TierError;
 use milena_tier::backup::{StoredToken, check_owner};
 use milena_tier::store::Store;
@@ -139,7 +139,7 @@ impl Tiering {
         let Ok(bucket) = self.bucket() else { return };
         let is_proven = has_joined && !self.token_flag(|token| &token.was_held);
         let origin = Arc::clone(&bucket.origin);
-        let accepting = erased::spawn_blocking(move || {
+        let accepting = blocking::spawn(move || {
             let is_accepted = is_proven || origin.is_confirmed();
             if is_accepted {
                 origin.accept();
@@ -210,7 +210,7 @@ impl Tiering {
             TokenStep::Keep if self.holds_current_token(bucket) => {
                 if bucket.origin.distrusts_bucket() && self.has_compared_all() {
                     let origin = Arc::clone(&bucket.origin);
-                    let _ = erased::spawn_blocking(move || origin.end_distrust()).await;
+                    let _ = blocking::spawn(move || origin.end_distrust()).await;
                 }
                 return Ok(TokenStanding::Held);
             }
@@ -294,7 +294,6 @@ async fn persist_new_id(
 ) -> u64 {
     let (id, own) = (new_id(), stored.filter(|token| holder.knows(*token)));
     let (origin, ids) = (Arc::clone(&bucket.origin), holder.add_id(id, stored));
-    let is_persisted =
-        erased::spawn_blocking(move || origin.persist_ids(ids)).await.unwrap_or(false);
+    let is_persisted = blocking::spawn(move || origin.persist_ids(ids)).await.unwrap_or(false);
     own.filter(|_| !is_persisted).map_or(id, |token| token.id)
 }

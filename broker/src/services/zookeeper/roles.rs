@@ -11,7 +11,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::Compression;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::erased;
+use milena_runtime::system::blocking;
 use milena_runtime::system::named_task::TaskBoard;
 use milena_zookeeper::{Recovered, TICK_MS};
 use parking_lot::RwLock;
@@ -110,7 +110,7 @@ impl ZooKeeperService {
             let committed = partition.as_ref().map(|it| it.reader().offsets().high_watermark);
             if replayed.replace(committed) != Some(committed) {
                 let standby = self.standby.clone();
-                let followed = erased::spawn_blocking(move || {
+                let followed = blocking::spawn(move || {
                     let mut standby = standby.write();
                     let Some(partition) = partition else {
                         *standby = Standby::default();
@@ -240,7 +240,7 @@ impl ZooKeeperService {
     async fn load(&self, partition: &Arc<Partition>) -> Result<Leader, String> {
         let epoch = partition.leader_epoch();
         let (standby, leading) = (self.standby.clone(), partition.clone());
-        let recovered = erased::spawn_blocking(move || recover(&standby, &leading)).await;
+        let recovered = blocking::spawn(move || recover(&standby, &leading)).await;
         let mut recovered = recovered.unwrap_or_else(|error| Err(error.to_string()))?;
         // Each leader of a deleted topic of this name took a metadata record.
         recovered.start_above_epoch(self.resources.metadata.image().offset().0);

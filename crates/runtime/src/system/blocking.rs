@@ -1,7 +1,9 @@
 //! Runs work that blocks, such as IO on a disk, without holding up the connections of a thread.
 
 use tokio::runtime::RuntimeFlavor;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
+
+use super::erased::Erased;
 
 /// Runs blocking work on the current thread, while other threads of the runtime take over its
 /// connections. A runtime with one thread, as in tests, simply blocks.
@@ -21,9 +23,12 @@ fn hand_off_and_run(run: &mut dyn FnMut()) {
 }
 
 /// Runs work on the blocking thread pool. In a simulation, which has one thread and an instant
-/// disk, it runs as a task.
-pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    spawn_boxed(Box::new(run))
+/// disk, it runs as a task. The work starts at once, and continues if the future is dropped.
+pub fn spawn<T: Send + 'static>(
+    run: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> {
+    let task = spawn_boxed(Box::new(move || Erased::new(run())));
+    async { task.await.map(Erased::into_inner) }
 }
 
 /// As [`spawn`], for work that is boxed already.

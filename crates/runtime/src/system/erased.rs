@@ -5,10 +5,6 @@
 
 use std::any::Any;
 
-use tokio::task::JoinError;
-
-use super::blocking;
-
 /// A value of a type that its receiver knows.
 pub struct Erased(Box<dyn Any + Send>);
 
@@ -21,12 +17,4 @@ impl Erased {
     pub fn into_inner<T: 'static>(self) -> T {
         *self.0.downcast().expect("a result has the type that its receiver expects")
     }
-}
-
-/// As [`blocking::spawn`], without a copy of the task machinery for `T`. The work starts at once.
-pub fn spawn_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> impl Future<Output = Result<T, JoinError>> {
-    let task = blocking::spawn(move || Erased::new(work()));
-    async { task.await.map(Erased::into_inner) }
 }
