@@ -82,6 +82,7 @@ pub mod share;
 #[doc(hidden)]
 pub mod simulation;
 mod stream;
+mod tasks;
 pub mod tcp;
 mod throttle;
 mod wire;

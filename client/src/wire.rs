@@ -84,8 +84,9 @@ impl FramedTransport {
     pub fn new(address: String, read: ReadHalf, write: WriteHalf, max_answer_bytes: usize) -> Self {
         let shared = Arc::new(TransportShared { address, state: Mutex::default() });
         let (frames, queue) = mpsc::unbounded_channel();
-        let reader = tokio::spawn(read_responses(Arc::clone(&shared), read, max_answer_bytes));
-        let writer = tokio::spawn(write_frames(Arc::clone(&shared), write, queue));
+        let reader =
+            crate::tasks::spawn(read_responses(Arc::clone(&shared), read, max_answer_bytes));
+        let writer = crate::tasks::spawn(write_frames(Arc::clone(&shared), write, queue));
         Self { shared, frames, tasks: vec![reader.abort_handle(), writer.abort_handle()] }
     }
 
@@ -155,7 +156,7 @@ impl FramedTransport {
     /// Closes the connection once `reason` resolves.
     pub fn close_when(&mut self, reason: impl Future<Output = String> + Send + 'static) {
         let (shared, tasks) = (Arc::clone(&self.shared), self.tasks.clone());
-        let closer = tokio::spawn(async move {
+        let closer = crate::tasks::spawn(async move {
             let why = reason.await;
             shared.disconnect(shared.disconnected(why));
             tasks.iter().for_each(AbortHandle::abort);

@@ -19,6 +19,7 @@ use crate::consumer::{
     ConsumedRecord, Consumer, ConsumerOptions, Ends, Isolation, Key, Reset, Start,
 };
 use crate::error::ClientError;
+use crate::tasks::SpawnBoxed;
 
 /// The result of a poll.
 #[derive(Debug)]
@@ -395,7 +396,7 @@ impl GroupConsumer {
         }
         self.is_committing = true;
         let committer = self.committer();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let outcome = committer.commit(offsets.clone()).await;
             OffsetTaskResult::Committed(offsets, outcome)
         });
@@ -428,7 +429,7 @@ impl GroupConsumer {
     fn look_up(&mut self, sought: BTreeMap<Key, u64>) {
         let (client, group, stable) =
             (self.client.clone(), self.options.group.clone(), self.is_stable());
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let keys: Vec<Key> = sought.keys().cloned().collect();
             let found = offsets::fetch(&client, &group, &keys, stable).await;
             OffsetTaskResult::Found(sought, found)
@@ -455,7 +456,7 @@ impl GroupConsumer {
         }
         let offsets: Offsets = open.into_iter().filter(|(key, _)| keys.contains(key)).collect();
         let committer = self.committer();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             // If the commit fails, the new owner reads the records again.
             let _ = committer.commit(offsets).await;
             OffsetTaskResult::Settled(number, reported)

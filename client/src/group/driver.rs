@@ -28,6 +28,7 @@ use crate::client::{Client, Topics};
 use crate::connection::Connection;
 use crate::entropy::fresh_id;
 use crate::error::ClientError;
+use crate::tasks::SpawnBoxed;
 
 /// The delay before topic names or partition counts are requested again.
 const METADATA_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -65,7 +66,7 @@ pub fn start(
         stand,
         last_contact_at: Instant::now(),
     };
-    tokio::spawn(driver.run());
+    crate::tasks::spawn(driver.run());
     DriverHandle { requests, notices, standing }
 }
 
@@ -245,14 +246,14 @@ impl MembershipDriver {
 
     fn find_coordinator(&mut self) {
         let (client, group) = (self.client.clone(), self.options.group.clone());
-        self.tasks.spawn(async move { DriverEvent::Found(find(&client, &group).await) });
+        self.tasks.spawn_boxed(async move { DriverEvent::Found(find(&client, &group).await) });
     }
 
     fn spawn_request(&mut self, question: CoordinatorRequest) {
         let (client, group) = (self.client.clone(), self.options.group.clone());
         let known = self.coordinator.clone().filter(|coordinator| !coordinator.is_lost());
         let held = self.options.max_poll_interval;
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let response = async {
                 let coordinator = match known {
                     Some(coordinator) => coordinator,
@@ -318,7 +319,7 @@ impl MembershipDriver {
 
     fn resolve_topic_names(&mut self, ids: BTreeSet<Uuid>) {
         let client = self.client.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let known = |client: &Client| -> BTreeMap<Uuid, Arc<str>> {
                 let metadata = client.metadata();
                 let topics = metadata.topics.values().filter(|topic| ids.contains(&topic.id));
@@ -337,7 +338,7 @@ impl MembershipDriver {
 
     fn count_partitions(&mut self, topics: BTreeSet<Arc<str>>) {
         let client = self.client.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let names: Vec<&str> = topics.iter().map(AsRef::as_ref).collect();
             while client.refresh(Topics::Named(&names), false).await.is_err() {
                 sleep(METADATA_RETRY_DELAY).await;

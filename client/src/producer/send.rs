@@ -66,7 +66,7 @@ impl Producer {
             adding: Arc::default(),
             coordinators: Arc::default(),
         });
-        let sender = tokio::spawn(sender::run(Arc::clone(&shared))).abort_handle();
+        let sender = crate::tasks::spawn(sender::run(Arc::clone(&shared))).abort_handle();
         Self { shared, sticky: Mutex::default(), sender }
     }
 

@@ -26,6 +26,7 @@ use crate::client::Topics;
 use crate::connection::Connection;
 use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
+use crate::tasks::SpawnBoxed;
 
 /// How old the metadata of written topics may become; a refresh finds new partitions.
 const METADATA_AGE: Duration = Duration::from_secs(300);
@@ -198,7 +199,7 @@ impl BatchSender {
         };
         self.adding = true;
         let shared = Arc::clone(&self.shared);
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let outcome = coordinator.add(identity, keys.iter().cloned().collect()).await;
             if outcome.is_ok() {
                 shared.transaction().add(keys.iter().cloned());
@@ -221,8 +222,9 @@ impl BatchSender {
         if !link.is_dialling && Instant::now() >= self.not_before {
             link.is_dialling = true;
             let client = self.shared.client.clone();
-            self.tasks
-                .spawn(async move { SenderEvent::Dialled(node_id, client.broker(node_id).await) });
+            self.tasks.spawn_boxed(async move {
+                SenderEvent::Dialled(node_id, client.broker(node_id).await)
+            });
         }
         false
     }
@@ -256,7 +258,7 @@ impl BatchSender {
         };
         let response = submit(&connection, &request, self.shared.options.acks, last);
         let limit = self.shared.options.request_timeout + RESPONSE_SLACK;
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let outcome = match response {
                 Ok(response) => response.wait_at_most(limit).await,
                 Err(error) => Err(error),
@@ -428,7 +430,7 @@ impl BatchSender {
         self.refreshing = true;
         let topics: Vec<Arc<str>> = self.stale.iter().cloned().collect();
         let client = self.shared.client.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let names: Vec<&str> = topics.iter().map(AsRef::as_ref).collect();
             let outcome = client.refresh(Topics::Named(&names), false).await;
             SenderEvent::Refreshed(outcome.map(drop))
@@ -447,7 +449,7 @@ impl BatchSender {
             return self.identifying;
         }
         let client = self.shared.client.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let request = InitProducerIdRequest {
                 transactional_id: None,
                 transaction_timeout_ms: i32::MAX,

@@ -26,6 +26,7 @@ use crate::consumer::Key;
 use crate::entropy::fresh_id;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Metadata;
+use crate::tasks::SpawnBoxed;
 
 /// A consumer in a share group. It uses its own connections; when they break, its records are
 /// released to other members.
@@ -266,7 +267,7 @@ impl ShareConsumer {
             let request = session.fetch(&self.who, wanted, &self.options);
             session.is_busy = true;
             let (client, node_id, wait) = (self.client.clone(), *node_id, self.options.max_wait);
-            self.tasks.spawn(async move {
+            self.tasks.spawn_boxed(async move {
                 ShareEvent::Fetched(node_id, fetch(&client, node_id, &request, wait).await)
             });
         }
@@ -312,7 +313,7 @@ impl ShareConsumer {
         let client = self.client.clone();
         let partitions = self.membership.standing().partitions;
         let ids: BTreeSet<Uuid> = partitions.iter().map(|key| key.topic_id).collect_btree();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             ShareEvent::Refreshed(client.refresh(Topics::WithIds(&ids), false).await)
         });
     }

@@ -68,7 +68,7 @@ impl Membership {
             last_contact_at: Instant::now(),
             report,
         };
-        Self { standing, leaves, task: tokio::spawn(member.run(left)) }
+        Self { standing, leaves, task: crate::tasks::spawn(member.run(left)) }
     }
 
     /// Returns the latest state of the member.

@@ -21,6 +21,7 @@ use crate::client::{Client, Topics};
 use crate::error::{ClientError, Refused};
 use crate::metadata::Metadata;
 use crate::offsets::{Isolation, OffsetSpec, look_up_offset};
+use crate::tasks::SpawnBoxed;
 
 /// A consumer of manually assigned partitions. It uses its own connections.
 ///
@@ -374,13 +375,13 @@ impl Consumer {
         for (node_id, wanted) in wanted {
             self.leaders_in_flight.insert(node_id);
             let (client, options) = (self.client.clone(), self.options.clone());
-            self.tasks.spawn(async move {
+            self.tasks.spawn_boxed(async move {
                 ConsumerEvent::Fetched(fetch::fetch(client, options, node_id, wanted).await)
             });
         }
         for (node_id, sought) in sought {
             let (client, isolation) = (self.client.clone(), self.options.isolation);
-            self.tasks.spawn(async move {
+            self.tasks.spawn_boxed(async move {
                 ConsumerEvent::Found(
                     start::resolve_starts(client, isolation, node_id, sought).await,
                 )
@@ -399,7 +400,7 @@ impl Consumer {
         self.is_refreshing = true;
         self.refresh_at = Instant::now() + self.backoff.next_delay();
         let client = self.client.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let names: Vec<&str> = topics.iter().map(AsRef::as_ref).collect();
             let outcome = client.refresh(Topics::Named(&names), false).await;
             ConsumerEvent::Refreshed(topics, outcome)
