@@ -4,6 +4,7 @@ pub mod cycles;
 #[cfg(feature = "long")]
 pub mod dist;
 pub mod elections;
+pub mod features;
 pub mod long_build;
 pub mod mutants;
 pub mod sim;

@@ -51,6 +51,7 @@ struct SourceFile {
 /// Returns all violations of the rules, one line each.
 pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
     let mut faults = dependency_violations(root)?;
+    faults.extend(crate::features::violations(root)?);
     let sources = sources(root)?;
     // The rules quote what they forbid.
     for source in sources.iter().filter(|source| source.name != "xtask/src/tidy.rs") {
