@@ -1,5 +1,6 @@
 //! The commands of `cargo xtask`, as a library so that `cargo test` can run them too.
 
+pub mod arrows;
 pub mod cycles;
 #[cfg(feature = "long")]
 pub mod dist;

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::cycles::ModuleGraph;
+use crate::{arrows, features};
 
 /// The maximum line width.
 const MAX_COLUMNS: usize = 100;
@@ -23,24 +24,6 @@ const UNSAFE_FILES: [&str; 7] = [
 ];
 /// The calls that `milena_base::sort` replaces.
 const STABLE_SORTS: [&str; 3] = [".sort()", ".sort_by(", ".sort_by_key("];
-/// The directory of each crate, with those on which it may depend, besides their own dependencies.
-const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("base", &[]),
-    ("protocol", &["base"]),
-    ("storage", &["protocol"]),
-    ("cluster", &["protocol"]),
-    ("coordinators", &["cluster"]),
-    ("auth", &[]),
-    ("schemas", &[]),
-    ("zookeeper", &[]),
-    ("tier", &["auth", "cluster"]),
-    ("client", &["auth", "protocol"]),
-    ("admin", &["storage", "coordinators", "client"]),
-    ("replication", &["admin", "zookeeper"]),
-    ("broker", &["replication", "schemas", "tier"]),
-    ("http", &["broker"]),
-    ("cli", &["http"]),
-];
 
 /// A source file.
 struct SourceFile {
@@ -50,8 +33,8 @@ struct SourceFile {
 
 /// Returns all violations of the rules, one line each.
 pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
-    let mut faults = dependency_violations(root)?;
-    faults.extend(crate::features::violations(root)?);
+    let mut faults = arrows::violations(root)?;
+    faults.extend(features::violations(root)?);
     let sources = sources(root)?;
     // The rules quote what they forbid.
     for source in sources.iter().filter(|source| source.name != "xtask/src/tidy.rs") {
@@ -100,38 +83,14 @@ pub fn report(root: &Path) -> io::Result<String> {
     ))
 }
 
-fn dependency_violations(root: &Path) -> io::Result<Vec<String>> {
-    let mut faults = Vec::new();
-    for (folder, _) in ALLOWED_DEPENDENCIES {
-        let manifest = fs::read_to_string(root.join(folder).join("Cargo.toml"))
-            .or_else(|_| fs::read_to_string(root.join("crates").join(folder).join("Cargo.toml")))?;
-        let dependencies = manifest
-            .split("[dev-dependencies]")
-            .next()
-            .unwrap_or_default()
-            .lines()
-            .filter_map(|line| line.split(['.', ' ', '=']).next())
-            .filter_map(|name| name.strip_prefix("milena-"));
-        for name in dependencies.filter(|name| !may_depend(folder, name)) {
-            faults.push(format!("{folder}/Cargo.toml: {folder} may not depend on {name}"));
-        }
-    }
-    Ok(faults)
-}
-
-fn may_depend(folder: &str, dependency: &str) -> bool {
-    let rows = ALLOWED_DEPENDENCIES.iter().filter(|(name, _)| *name == folder);
-    rows.flat_map(|(_, below)| *below).any(|it| *it == dependency || may_depend(it, dependency))
-}
-
 fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
     let is_test_file = source.name.contains("/tests/")
         || source.name.ends_with("/tests.rs")
         || source.name.contains("/examples/")
         || source.name.starts_with("testing/");
     let is_example = source.name.contains("/examples/");
-    let folder = source.name.trim_start_matches("crates/").split('/').next().unwrap_or_default();
-    let uses_protocol = may_depend(folder, "protocol");
+    let others = ["crates/auth", "crates/base", "benches", "xtask"];
+    let uses_base = !others.iter().any(|folder| source.name.starts_with(folder));
     let mut tests = TestRegion::Outside;
     let mut is_clock_paused = false;
     for (at, line) in source.text.lines().enumerate() {
@@ -160,10 +119,10 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         if code.contains("#[test") || code.contains("#[tokio::test") {
             is_clock_paused = code.contains("start_paused = true");
         }
-        if !in_tests && uses_protocol && collects_into_btree(code) {
+        if !in_tests && uses_base && collects_into_btree(code) {
             fault("`collect` into a B-tree compiles another sort: use `collect_btree`");
         }
-        if !in_tests && uses_protocol && STABLE_SORTS.iter().any(|call| code.contains(call)) {
+        if !in_tests && uses_base && STABLE_SORTS.iter().any(|call| code.contains(call)) {
             fault("the standard stable sort is compiled for each call: use `StableSort`");
         }
         let waits_by_the_clock = !is_clock_paused
@@ -236,7 +195,7 @@ impl TestRegion {
 }
 
 fn sources(root: &Path) -> io::Result<Vec<SourceFile>> {
-    let crates = ALLOWED_DEPENDENCIES.iter().map(|(folder, _)| *folder);
+    let crates = arrows::TOP_LEVEL_CRATES.into_iter();
     let mut found = Vec::new();
     for folder in crates.chain(["crates", "benches", "testing", "xtask"]) {
         collect_rust_files(&root.join(folder), &mut found)?;
