@@ -2,7 +2,7 @@
 
 use serde::de::IgnoredAny;
 
-use crate::json_tokens::indent_up_to;
+use crate::json::tokens::indent_up_to;
 use crate::schema::SchemaType;
 
 /// Deeper levels are indented like this one, so that a text grows by a bounded factor.

@@ -10,8 +10,8 @@ use std::fmt::{self, Display, Formatter};
 use std::ops::Deref;
 
 use crate::decode_failure::DecodeFailure;
-use crate::input::Input;
-use crate::output::put_long;
+use crate::scalars::input::Input;
+use crate::scalars::output::put_long;
 
 pub const KEY_HEADER: &str = "__key_schema_id";
 pub const VALUE_HEADER: &str = "__value_schema_id";

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::avro::AvroSchema;
 use crate::decode_failure::DecodeFailure;
 use crate::json::JsonWriter;
-use crate::json_input::Json;
+use crate::json::input::Json;
 use crate::json_schema::{JsonSchema, Names};
 use crate::payload::Payload;
 use crate::protobuf::ProtobufSchema;

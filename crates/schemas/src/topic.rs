@@ -5,9 +5,9 @@ use std::future::Future;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::index::SchemaIndex;
 use crate::lookup::{FoundSchema, Lookup, MAX_CACHE_BYTES, SchemaQuery};
 use crate::sources::SchemaSources;
+use crate::stored::index::SchemaIndex;
 
 pub const TOPIC: &str = "_schemas";
 

@@ -3,7 +3,7 @@
 use crate::avro::AvroSchema;
 use crate::decode_failure::DecodeFailure;
 use crate::form::RecordForm;
-use crate::json_input::Json;
+use crate::json::input::Json;
 use crate::json_schema::{JsonSchema, Names};
 use crate::payload::{self, Payload};
 use crate::protobuf::{ProtobufSchema, RecordMessage};

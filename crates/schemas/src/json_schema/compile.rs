@@ -1,12 +1,11 @@
 //! Compiles the texts of a schema and its references.
 
-use super::document::{Document, Value};
 use super::graph::{Draft, Graph, Link};
 use super::keywords::read_node;
 use super::model::{JsonSchema, Node, NodeId, SchemaFile};
-use super::print::{Style, abbreviate};
 use super::uri;
 use crate::decode_failure::DecodeFailure;
+use crate::json::{Document, Style, Value, abbreviate};
 use crate::sources::{MAX_BYTES, Source};
 
 /// The maximum number of JSON values and names in a schema including its references.
@@ -55,7 +54,7 @@ fn parse_files(sources: &[Source]) -> Result<Vec<SchemaFile>, DecodeFailure> {
             0 => error,
             _ => format!("in the reference {:?}, {error}", abbreviate(name)).into(),
         })?;
-        tokens += given.tokens.len();
+        tokens += given.values().len();
         if tokens > MAX_TOKENS {
             return Err(format!("it has more than {MAX_TOKENS} values and names").into());
         }

@@ -3,12 +3,10 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use super::document::{Kind, Value};
 use super::model::{Annotations, JsonSchema, Node, NodeId, ROOT, Types};
-use super::print::Style;
 use crate::decode_failure::DecodeFailure;
 use crate::form::{self, FieldKind, FormField, MAX_FIELDS, MAX_PART_BYTES, RecordForm};
-use crate::json::JsonWriter;
+use crate::json::{JsonWriter, Kind, Style, Value};
 
 /// The maximum number of subschemas that are examined for one value.
 const MAX_PARTS: usize = 32;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use percent_encoding::percent_decode_str;
 
-use super::document::{Step, Value};
 use super::model::{Node, NodeId, SchemaFile, Types};
 use super::pattern::{PatternId, Patterns};
 use super::uri;
 use crate::decode_failure::DecodeFailure;
+use crate::json::{Step, Value};
 
 const MAX_NODES: usize = 50_000;
 const MAX_URI_BYTES: usize = 2_000;

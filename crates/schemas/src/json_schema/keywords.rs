@@ -4,13 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use super::document::{Kind, Value};
 use super::graph::{Draft, Graph, Link};
 use super::model::{Annotations, ArrayRules, Bound, Logic, Node, NodeId, ObjectRules, Types};
-use super::number::{MAX_DIVISOR_DIGITS, Number};
-use super::print::{Style, abbreviate};
 use super::uri;
 use crate::decode_failure::DecodeFailure;
+use crate::json::{Kind, MAX_DIVISOR_DIGITS, Number, Style, Value, abbreviate};
 
 const MAX_BOUND_DIGITS: usize = 400;
 const BOUNDS: [(&str, Types); 10] = [

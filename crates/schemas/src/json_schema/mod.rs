@@ -5,33 +5,28 @@
 //!
 //! | File | Job |
 //! | --- | --- |
-//! | `document`, `reader`, `print`, `number` | JSON that keeps its order and its digits |
 //! | `model` | a compiled schema |
 //! | `compile`, `keywords`, `graph`, `uri` | from texts to the model |
 //! | `pattern`, `ecma` | regular expressions |
 //! | `validate`, `violation` | checking a document |
 //! | `form` | the fields and an example |
+//! | `definition` | the stored text, and compatibility |
+
+pub mod definition;
 
 mod compile;
-mod document;
 mod ecma;
 mod form;
 mod graph;
 mod keywords;
 mod model;
-mod number;
 mod pattern;
-mod print;
-mod reader;
 #[cfg(test)]
 mod tests;
 mod uri;
 mod validate;
 mod violation;
 
-pub use document::{Document, Step, Value};
 pub use model::{ArrayRules, Bound, JsonSchema, Logic, Node, NodeId, ObjectRules, ROOT, Types};
-pub use number::Number;
 pub use pattern::Matcher;
-pub use print::{Style, abbreviate, pointer};
 pub use violation::{Names, Rule};

@@ -4,11 +4,9 @@ use std::collections::{BTreeMap, HashSet};
 use std::fmt::{self, Display, Formatter};
 use std::ops::{BitAnd, BitOr, Sub};
 
-use super::document::{Document, Kind, Value};
-use super::number::Number;
 use super::pattern::{PatternId, Patterns};
-use super::print::{abbreviate, pointer};
 use crate::decode_failure::DecodeFailure;
+use crate::json::{Document, Kind, Number, Value, abbreviate, pointer};
 
 /// The approximate memory use of a node with its rules, without names and values, in bytes.
 const NODE_BYTES: usize = 400;

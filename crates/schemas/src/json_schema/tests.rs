@@ -1,9 +1,7 @@
 use milena_seeds::{Rng, quick_or_long};
 
-use super::document::Document;
-use super::number::Number;
-use super::print::Style;
 use super::{JsonSchema, Names, uri};
+use crate::json::{Document, Number, Style};
 use crate::sources::Source;
 
 const DRAFT_4: &str = r#""$schema":"http://json-schema.org/draft-04/schema#""#;

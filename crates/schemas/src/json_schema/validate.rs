@@ -3,13 +3,11 @@
 //! An unchecked pattern never causes a rejection. A match that relied on one is therefore only
 //! [`Match::Possible`], and counts against nothing in `not`, `oneOf`, `if` and `maxContains`.
 
-use super::document::{Document, Kind, Value};
 use super::model::{ArrayRules, Bound, JsonSchema, Logic, Node, NodeId, ObjectRules, ROOT, Types};
-use super::number::Number;
 use super::pattern::{Matcher, PatternId};
-use super::print::Style;
 use super::violation::{Names, Rule, Violation};
 use crate::decode_failure::DecodeFailure;
+use crate::json::{Document, Kind, Number, Style, Value};
 
 /// The maximum number of subschemas that are being applied at once.
 const MAX_DEPTH: usize = 400;

@@ -1,10 +1,8 @@
 //! Why a document is not valid. It is cheap to create, because most belong to a branch that was
 //! only tried.
 
-use super::document::{Document, Step};
 use super::model::{Bound, Types};
-use super::number::Number;
-use super::print::{abbreviate, pointer};
+use crate::json::{Document, Number, Step, abbreviate, pointer};
 
 /// Which property names of a document a message may contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use super::scalar::Scalar;
 use super::types::{Kind, MessageType, ProtobufSchema};
 use super::wire::{self, OTHER_TYPE, Raw};
 use crate::decode_failure::DecodeFailure;
-use crate::input::Input;
+use crate::scalars::input::Input;
 
 /// The maximum nesting depth of messages, which is that of the encoder.
 const MAX_DEPTH: usize = 130;

@@ -5,11 +5,11 @@ use super::scalar::Scalar;
 use super::types::{Field, Kind, MessageType, ProtobufSchema};
 use super::well_known::{Shape, TextShape};
 use super::wire::{WireValue, put_tag};
-use crate::calendar;
-use crate::decimal::Decimal;
 use crate::decode_failure::DecodeFailure;
-use crate::json_input::{Json, JsonFields, WorkBudget, expected};
-use crate::output::zigzag;
+use crate::json::input::{Json, JsonFields, WorkBudget, expected};
+use crate::scalars::calendar;
+use crate::scalars::decimal::Decimal;
+use crate::scalars::output::zigzag;
 
 /// The maximum nesting depth of messages. A level of a `Struct` takes two.
 const MAX_DEPTH: usize = 130;

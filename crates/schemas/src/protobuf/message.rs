@@ -11,8 +11,8 @@ use super::types::{Field, Kind, MessageType, ProtobufSchema};
 use super::well_known::{self, Shape};
 use super::wire::{self, OTHER_TYPE, Raw};
 use crate::decode_failure::DecodeFailure;
-use crate::input::{Input, unzigzag};
 use crate::json::JsonWriter;
+use crate::scalars::input::{Input, unzigzag};
 
 #[derive(Clone, Copy, Debug)]
 struct Occurrence {

@@ -5,26 +5,27 @@
 //! fields are written too, unless the schema distinguishes them from missing ones. A value that
 //! ProtoJSON cannot express, such as an `Any` of an unknown type, is written as a plain message.
 //!
-//! The public modules parse files and resolve their names, also for a registry's definitions.
+//! `syntax`, `files` and `pool` parse files and resolve their names, also for `definition`.
 
-pub mod built_in;
-pub mod features;
-pub mod files;
-pub mod pool;
-pub mod scalar;
-pub mod scopes;
-pub mod syntax;
-pub mod wire;
+pub mod definition;
 
+mod built_in;
 mod check;
 mod encoding;
+mod features;
+mod files;
 mod form;
 mod link;
 mod message;
+mod pool;
+mod scalar;
+mod scopes;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod types;
 mod well_known;
+mod wire;
 
 pub use self::form::RecordMessage;
 pub use self::types::ProtobufSchema;

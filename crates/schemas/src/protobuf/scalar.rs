@@ -2,7 +2,7 @@
 
 use super::wire::{OTHER_TYPE, Raw};
 use crate::decode_failure::DecodeFailure;
-use crate::input::Input;
+use crate::scalars::input::Input;
 
 /// A scalar type, with its number in `FieldDescriptorProto.Type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Tests of parsing and decoding together.
 
 use super::{ProtobufSchema, built_in};
-use crate::json_input::Json;
+use crate::json::input::Json;
 use crate::sources::Source;
 
 /// Parses files, each of which can import the others as `0.proto`, `1.proto` and so on.

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use super::wire::{self, OTHER_TYPE, Raw};
 use crate::decode_failure::DecodeFailure;
-use crate::{calendar, decimal};
+use crate::scalars::{calendar, decimal};
 
 /// The years 1 to 9999, in seconds since 1970.
 const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;

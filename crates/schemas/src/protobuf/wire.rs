@@ -1,8 +1,8 @@
 //! Reads and writes the fields of a binary message, without its schema.
 
 use crate::decode_failure::DecodeFailure;
-use crate::input::Input;
-use crate::output::put_varint;
+use crate::scalars::input::Input;
+use crate::scalars::output::put_varint;
 
 const MAX_GROUPS: usize = 64;
 pub const OTHER_TYPE: &str = "a field's type does not match the schema";

@@ -5,8 +5,8 @@ use serde_json::json;
 use super::config::Config;
 use super::request::{Change, VersionId};
 use super::response::Response;
-use crate::document::Document;
-use crate::record::json_bytes;
+use crate::stored::document::Document;
+use crate::stored::record::json_bytes;
 
 impl Change {
     /// Describes it for the audit log, with the response if it is confirmed. Schemas, metadata and

@@ -17,7 +17,7 @@ use super::state::{
     CHECKPOINT_SUBJECT, IdCheckpoint, MAX_ID, RESERVED_SUBJECT, Registry, scope_of,
 };
 use super::version::Version;
-use crate::record::{NOOP, SCHEMA, SchemaRecord, json_bytes, key_bytes};
+use crate::stored::record::{NOOP, SCHEMA, SchemaRecord, json_bytes, key_bytes};
 
 /// The number of ids that a restore skips.
 const RESTORE_GAP: u32 = 1_000_000;

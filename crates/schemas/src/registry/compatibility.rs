@@ -9,7 +9,7 @@ use super::state::Registry;
 use super::version::Version;
 use super::work::Work;
 use crate::definition::{Definition, InvalidSchema};
-use crate::document::Document;
+use crate::stored::document::Document;
 
 impl Registry {
     /// Returns why a schema is not compatible with a version, or with those that the level names.

@@ -6,7 +6,7 @@ use super::request::VersionId;
 use super::response::Response;
 use super::state::Registry;
 use super::version::Version;
-use crate::record::{CONFIG, DELETE_SUBJECT, MODE, SubjectDeletion, json_bytes, key_bytes};
+use crate::stored::record::{CONFIG, DELETE_SUBJECT, MODE, SubjectDeletion, json_bytes, key_bytes};
 
 impl Registry {
     pub(super) fn delete_subject(

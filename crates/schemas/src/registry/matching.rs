@@ -13,10 +13,10 @@ use super::state::Registry;
 use super::version::{SchemaText, Version, word_hash};
 use super::work::Work;
 use crate::context;
-use crate::document::Document;
-use crate::guid::{Metadata, RuleSet};
 use crate::schema::SchemaType;
 use crate::sources::{MAX_REFERENCES, SchemaReference};
+use crate::stored::document::Document;
+use crate::stored::guid::{Metadata, RuleSet};
 
 /// The most versions of other subjects that are compared with a new schema, for each of its texts.
 const MAX_SIMILAR: usize = 16;

@@ -42,7 +42,7 @@ mod validation;
 mod version;
 mod work;
 
-pub use crate::document::Document;
+pub use crate::stored::document::Document;
 pub use access::{Access, topic_of};
 pub use batch::{Decision, IdEvidence, NewRecord};
 pub use config::{CompatibilityLevel, Config, Mode};

@@ -13,9 +13,9 @@ use super::version::{StoredSchema, Version};
 use super::work::Work;
 use crate::context;
 use crate::definition::Definition;
-use crate::record::SchemaRecord;
 use crate::schema::SchemaType;
 use crate::sources::MAX_SUBJECT_BYTES;
+use crate::stored::record::SchemaRecord;
 
 const MAX_CONTEXT_BYTES: usize = 255;
 

@@ -16,7 +16,7 @@ use super::state::{
 use super::version::{StoredSchema, Version, word_hash};
 use super::work::{TextMemo, Work};
 use crate::context;
-use crate::record::{
+use crate::stored::record::{
     CLEAR_SUBJECT, CONFIG, DELETE_SUBJECT, MODE, NOOP, RecordKey, SCHEMA, SchemaRecord,
     SubjectDeletion, key_bytes,
 };

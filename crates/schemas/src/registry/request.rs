@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::config::{Config, Mode};
-use crate::document::Document;
 use crate::payload::SchemaId;
 use crate::schema::SchemaType;
 use crate::sources::SchemaReference;
+use crate::stored::document::Document;
 
 /// The maximum size of a schema with its references' names, metadata and rules, in bytes.
 pub const MAX_SCHEMA_BYTES: usize = 1 << 20;

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use super::config::{Config, Mode, ModeValue};
 use super::version::{StoredSchema, Version};
-use crate::document::Document;
 use crate::payload::format_uuid;
-use crate::record::json_bytes;
 use crate::sources::SchemaReference;
+use crate::stored::document::Document;
+use crate::stored::record::json_bytes;
 
 /// A successful response. Clients get [`Self::body`]; its own JSON is for other nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

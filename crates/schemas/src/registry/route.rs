@@ -9,10 +9,10 @@ use super::config::{CompatibilityLevel, Config, Mode};
 use super::error::{RegistryError, code};
 use super::request::{Change, Deleted, Page, Query, Request, SchemaBody, TextForm, VersionId};
 use crate::context;
-use crate::document::Document;
 use crate::payload::SchemaId;
 use crate::schema::SchemaType;
 use crate::sources::SchemaReference;
+use crate::stored::document::Document;
 
 const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
 const SCHEMA_FORM: &str = r#"Send the schema as a string, as in {"schema": "{\"type\": ...}"}."#;

@@ -8,7 +8,7 @@ use super::matching::{check_documents, check_size};
 use super::register::check_scope;
 use super::response::Response;
 use super::state::{Registry, is_in_scope};
-use crate::record::{CONFIG, MODE, json_bytes, key_bytes};
+use crate::stored::record::{CONFIG, MODE, json_bytes, key_bytes};
 
 type Responded = Result<Response, RegistryError>;
 

@@ -11,8 +11,8 @@ use super::version::{SchemaText, Version};
 use crate::context;
 use crate::definition::InvalidSchema;
 use crate::payload::SchemaId;
-use crate::record::{NOOP, key_bytes};
 use crate::sources::SchemaSources;
+use crate::stored::record::{NOOP, key_bytes};
 
 /// The subject, in each context, whose only version keeps other registries from reusing an id.
 pub const RESERVED_SUBJECT: &str = "__milena_highest_id";

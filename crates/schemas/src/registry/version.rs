@@ -6,10 +6,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::context;
-use crate::document::Document;
-use crate::record::{SchemaRecord, json_bytes};
 use crate::schema::SchemaType;
 use crate::sources::SchemaReference;
+use crate::stored::document::Document;
+use crate::stored::record::{SchemaRecord, json_bytes};
 
 /// The approximate memory use of a version with its index entries, in bytes.
 const VERSION_BYTES: usize = 170;

@@ -17,10 +17,10 @@ use super::tree::{
     Service, Setting, Syntax, Types, Value, Visibility,
 };
 use crate::decode_failure::DecodeFailure;
-use crate::input::Input;
 use crate::names::check_length;
 use crate::protobuf::scalar::{GROUP_TYPE, Scalar};
 use crate::protobuf::wire::{self, OTHER_TYPE, Raw, last_bytes, last_number};
+use crate::scalars::input::Input;
 
 type Result<T, E = DecodeFailure> = std::result::Result<T, E>;
 

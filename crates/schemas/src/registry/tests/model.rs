@@ -8,12 +8,12 @@ use serde_json::Value;
 
 use super::fixture::{Log, text};
 use crate::context;
-use crate::record::json_bytes;
 use crate::registry::{
     Change, Decision, IdEvidence, NewRecord, Registry, Response, SchemaBody, TextMemo, VersionId,
     Work,
 };
 use crate::schema::SchemaType;
+use crate::stored::record::json_bytes;
 
 const SUBJECTS: [&str; 3] = ["a", "b", ":.x:a"];
 const STEPS: usize = 150;

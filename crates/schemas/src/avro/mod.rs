@@ -1,0 +1,13 @@
+//! Avro. `syntax` parses schemas, `definition` prints and compares them for a registry, and the
+//! other files decode, check and encode records.
+
+pub mod definition;
+
+mod check;
+mod defaults;
+mod encoding;
+mod form;
+mod schema;
+mod syntax;
+
+pub use schema::AvroSchema;

@@ -1,0 +1,96 @@
+//! Checks that the default of a field fits its type.
+
+use super::tree::{Field, Primitive, Shape, Type, TypeIndex};
+use super::value::Value;
+use crate::decode_failure::DecodeFailure;
+use crate::language::{TooComplex, WorkBudget};
+
+/// The maximum nesting of types in a default. The default of a record includes those of the fields
+/// that it leaves out, and so may never end.
+const MAX_DEPTH: usize = 256;
+
+pub fn validate_default(
+    types: &[Type],
+    field: &Field,
+    budget: &mut WorkBudget,
+) -> Result<(), DecodeFailure> {
+    let Some(default) = &field.default else { return Ok(()) };
+    match (DefaultCheck { types, budget }).fits(field.kind, default, 0) {
+        Ok(true) => Ok(()),
+        Ok(false) => {
+            let kind = types[field.kind].describe();
+            Err(format!("the default is not a value of the field's type, {kind}").into())
+        }
+        Err(TooComplex) => Err("the default contains itself or is too complex to check".into()),
+    }
+}
+
+struct DefaultCheck<'a> {
+    types: &'a [Type],
+    budget: &'a mut WorkBudget,
+}
+
+impl DefaultCheck<'_> {
+    fn fits(&mut self, index: TypeIndex, value: &Value, depth: usize) -> Result<bool, TooComplex> {
+        self.budget.spend(1)?;
+        if depth == MAX_DEPTH {
+            return Err(TooComplex);
+        }
+        let depth = depth + 1;
+        Ok(match (&self.types[index].shape, value) {
+            (Shape::Primitive(primitive), _) => fits_primitive(*primitive, value),
+            // Java checks neither symbols nor sizes, and takes an unresolved name for a record.
+            (Shape::Enum(_) | Shape::Fixed(_), Value::Text(_))
+            | (Shape::Unresolved(_), Value::Object(_)) => true,
+            (Shape::Array(kind), Value::Array(items)) => {
+                self.all_fit(items.iter().map(|item| (*kind, Some(item))), depth)?
+            }
+            (Shape::Map(kind), Value::Object(members)) => {
+                self.all_fit(members.0.iter().map(|member| (*kind, Some(&member.1))), depth)?
+            }
+            (Shape::Record(record), Value::Object(members)) => {
+                self.budget.spend(record.fields.len().saturating_mul(members.0.len()))?;
+                let fields = record.fields.iter();
+                let values =
+                    fields.map(|it| (it.kind, members.find(&it.name).or(it.default.as_ref())));
+                self.all_fit(values, depth)?
+            }
+            (Shape::Union(branches), _) => {
+                for branch in branches {
+                    if self.fits(*branch, value, depth)? {
+                        return Ok(true);
+                    }
+                }
+                false
+            }
+            _ => false,
+        })
+    }
+
+    fn all_fit<'v>(
+        &mut self,
+        values: impl Iterator<Item = (TypeIndex, Option<&'v Value>)>,
+        depth: usize,
+    ) -> Result<bool, TooComplex> {
+        for (index, value) in values {
+            let Some(value) = value else { return Ok(false) };
+            if !self.fits(index, value, depth)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn fits_primitive(primitive: Primitive, value: &Value) -> bool {
+    match primitive {
+        Primitive::Null => matches!(value, Value::Null),
+        Primitive::Boolean => matches!(value, Value::Bool(_)),
+        Primitive::Int => value.as_int().is_some(),
+        Primitive::Long => matches!(value, Value::Integer(_)),
+        Primitive::Float | Primitive::Double => {
+            matches!(value, Value::Integer(_) | Value::BigInteger(_) | Value::Double(_))
+        }
+        Primitive::Bytes | Primitive::String => matches!(value, Value::Text(_)),
+    }
+}

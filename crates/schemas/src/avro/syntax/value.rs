@@ -1,0 +1,258 @@
+//! JSON as Avro's Java library reads and writes it. It may have comments, a repeated key has the
+//! first position and the last value, and a number with a fraction or an exponent is a double.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use super::number::format_double;
+use crate::decode_failure::DecodeFailure;
+use crate::json::input::Json;
+
+/// The maximum nesting of a schema's JSON, which is also what the decoder of records accepts.
+const MAX_DEPTH: usize = 127;
+const MAX_NUMBER_BYTES: usize = 1_000;
+
+#[derive(Clone, Debug)]
+pub enum Value {
+    Null,
+    Bool(bool),
+    Integer(i64),
+    /// The digits of an integer that exceeds 64 bits.
+    BigInteger(String),
+    Double(f64),
+    Text(String),
+    Array(Vec<Value>),
+    Object(Members),
+}
+
+/// The members of an object. The keys are distinct.
+#[derive(Clone, Debug, Default)]
+pub struct Members(pub Vec<(String, Value)>);
+
+impl Value {
+    pub fn parse(text: &str) -> Result<Self, DecodeFailure> {
+        let text = text.trim_start_matches('\u{feff}').trim_end_matches(|it| it <= ' ');
+        Self::convert(&Json::parse_with_max_depth(&blank_comments(text), MAX_DEPTH)?)
+    }
+
+    fn convert(json: &Json<'_>) -> Result<Self, DecodeFailure> {
+        Ok(match json {
+            Json::Null => Self::Null,
+            Json::Bool(value) => Self::Bool(*value),
+            Json::Number(text) if text.len() > MAX_NUMBER_BYTES => {
+                return Err(format!("a number has more than {MAX_NUMBER_BYTES} digits").into());
+            }
+            Json::Number(text) if text.contains(['.', 'e', 'E']) => {
+                Self::Double(text.parse().map_err(|_| "a number is malformed")?)
+            }
+            Json::Number(text) => {
+                text.parse().map_or_else(|_| Self::BigInteger((*text).to_owned()), Self::Integer)
+            }
+            Json::Text(text) => Self::Text(text.clone()),
+            Json::Array(items) => {
+                Self::Array(items.iter().map(Self::convert).collect::<Result<_, _>>()?)
+            }
+            Json::Object(given) => {
+                let mut members: Vec<(String, Self)> = Vec::with_capacity(given.len());
+                let mut positions = BTreeMap::new();
+                for (key, value) in given {
+                    let value = Self::convert(value)?;
+                    let position = *positions.entry(key).or_insert(members.len());
+                    match members.get_mut(position) {
+                        Some(earlier) => earlier.1 = value,
+                        None => members.push((key.clone(), value)),
+                    }
+                }
+                Self::Object(Members(members))
+            }
+        })
+    }
+
+    pub fn as_int(&self) -> Option<i32> {
+        if let Self::Integer(number) = self { i32::try_from(*number).ok() } else { None }
+    }
+
+    pub fn into_text(self) -> Option<String> {
+        if let Self::Text(text) = self { Some(text) } else { None }
+    }
+
+    pub fn has_big_integer(&self) -> bool {
+        match self {
+            Self::BigInteger(_) => true,
+            Self::Array(items) => items.iter().any(Self::has_big_integer),
+            Self::Object(members) => members.0.iter().any(|it| it.1.has_big_integer()),
+            _ => false,
+        }
+    }
+
+    /// Sorts the keys of all objects in the value.
+    pub fn sort_keys(&mut self) {
+        match self {
+            Self::Array(items) => items.iter_mut().for_each(Self::sort_keys),
+            Self::Object(members) => members.sort_keys(),
+            _ => {}
+        }
+    }
+
+    /// Appends the value without spaces.
+    pub fn write(&self, out: &mut String) {
+        match self {
+            Self::Null => out.push_str("null"),
+            Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+            Self::Integer(number) => out.push_str(&number.to_string()),
+            Self::BigInteger(digits) => out.push_str(digits),
+            Self::Double(number) if number.is_finite() => out.push_str(&format_double(*number)),
+            Self::Double(f64::INFINITY) => write_string("Infinity", out),
+            Self::Double(f64::NEG_INFINITY) => write_string("-Infinity", out),
+            Self::Double(_) => write_string("NaN", out),
+            Self::Text(text) => write_string(text, out),
+            Self::Array(items) => {
+                out.push('[');
+                for item in items {
+                    write_comma(out);
+                    item.write(out);
+                }
+                out.push(']');
+            }
+            Self::Object(members) => {
+                out.push('{');
+                members.write(out);
+                out.push('}');
+            }
+        }
+    }
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Null, Self::Null) => true,
+            (Self::Bool(left), Self::Bool(right)) => left == right,
+            (Self::Integer(left), Self::Integer(right)) => left == right,
+            (Self::Double(left), Self::Double(right)) => {
+                left.to_bits() == right.to_bits() || (left.is_nan() && right.is_nan())
+            }
+            (Self::BigInteger(left), Self::BigInteger(right))
+            | (Self::Text(left), Self::Text(right)) => left == right,
+            (Self::Array(left), Self::Array(right)) => left == right,
+            (Self::Object(left), Self::Object(right)) => left == right,
+            _ => false,
+        }
+    }
+}
+
+impl Members {
+    pub fn find(&self, key: &str) -> Option<&Value> {
+        self.0.iter().find(|it| it.0 == key).map(|it| &it.1)
+    }
+
+    pub fn take(&mut self, key: &str) -> Option<Value> {
+        self.0.iter().position(|it| it.0 == key).map(|position| self.0.remove(position).1)
+    }
+
+    /// Removes a member, and returns it if it is a string.
+    pub fn take_text(&mut self, key: &str) -> Option<String> {
+        self.take(key)?.into_text()
+    }
+
+    /// Sorts the keys, and those of all objects in the values.
+    pub fn sort_keys(&mut self) {
+        self.0.sort_unstable_by(|left, right| compare_as_java(&left.0, &right.0));
+        self.0.iter_mut().for_each(|it| it.1.sort_keys());
+    }
+
+    /// Appends the members to an object that is open.
+    pub fn write(&self, out: &mut String) {
+        for (key, value) in &self.0 {
+            write_key(key, out);
+            value.write(out);
+        }
+    }
+}
+
+/// The order of the members does not matter.
+impl PartialEq for Members {
+    fn eq(&self, other: &Self) -> bool {
+        let mut values = BTreeMap::new();
+        values.extend(self.0.iter().map(|(key, value)| (key, value)));
+        self.0.len() == other.0.len()
+            && other.0.iter().all(|(key, value)| values.get(key) == Some(&value))
+    }
+}
+
+pub fn compare_as_java(left: &str, right: &str) -> Ordering {
+    left.encode_utf16().cmp(right.encode_utf16())
+}
+
+/// Appends the comma before an item, unless it is the first one.
+pub fn write_comma(out: &mut String) {
+    if !out.ends_with(['{', '[']) {
+        out.push(',');
+    }
+}
+
+pub fn write_key(key: &str, out: &mut String) {
+    write_comma(out);
+    write_string(key, out);
+    out.push(':');
+}
+
+/// Appends a string. Unlike `serde_json`, Java writes the digits of an escape in upper case.
+pub fn write_string(text: &str, out: &mut String) {
+    out.push('"');
+    for character in text.chars() {
+        match character {
+            '"' => out.push_str("\\\""),
+            '\\' => out.push_str("\\\\"),
+            '\u{8}' => out.push_str("\\b"),
+            '\t' => out.push_str("\\t"),
+            '\n' => out.push_str("\\n"),
+            '\u{c}' => out.push_str("\\f"),
+            '\r' => out.push_str("\\r"),
+            // Writing to a string cannot fail.
+            '\0'..' ' => _ = write!(out, "\\u{:04X}", u32::from(character)),
+            _ => out.push(character),
+        }
+    }
+    out.push('"');
+}
+
+/// Replaces the comments before the end of the first value with spaces, so that errors keep their
+/// line and column. A comment after that value is an error.
+fn blank_comments(text: &str) -> Cow<'_, str> {
+    let mut blanked = Cow::Borrowed(text);
+    let (mut position, mut depth, mut is_in_string) = (0, 0_usize, false);
+    while let Some(byte) = text.as_bytes().get(position) {
+        let mut end = position + 1;
+        match byte {
+            b'\\' if is_in_string => end += 1,
+            b'"' if is_in_string && depth == 0 => break,
+            b'"' => is_in_string = !is_in_string,
+            _ if is_in_string => {}
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' if depth <= 1 => break,
+            b'}' | b']' => depth -= 1,
+            b'/' => {
+                let Some(length) = comment_length(&text[position..]) else { break };
+                end = position + length;
+                let blank = |byte: u8| char::from(byte.min(b' '));
+                let spaces: String = text[position..end].bytes().map(blank).collect();
+                blanked.to_mut().replace_range(position..end, &spaces);
+            }
+            _ => {}
+        }
+        position = end;
+    }
+    blanked
+}
+
+/// Returns the size of the comment with which a text starts, in bytes.
+fn comment_length(text: &str) -> Option<usize> {
+    match text.strip_prefix("/*") {
+        Some(rest) => rest.find("*/").map(|length| length + "/**/".len()),
+        None if text.starts_with("//") => text.find(['\n', '\r']),
+        None => None,
+    }
+}
