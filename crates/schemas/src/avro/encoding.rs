@@ -2,6 +2,8 @@
 //! first of its types that accepts the value, preferably without rounding it. A missing field gets
 //! its default.
 
+use milena_base::sort::StableSort;
+
 use super::schema::{AvroSchema, Type, TypeIndex};
 use crate::decode_failure::DecodeFailure;
 use crate::json::input::{Json, WorkBudget, expected};
@@ -103,9 +105,12 @@ impl AvroWriter<'_> {
         value: &Json<'_>,
     ) -> Result<(), DecodeFailure> {
         let (start, mut errors) = (self.out.len(), Vec::new());
-        let mut branches: Vec<(i64, TypeIndex)> = (0..).zip(branches.iter().copied()).collect();
-        branches.sort_by_cached_key(|(_, branch)| rounding(self.schema.types.get(*branch), value));
-        for (position, branch) in branches {
+        let mut ranked = Vec::with_capacity(branches.len());
+        for (position, branch) in (0..).zip(branches) {
+            ranked.push((rounding(self.schema.types.get(*branch), value), position, *branch));
+        }
+        ranked.stable_sort_by_key(|(rank, ..)| *rank);
+        for (_, position, branch) in ranked {
             put_long(&mut self.out, position);
             match self.write(branch, value) {
                 Err(error) if !self.budget.is_exhausted() => {

@@ -1,6 +1,8 @@
 //! Prints JSON without spaces. Of several members with one name, the last value counts, at the
 //! position of the first.
 
+use milena_base::sort::StableSort;
+
 use super::document::{Kind, Step, Value};
 use super::number::Number;
 
@@ -52,7 +54,7 @@ impl Value<'_> {
 
 fn ordered_members(object: Value<'_>, style: Style) -> Vec<(Value<'_>, Value<'_>)> {
     let mut members: Vec<_> = object.entries().collect();
-    members.sort_unstable_by(|(one, _), (other, _)| {
+    members.stable_sort_by(|(one, _), (other, _)| {
         let by_name = one.text().encode_utf16().cmp(other.text().encode_utf16());
         by_name.then(one.index.cmp(&other.index))
     });
@@ -64,7 +66,7 @@ fn ordered_members(object: Value<'_>, style: Style) -> Vec<(Value<'_>, Value<'_>
         is_repeated
     });
     if style == Style::AsGiven {
-        members.sort_unstable_by_key(|(name, _)| name.index);
+        members.stable_sort_by_key(|(name, _)| name.index);
     }
     members
 }

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use milena_base::sort::StableSort;
+
 use super::model::{Annotations, JsonSchema, Node, NodeId, ROOT, Types};
 use crate::decode_failure::DecodeFailure;
 use crate::form::{self, FieldKind, FormField, MAX_FIELDS, MAX_PART_BYTES, RecordForm};
@@ -98,7 +100,7 @@ impl<'a> Shape<'a> {
             let own = own.filter(|(_, node)| self.schema.nodes[**node].types != Types::NONE);
             properties
                 .extend(own.map(|(name, node)| (&**name, *node)).filter(|it| seen.insert(it.0)));
-            properties[start..].sort_unstable_by_key(|(_, node)| self.schema.nodes[*node].value);
+            properties[start..].stable_sort_by_key(|(_, node)| self.schema.nodes[*node].value);
         }
         properties
     }

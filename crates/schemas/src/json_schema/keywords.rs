@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::sort::StableSort;
+
 use super::graph::{Draft, Graph, Link};
 use super::model::{Annotations, ArrayRules, Bound, Logic, Node, NodeId, ObjectRules, Types};
 use super::uri;
@@ -290,7 +292,7 @@ impl<'a> KeywordReader<'_, 'a> {
         if let Some(earlier) = &self.node().values {
             texts.retain(|text| earlier.binary_search(text).is_ok());
         }
-        texts.sort_unstable();
+        texts.stable_sort();
         texts.dedup();
         self.node().values = Some(texts);
     }
@@ -334,7 +336,7 @@ impl<'a> KeywordReader<'_, 'a> {
             value.items().map(|name| name.string().map(Box::from)).collect();
         let names = names.filter(|_| value.kind() == Kind::Array);
         let mut names = names.ok_or_else(|| self.invalid("an array of property names"))?;
-        names.sort_unstable();
+        names.stable_sort();
         names.dedup();
         Ok(names)
     }

@@ -1,6 +1,8 @@
 //! Converts JSON in the form that [`super::message`] writes back to a binary message. As in the
 //! official libraries, fields are written in the order of their numbers.
 
+use milena_base::sort::StableSort;
+
 use super::scalar::Scalar;
 use super::types::{Field, Kind, MessageType, ProtobufSchema};
 use super::well_known::{Shape, TextShape};
@@ -135,7 +137,7 @@ impl MessageWriter<'_> {
         if let Some(name) = missing {
             return Err(format!("the field {name:?} is missing").into());
         }
-        present.sort_by_key(|(field, _)| field.oneof);
+        present.stable_sort_by_key(|(field, _)| field.oneof);
         for pair in present.windows(2) {
             let (one, other) = (pair[0].0, pair[1].0);
             if one.oneof.is_some() && one.oneof == other.oneof {
@@ -143,7 +145,7 @@ impl MessageWriter<'_> {
                 return Err(format!("only one of {one:?} and {other:?} may be set").into());
             }
         }
-        present.sort_by_key(|(field, _)| field.number);
+        present.stable_sort_by_key(|(field, _)| field.number);
         let mut out = Vec::new();
         for (field, value) in present {
             self.field(message, field, value, &mut out).map_err(|it| it.within(&field.name))?;

@@ -342,6 +342,7 @@ fn occurrences(
         let oneof = message.fields[found.index as usize].oneof;
         oneof.and_then(|oneof| oneofs.get(&oneof)).is_none_or(|first| found.at >= first.at)
     });
-    present.sort_by_key(|found| found.index);
+    // A record can have very many fields, and this sort needs no memory.
+    present.sort_unstable_by_key(|found| (found.index, found.at));
     Ok(present)
 }

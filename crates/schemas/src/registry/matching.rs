@@ -6,6 +6,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use milena_base::sort::StableSort;
+
 use super::access::Access;
 use super::error::{Outcome, RegistryError, Stop, code};
 use super::request::{Deleted, MAX_SCHEMA_BYTES, SchemaBody, VersionId};
@@ -232,7 +234,7 @@ fn has_same_references(left: SchemaText<'_>, right: SchemaText<'_>) -> bool {
             (it.name.clone(), context::resolve(&it.subject, schema.subject), it.version)
         };
         let mut all: Vec<_> = schema.references.iter().map(resolve).collect();
-        all.sort_unstable();
+        all.stable_sort();
         all
     };
     left.references == right.references

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use milena_base::sort::StableSort;
+
 use super::batch::Batch;
 use super::config::{Config, Mode};
 use super::error::{Outcome, RegistryError, code};
@@ -116,7 +118,7 @@ impl Registry {
             ..record_of(schema, stored_text(definition, normalizes))
         };
         if normalizes {
-            record.references.iter_mut().for_each(|references| references.sort_unstable());
+            record.references.iter_mut().for_each(|references| references.stable_sort());
         }
         Ok(self.with_own_guid(record))
     }

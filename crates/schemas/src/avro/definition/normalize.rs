@@ -4,6 +4,8 @@
 
 use std::f64::consts::LOG10_2;
 
+use milena_base::sort::StableSort;
+
 use crate::avro::syntax::number::round_to_float;
 use crate::avro::syntax::tree::{Declaration, Primitive, Shape, Tree, Type, TypeIndex};
 use crate::avro::syntax::value::{Value, compare_as_java};
@@ -25,7 +27,7 @@ pub fn normalize(tree: &Tree) -> Tree {
         let Shape::Record(record) = &mut kind.shape else { continue };
         record.is_error = false;
         for field in &mut record.fields {
-            field.aliases.sort_unstable_by(|left, right| compare_as_java(left, right));
+            field.aliases.stable_sort_by(|left, right| compare_as_java(left, right));
             field.properties.sort_keys();
             let Some(default) = &mut field.default else { continue };
             default.sort_keys();
@@ -41,12 +43,15 @@ pub fn normalize(tree: &Tree) -> Tree {
 fn normalize_declaration(declaration: &mut Declaration) {
     declaration.doc.take_if(|doc| doc.is_empty());
     let namespace = declaration.name.namespace();
-    declaration.aliases.sort_by_cached_key(|alias| {
+    let mut keyed = Vec::new();
+    for alias in declaration.aliases.drain(..) {
         // The printed text puts an alias without a namespace into that of its type.
         let is_moved = alias.namespace().is_empty() && !namespace.is_empty();
         let prefix = if is_moved { format!("{namespace}.") } else { String::new() };
-        (prefix + alias.full()).encode_utf16().collect::<Vec<_>>()
-    });
+        keyed.push(((prefix + alias.full()).encode_utf16().collect::<Vec<_>>(), alias));
+    }
+    keyed.stable_sort_by(|left, right| left.0.cmp(&right.0));
+    declaration.aliases.extend(keyed.into_iter().map(|(_, alias)| alias));
 }
 
 /// Sorts the properties. Those of a valid logical type come first.

@@ -6,6 +6,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use milena_base::sort::StableSort;
+
 use super::number::format_double;
 use crate::decode_failure::DecodeFailure;
 use crate::json::input::Json;
@@ -159,7 +161,7 @@ impl Members {
 
     /// Sorts the keys, and those of all objects in the values.
     pub fn sort_keys(&mut self) {
-        self.0.sort_unstable_by(|left, right| compare_as_java(&left.0, &right.0));
+        self.0.stable_sort_by(|left, right| compare_as_java(&left.0, &right.0));
         self.0.iter_mut().for_each(|it| it.1.sort_keys());
     }
 

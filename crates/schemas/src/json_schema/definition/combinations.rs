@@ -5,6 +5,8 @@
 
 use std::collections::HashSet;
 
+use milena_base::sort::StableSort;
+
 use super::comparison::{Comparison, Part, Progress};
 use super::mismatch::Mismatch;
 use super::writer::{Branch, Choice, Writer};
@@ -35,7 +37,7 @@ impl Comparison<'_> {
             return Ok(());
         }
         let mut choices = writer.choices.clone();
-        choices.sort_unstable_by_key(|choice| (choice.node.abs_diff(node), *choice));
+        choices.stable_sort_by_key(|choice| (choice.node.abs_diff(node), *choice));
         for choice in &choices {
             if self.probe(|this| this.expect_part(node, part, only(vec![*choice])))? {
                 return Ok(());
@@ -124,7 +126,7 @@ impl Comparison<'_> {
         let candidates = writer.logic(self.writer).filter_map(|it| Some((it.condition?, it)));
         let mut candidates: Vec<(NodeId, &Logic)> = candidates.collect();
         // Similar schemas number their nodes similarly.
-        candidates.sort_unstable_by_key(|(other, _)| (other.abs_diff(*condition), *other));
+        candidates.stable_sort_by_key(|(other, _)| (other.abs_diff(*condition), *other));
         let mut counterpart = None;
         for (other, written) in candidates {
             if self.are_equivalent(*condition, other)? {

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::collect::CollectBTree;
+
 use super::comparison::{Comparison, Progress, Stop};
 use super::mismatch::{Child, Mismatch};
 use super::writer::Writer;
@@ -52,7 +54,8 @@ impl<'a> Comparison<'a> {
     pub fn compare_objects(&mut self, node: NodeId, writer: &Writer) -> Progress {
         let Some(read) = self.members(self.reader, node)? else { return Ok(()) };
         let written = self.written_members(writer)?;
-        let mut names: BTreeSet<&str> = read.rules.properties.keys().map(|it| &**it).collect();
+        let mut names: BTreeSet<&str> =
+            read.rules.properties.keys().map(|it| &**it).collect_btree();
         // Without these, the reader accepts whatever it does not declare.
         if read.rest.is_some() || !read.rules.patterns.is_empty() || read.rules.names.is_some() {
             for rules in written.iter().flat_map(|members| &members.declaring) {

@@ -2,6 +2,8 @@
 //! this also yields their normalized form. An option without a declaration has no name, and is
 //! dropped.
 
+use milena_base::sort::StableSort;
+
 use super::members::{Member, Members, Target, UNINTERPRETED};
 use super::scalars;
 use crate::decode_failure::DecodeFailure;
@@ -85,7 +87,7 @@ impl<'a, 'b> OptionDecoder<'a, 'b> {
             fields.push(field.map_err(|_| MALFORMED)?);
         }
         fields.retain(|(number, _)| depth > 0 || *number != UNINTERPRETED);
-        fields.sort_by_cached_key(|(number, _)| *number);
+        fields.stable_sort_by_key(|(number, _)| *number);
         let (members, mut entries) = (self.members, Vec::new());
         let is_map_entry = members.pool.messages[message].is_map_entry;
         for same in fields.chunk_by(|one, other| one.0 == other.0) {
@@ -120,7 +122,7 @@ impl<'a, 'b> OptionDecoder<'a, 'b> {
                 items.push(Value::Message(self.entries(message, &[part], depth + 1)?));
             }
             if self.members.pool.messages[message].is_map_entry {
-                items.sort_unstable();
+                items.stable_sort();
             }
             return Ok(Value::List(items));
         }

@@ -4,6 +4,8 @@
 
 use std::collections::HashMap;
 
+use milena_base::sort::StableSort;
+
 use crate::protobuf::scalar::Scalar;
 
 /// The highest number of a field.
@@ -302,7 +304,7 @@ impl Message {
                 let entry = &mut self.types.messages[index];
                 entry.form = MessageForm::MapEntry;
                 entry.options = Options::default();
-                entry.fields.sort_unstable_by_key(|field| field.number);
+                entry.fields.stable_sort_by_key(|field| field.number);
             }
         }
     }
