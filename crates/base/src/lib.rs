@@ -6,5 +6,6 @@ pub mod backoff;
 pub mod collect;
 pub mod collections;
 pub mod entropy;
+pub mod protobuf;
 pub mod sort;
 pub mod sorted_map;

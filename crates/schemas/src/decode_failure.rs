@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use milena_base::protobuf::WireError;
+
 /// A decode error, worded as a clause: "it ends within the field total".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -21,6 +23,16 @@ impl DecodeFailure {
 impl From<&'static str> for DecodeFailure {
     fn from(reason: &'static str) -> Self {
         Self(reason.into())
+    }
+}
+
+impl From<WireError> for DecodeFailure {
+    fn from(error: WireError) -> Self {
+        match error {
+            WireError::Truncated => "it is truncated".into(),
+            WireError::LongVarint => "a number has more than ten bytes".into(),
+            WireError::UnknownType(it) => format!("a field has the unknown wire type {it}").into(),
+        }
     }
 }
 

@@ -9,8 +9,9 @@
 use std::fmt::{self, Display, Formatter};
 use std::ops::Deref;
 
+use milena_base::protobuf::Input;
+
 use crate::decode_failure::DecodeFailure;
-use crate::scalars::input::Input;
 use crate::scalars::output::put_long;
 
 pub const KEY_HEADER: &str = "__key_schema_id";

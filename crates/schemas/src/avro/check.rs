@@ -1,9 +1,10 @@
 //! Checks that bytes are a value of an Avro schema, without converting it. It allocates only for an
 //! error, and an error contains no data.
 
+use milena_base::protobuf::Input;
+
 use super::schema::{AvroSchema, Type, TypeIndex, sized};
 use crate::decode_failure::DecodeFailure;
-use crate::scalars::input::Input;
 
 /// The maximum nesting depth of records, arrays and maps.
 const MAX_DEPTH: usize = 128;
@@ -90,16 +91,18 @@ fn check_scalar(kind: &Type, input: &mut Input<'_>) -> Result<(), DecodeFailure>
         Type::Int | Type::Date | Type::Time { units_a_second: 1_000 } => {
             require(i32::try_from(input.zigzag()?).is_ok(), "an int is out of range")
         }
-        Type::Long | Type::Time { .. } | Type::Timestamp { .. } => input.varint().map(drop),
+        Type::Long | Type::Time { .. } | Type::Timestamp { .. } => Ok(input.varint().map(drop)?),
         Type::Bytes | Type::Decimal { size: None, .. } => sized(input).map(drop),
         Type::String => require(str::from_utf8(sized(input)?).is_ok(), "a string is not UTF-8"),
         Type::BigDecimal => check_big_decimal(sized(input)?),
         Type::Enum(ref it) => choose(it, input, "an enum has no such symbol").map(drop),
-        Type::Float => input.take(4).map(drop),
-        Type::Double => input.take(8).map(drop),
-        Type::Duration => input.take(12).map(drop),
-        Type::Uuid => input.take(16).map(drop),
-        Type::Fixed(size) | Type::Decimal { size: Some(size), .. } => input.take(size).map(drop),
+        Type::Float => Ok(input.take(4).map(drop)?),
+        Type::Double => Ok(input.take(8).map(drop)?),
+        Type::Duration => Ok(input.take(12).map(drop)?),
+        Type::Uuid => Ok(input.take(16).map(drop)?),
+        Type::Fixed(size) | Type::Decimal { size: Some(size), .. } => {
+            Ok(input.take(size).map(drop)?)
+        }
         Type::Null | Type::Union(_) | Type::Array(_) | Type::Map(_) | Type::Record(_) => Ok(()),
     }
 }

@@ -1,10 +1,11 @@
 //! Describes the fields of an Avro record, and makes up examples.
 
+use milena_base::protobuf::Input;
+
 use super::schema::{AvroSchema, Type, TypeIndex};
 use crate::decode_failure::DecodeFailure;
 use crate::form::{self, FieldKind, FormField, MAX_PART_BYTES, RecordForm};
 use crate::json::JsonWriter;
-use crate::scalars::input::Input;
 
 /// The example of a scalar is what these bytes decode to.
 static ZEROS: [u8; 1_024] = [0; 1_024];

@@ -12,13 +12,13 @@
 
 use std::collections::HashMap;
 
+use milena_base::protobuf::Input;
 use serde_json::Value;
 
 use crate::decode_failure::DecodeFailure;
 use crate::json::JsonWriter;
 use crate::names::{check_length, full_name};
 use crate::payload::format_uuid;
-use crate::scalars::input::Input;
 use crate::scalars::{calendar, decimal};
 
 /// The maximum scale of a decimal. With a larger one, the value is treated as plain bytes.
@@ -231,7 +231,7 @@ fn big_decimal(bytes: &[u8]) -> Result<String, DecodeFailure> {
 
 pub fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], DecodeFailure> {
     let length = input.zigzag()?;
-    input.take(u64::try_from(length).map_err(|_| "a length is negative")?)
+    Ok(input.take(u64::try_from(length).map_err(|_| "a length is negative")?)?)
 }
 
 /// Writes the items of an array or a map, which come in blocks, each prefixed with its item count.

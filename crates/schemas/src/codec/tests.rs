@@ -153,7 +153,7 @@ fn a_few_bytes_cannot_take_much_time_or_stack() {
     let mut bytes = Vec::new();
     for _ in 0..200 {
         let mut outer = vec![0x0a];
-        crate::scalars::output::put_varint(&mut outer, bytes.len() as u64);
+        milena_base::protobuf::put_varint(&mut outer, bytes.len() as u64);
         bytes.splice(..0, outer);
     }
     bytes.insert(0, 0);

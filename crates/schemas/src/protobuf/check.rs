@@ -3,11 +3,12 @@
 //!
 //! As in every parser, unknown fields and enum numbers are allowed, and an `Any` is not unpacked.
 
+use milena_base::protobuf::Input;
+
 use super::scalar::Scalar;
 use super::types::{Kind, MessageType, ProtobufSchema};
 use super::wire::{self, OTHER_TYPE, Raw};
 use crate::decode_failure::DecodeFailure;
-use crate::scalars::input::Input;
 
 /// The maximum nesting depth of messages, which is that of the encoder.
 const MAX_DEPTH: usize = 130;
@@ -41,7 +42,7 @@ impl ProtobufSchema {
         while !input.is_empty() {
             let mut at_tag = input;
             let (number, value) = wire::field(&mut input).map_err(|error| {
-                let number = at_tag.varint().ok().and_then(|tag| u32::try_from(tag >> 3).ok());
+                let number = at_tag.tag().ok().and_then(|(number, _)| u32::try_from(number).ok());
                 match number.and_then(|number| message.field(number)) {
                     Some(field) => error.within(&field.name),
                     None => error,

@@ -1,6 +1,7 @@
 //! Converts JSON in the form that [`super::message`] writes back to a binary message. As in the
 //! official libraries, fields are written in the order of their numbers.
 
+use milena_base::protobuf::zigzag;
 use milena_base::sort::StableSort;
 
 use super::scalar::Scalar;
@@ -11,7 +12,6 @@ use crate::decode_failure::DecodeFailure;
 use crate::json::input::{Json, JsonFields, WorkBudget, expected};
 use crate::scalars::calendar;
 use crate::scalars::decimal::Decimal;
-use crate::scalars::output::zigzag;
 
 /// The maximum nesting depth of messages. A level of a `Struct` takes two.
 const MAX_DEPTH: usize = 130;

@@ -6,13 +6,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use milena_base::protobuf::{Input, unzigzag};
+
 use super::scalar::Scalar;
 use super::types::{Field, Kind, MessageType, ProtobufSchema};
 use super::well_known::{self, Shape};
 use super::wire::{self, OTHER_TYPE, Raw};
 use crate::decode_failure::DecodeFailure;
 use crate::json::JsonWriter;
-use crate::scalars::input::{Input, unzigzag};
 
 #[derive(Clone, Copy, Debug)]
 struct Occurrence {

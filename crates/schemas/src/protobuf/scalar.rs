@@ -1,8 +1,9 @@
 //! The scalar types of Protobuf.
 
+use milena_base::protobuf::Input;
+
 use super::wire::{OTHER_TYPE, Raw};
 use crate::decode_failure::DecodeFailure;
-use crate::scalars::input::Input;
 
 /// A scalar type, with its number in `FieldDescriptorProto.Type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

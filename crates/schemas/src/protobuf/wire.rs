@@ -1,8 +1,8 @@
 //! Reads and writes the fields of a binary message, without its schema.
 
+use milena_base::protobuf::{FieldValue, Input, put_varint};
+
 use crate::decode_failure::DecodeFailure;
-use crate::scalars::input::Input;
-use crate::scalars::output::put_varint;
 
 const MAX_GROUPS: usize = 64;
 pub const OTHER_TYPE: &str = "a field's type does not match the schema";
@@ -89,24 +89,22 @@ pub fn put_tag(number: u32, wire_type: u64, out: &mut Vec<u8>) {
 /// Reads the number of a field and its value.
 pub fn field<'a>(input: &mut Input<'a>) -> Result<(u32, Raw<'a>), DecodeFailure> {
     let (number, wire_type) = tag(input)?;
-    let value = match wire_type {
-        0 => Raw::Varint(input.varint()?),
-        1 => Raw::Bits64(u64::from_le_bytes(input.array()?)),
-        2 => {
-            let length = input.varint()?;
-            Raw::Bytes(input.take(length)?)
-        }
-        3 => Raw::Group(group(number, input)?),
-        5 => Raw::Bits32(u32::from_le_bytes(input.array()?)),
-        other => return Err(format!("a field has the unknown wire type {other}").into()),
+    if wire_type == 3 {
+        return Ok((number, Raw::Group(group(number, input)?)));
+    }
+    let value = match input.field_value(wire_type)? {
+        FieldValue::Varint(value) => Raw::Varint(value),
+        FieldValue::Fixed64(bits) => Raw::Bits64(bits),
+        FieldValue::Fixed32(bits) => Raw::Bits32(bits),
+        FieldValue::Bytes(bytes) => Raw::Bytes(bytes),
     };
     Ok((number, value))
 }
 
 fn tag(input: &mut Input<'_>) -> Result<(u32, u8), DecodeFailure> {
-    let tag = input.varint()?;
-    let number = u32::try_from(tag >> 3).ok().filter(|number| *number > 0);
-    Ok((number.ok_or("a field has no valid number")?, (tag & 7) as u8))
+    let (number, wire_type) = input.tag()?;
+    let number = u32::try_from(number).ok().filter(|number| *number > 0);
+    Ok((number.ok_or("a field has no valid number")?, wire_type))
 }
 
 /// Returns the bytes of a group's fields, up to its end tag.

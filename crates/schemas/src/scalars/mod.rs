@@ -2,5 +2,4 @@
 
 pub mod calendar;
 pub mod decimal;
-pub mod input;
 pub mod output;

@@ -2,6 +2,7 @@
 //! this also yields their normalized form. An option without a declaration has no name, and is
 //! dropped.
 
+use milena_base::protobuf::Input;
 use milena_base::sort::StableSort;
 
 use super::members::{Member, Members, Target, UNINTERPRETED};
@@ -14,7 +15,6 @@ use crate::protobuf::syntax::literals::{is_dotted_name, is_identifier, is_word};
 use crate::protobuf::syntax::tree::{NamePart, Setting, Value};
 use crate::protobuf::syntax::{Budget, MAX_DEPTH, parse_aggregate};
 use crate::protobuf::wire::{self, Raw};
-use crate::scalars::input::Input;
 
 const MALFORMED: &str = "an option in the descriptor is malformed";
 

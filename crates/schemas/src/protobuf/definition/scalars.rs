@@ -1,11 +1,11 @@
 //! Converts the scalar values of options and defaults between text and the wire.
 
+use milena_base::protobuf::{unzigzag, zigzag};
+
 use crate::protobuf::scalar::Scalar;
 use crate::protobuf::syntax::literals::{float, integer};
 use crate::protobuf::syntax::tree::Value;
 use crate::protobuf::wire::{Raw, WireValue};
-use crate::scalars::input::unzigzag;
-use crate::scalars::output::zigzag;
 
 /// Returns `None` if the value does not have the type.
 pub fn encode(scalar: Scalar, value: &Value) -> Option<WireValue> {

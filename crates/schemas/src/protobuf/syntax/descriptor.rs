@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use milena_base::protobuf::Input;
 
 use super::budget::{Budget, MAX_DEPTH};
 use super::fault::Fault;
@@ -20,7 +21,6 @@ use crate::decode_failure::DecodeFailure;
 use crate::names::check_length;
 use crate::protobuf::scalar::{GROUP_TYPE, Scalar};
 use crate::protobuf::wire::{self, OTHER_TYPE, Raw, last_bytes, last_number};
-use crate::scalars::input::Input;
 
 type Result<T, E = DecodeFailure> = std::result::Result<T, E>;
 
