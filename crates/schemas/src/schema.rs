@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use crate::avro::AvroSchema;
 use crate::decode_failure::DecodeFailure;
 use crate::json::JsonWriter;
-use crate::json::input::Json;
 use crate::json_schema::{JsonSchema, Names};
 use crate::payload::Payload;
 use crate::protobuf::ProtobufSchema;
@@ -113,10 +112,10 @@ impl Schema {
         json: &str,
     ) -> Result<(Vec<u8>, &'a [u8]), DecodeFailure> {
         Ok(match self {
-            Self::Avro(schema) => (schema.encode(&Json::parse(json)?)?, payload.data()),
+            Self::Avro(schema) => (schema.encode(json)?, payload.data()),
             Self::Protobuf(schema) => {
                 let (path, message) = payload.message()?;
-                (schema.encode(&path, &Json::parse(json)?)?, message)
+                (schema.encode(&path, json)?, message)
             }
             Self::Json(schema) => {
                 let schema =

@@ -6,7 +6,7 @@ use milena_base::sort::StableSort;
 
 use super::schema::{AvroSchema, Type, TypeIndex};
 use crate::decode_failure::DecodeFailure;
-use crate::json::input::{Json, WorkBudget, expected};
+use crate::json::input::{Json, WorkBudget, expected, parse_input};
 use crate::scalars::calendar;
 use crate::scalars::decimal::Decimal;
 use crate::scalars::output::{put_long, put_sized};
@@ -22,7 +22,9 @@ struct AvroWriter<'a> {
 }
 
 impl AvroSchema {
-    pub fn encode(&self, value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
+    pub fn encode(&self, json: &str) -> Result<Vec<u8>, DecodeFailure> {
+        let document = parse_input(json)?;
+        let value = &Json::of(document.root());
         if let Some(bytes) = self.types.get(self.root).and_then(|root| bytes_of(root, value)) {
             // For a schema that is just `bytes`, Confluent's serializers write no length.
             return bytes;
@@ -50,16 +52,16 @@ impl AvroWriter<'_> {
             Type::Union(branches) => return self.write_union(branches, value),
             Type::Record(fields) => return self.write_record(index, fields, value),
             Type::Array(item_type) => {
-                let items = value.items()?;
-                self.start_block(items.len());
-                items.iter().try_for_each(|item| self.write(*item_type, item))?;
+                let array = value.array()?;
+                self.start_block(array.count());
+                array.items().try_for_each(|item| self.write(*item_type, &Json::of(item)))?;
             }
             Type::Map(value_type) => {
-                let entries = value.members()?;
-                self.start_block(entries.len());
-                for (key, value) in entries {
+                let object = value.object()?;
+                self.start_block(object.count());
+                for (key, value) in object.members() {
                     put_sized(&mut self.out, key.as_bytes());
-                    self.write(*value_type, value).map_err(|error| error.within(key))?;
+                    self.write(*value_type, &Json::of(value)).map_err(|error| error.within(key))?;
                 }
             }
             _ => return write_scalar(kind, value, &mut self.out),
@@ -86,7 +88,7 @@ impl AvroWriter<'_> {
         given.finish()?;
         for (position, ((name, kind), value)) in fields.iter().zip(values).enumerate() {
             if let Some(value) = value {
-                self.write(*kind, value).map_err(|error| error.within(name))?;
+                self.write(*kind, &value).map_err(|error| error.within(name))?;
                 continue;
             }
             let mut work = 0;
@@ -240,7 +242,7 @@ mod tests {
 
     fn encode(schema: &str, json: &str) -> Result<Vec<u8>, String> {
         let schema = AvroSchema::parse(&[schema]).unwrap();
-        schema.encode(&Json::parse(json).unwrap()).map_err(|error| error.to_string())
+        schema.encode(json).map_err(|error| error.to_string())
     }
 
     const PRICE: &str = r#"{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}"#;

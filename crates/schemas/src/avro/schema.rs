@@ -418,7 +418,6 @@ fn logical(name: &str, kind: &str, schema: &Value) -> Option<Type> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::json::input::Json;
 
     fn display(schemas: &[&str], bytes: &[u8]) -> Result<String, String> {
         let schema = AvroSchema::parse(schemas).map_err(|why| why.to_string())?;
@@ -475,9 +474,9 @@ mod tests {
             ),
         ] {
             assert_eq!(field(kind, bytes), format!(r#"{{"f":{expected}}}"#), "{kind}");
-            let (schema, value) = (format!("[{kind}]"), Json::parse(expected).unwrap());
+            let schema = format!("[{kind}]");
             let schema = if kind.starts_with('[') { kind } else { &schema };
-            let encoded = AvroSchema::parse(&[schema]).unwrap().encode(&value).unwrap();
+            let encoded = AvroSchema::parse(&[schema]).unwrap().encode(expected).unwrap();
             assert_eq!(display(&[schema], &encoded).unwrap(), expected, "encoded as {kind}");
         }
         assert_eq!(display(&["\"string\""], &[2, b'x']).unwrap(), r#""x""#);

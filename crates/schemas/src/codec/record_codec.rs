@@ -3,7 +3,7 @@
 use crate::avro::AvroSchema;
 use crate::decode_failure::DecodeFailure;
 use crate::form::RecordForm;
-use crate::json::input::Json;
+use crate::json::input::parse_input;
 use crate::json_schema::{JsonSchema, Names};
 use crate::payload::{self, Payload};
 use crate::protobuf::{ProtobufSchema, RecordMessage};
@@ -91,10 +91,10 @@ impl RecordCodec {
         let message = self.find_message(message)?;
         let mut bytes = payload::prefix(id, message.map(|message| message.path.as_slice()));
         match &self.0 {
-            Language::Avro(schema) => bytes.extend(schema.encode(&Json::parse(json)?)?),
+            Language::Avro(schema) => bytes.extend(schema.encode(json)?),
             Language::Protobuf(schema, _) => {
                 let index = message.map_or(0, |message| message.index);
-                bytes.extend(schema.encode_message(index, &Json::parse(json)?)?);
+                bytes.extend(schema.encode_message(index, &parse_input(json)?)?);
             }
             Language::Json(_) => bytes.extend(json.trim_ascii().as_bytes()),
         }

@@ -1,15 +1,12 @@
-//! A JSON document that is to be encoded with a schema. Unlike in `serde_json::Value`, numbers keep
-//! their digits and objects their order.
+//! The values of a [`Document`] that is to be encoded with a schema.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Formatter};
 use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
-use serde_json::value::RawValue;
 
+use super::document::{Document, Kind, Value};
 use crate::decode_failure::DecodeFailure;
 
 const MAX_DEPTH: usize = 64;
@@ -20,14 +17,14 @@ const MAX_WORK: usize = 32 << 20;
 /// The work for a value, apart from its content.
 const VALUE_WORK: usize = 32;
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub enum Json<'a> {
     Null,
     Bool(bool),
     Number(&'a str),
-    Text(String),
-    Array(Vec<Json<'a>>),
-    Object(Vec<(String, Json<'a>)>),
+    Text(&'a str),
+    Array(Value<'a>),
+    Object(Value<'a>),
 }
 
 pub fn expected(what: &str) -> DecodeFailure {
@@ -39,46 +36,23 @@ pub fn count_values(text: &str) -> usize {
     text.matches(['{', '[', ',']).count()
 }
 
-fn not_json(error: serde_json::Error) -> DecodeFailure {
-    format!("it is not JSON: {error}").into()
+pub fn parse_input(text: &str) -> Result<Document<'_>, DecodeFailure> {
+    if count_values(text) > MAX_VALUES {
+        return Err(format!("it has more than {MAX_VALUES} values").into());
+    }
+    Document::parse_exact(text, MAX_DEPTH)
 }
 
 impl<'a> Json<'a> {
-    pub fn parse(text: &'a str) -> Result<Self, DecodeFailure> {
-        Self::parse_with_max_depth(text, MAX_DEPTH)
-    }
-
-    pub fn parse_with_max_depth(text: &'a str, max_depth: usize) -> Result<Self, DecodeFailure> {
-        if count_values(text) > MAX_VALUES {
-            return Err(format!("it has more than {MAX_VALUES} values").into());
+    pub fn of(value: Value<'a>) -> Self {
+        match value.kind() {
+            Kind::Null => Self::Null,
+            Kind::Boolean => Self::Bool(value.text() == "true"),
+            Kind::Number => Self::Number(value.text()),
+            Kind::String => Self::Text(value.text()),
+            Kind::Array => Self::Array(value),
+            Kind::Object => Self::Object(value),
         }
-        Self::of(serde_json::from_str(text).map_err(not_json)?, 0, max_depth)
-    }
-
-    fn of(raw: &'a RawValue, depth: usize, max_depth: usize) -> Result<Self, DecodeFailure> {
-        let text = raw.get();
-        Ok(match text.bytes().next() {
-            Some(b'{' | b'[') if depth == max_depth => {
-                return Err(format!("it is nested more than {max_depth} levels deep").into());
-            }
-            Some(b'{') => {
-                let RawMembers(raw) = serde_json::from_str(text).map_err(not_json)?;
-                let mut members = Vec::with_capacity(raw.len());
-                for (name, value) in raw {
-                    members.push((name, Self::of(value, depth + 1, max_depth)?));
-                }
-                Self::Object(members)
-            }
-            Some(b'[') => {
-                let raw: Vec<&RawValue> = serde_json::from_str(text).map_err(not_json)?;
-                let items = raw.into_iter().map(|item| Self::of(item, depth + 1, max_depth));
-                Self::Array(items.collect::<Result<_, _>>()?)
-            }
-            Some(b'"') => Self::Text(serde_json::from_str(text).map_err(not_json)?),
-            Some(b'n') => Self::Null,
-            Some(b't' | b'f') => Self::Bool(text == "true"),
-            _ => Self::Number(text),
-        })
     }
 
     /// Returns the number of characters of a number; zero for any other value.
@@ -101,7 +75,7 @@ impl<'a> Json<'a> {
         let is_finite = |number: &T| Into::<f64>::into(*number).is_finite();
         let number = match self {
             Self::Number(text) => text.parse().ok().filter(is_finite),
-            Self::Text(text) if matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity") => {
+            Self::Text(text) if matches!(*text, "NaN" | "Infinity" | "-Infinity") => {
                 text.parse().ok()
             }
             _ => None,
@@ -109,7 +83,7 @@ impl<'a> Json<'a> {
         number.ok_or_else(|| expected("a number within the range of its type"))
     }
 
-    pub fn text(&self) -> Result<&str, DecodeFailure> {
+    pub fn text(&self) -> Result<&'a str, DecodeFailure> {
         if let Self::Text(text) = self { Ok(text) } else { Err(expected("a string")) }
     }
 
@@ -126,19 +100,19 @@ impl<'a> Json<'a> {
         self.parsed("bytes in base64", |text| BASE64.decode(text).ok())
     }
 
-    pub fn items(&self) -> Result<&[Self], DecodeFailure> {
-        if let Self::Array(items) = self { Ok(items) } else { Err(expected("an array")) }
+    pub fn array(&self) -> Result<Value<'a>, DecodeFailure> {
+        if let Self::Array(array) = self { Ok(*array) } else { Err(expected("an array")) }
     }
 
-    pub fn members(&self) -> Result<&[(String, Self)], DecodeFailure> {
-        if let Self::Object(members) = self { Ok(members) } else { Err(expected("an object")) }
+    pub fn object(&self) -> Result<Value<'a>, DecodeFailure> {
+        if let Self::Object(object) = self { Ok(*object) } else { Err(expected("an object")) }
     }
 
     /// Returns the members of an object that stands for a record or a message.
     pub fn fields(&self) -> Result<JsonFields<'_>, DecodeFailure> {
         let mut fields = BTreeMap::new();
-        for (name, value) in self.members()? {
-            if fields.insert(name.as_str(), value).is_some() {
+        for (name, value) in self.object()?.members() {
+            if fields.insert(name, value).is_some() {
                 return Err(format!("the field {name:?} appears twice").into());
             }
         }
@@ -147,11 +121,11 @@ impl<'a> Json<'a> {
 }
 
 /// The fields that have not been encoded yet.
-pub struct JsonFields<'a>(BTreeMap<&'a str, &'a Json<'a>>);
+pub struct JsonFields<'a>(BTreeMap<&'a str, Value<'a>>);
 
 impl<'a> JsonFields<'a> {
-    pub fn take(&mut self, name: &str) -> Option<&'a Json<'a>> {
-        self.0.remove(name)
+    pub fn take(&mut self, name: &str) -> Option<Json<'a>> {
+        self.0.remove(name).map(Json::of)
     }
 
     /// Fails if a field is left, which is usually a misspelled one.
@@ -172,11 +146,8 @@ impl WorkBudget {
     pub fn spend(&mut self, value: &Json<'_>, steps: usize) -> Result<(), DecodeFailure> {
         self.0 += VALUE_WORK + steps;
         self.0 += match value {
-            Json::Number(text) => text.len(),
-            Json::Text(text) => text.len(),
-            Json::Object(members) => {
-                members.iter().map(|it| VALUE_WORK + it.0.len()).sum::<usize>()
-            }
+            Json::Number(text) | Json::Text(text) => text.len(),
+            Json::Object(object) => object.members().map(|it| VALUE_WORK + it.0.len()).sum(),
             Json::Null | Json::Bool(_) | Json::Array(_) => 0,
         };
         if self.is_exhausted() { Err("it has too many parts".into()) } else { Ok(()) }
@@ -184,28 +155,5 @@ impl WorkBudget {
 
     pub fn is_exhausted(&self) -> bool {
         self.0 > MAX_WORK
-    }
-}
-
-struct RawMembers<'a>(Vec<(String, &'a RawValue)>);
-
-impl<'a> Deserialize<'a> for RawMembers<'a> {
-    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self(Vec::new()))
-    }
-}
-
-impl<'a> Visitor<'a> for RawMembers<'a> {
-    type Value = Self;
-
-    fn expecting(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(member) = map.next_entry()? {
-            self.0.push(member);
-        }
-        Ok(self)
     }
 }

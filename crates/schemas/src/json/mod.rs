@@ -1,11 +1,11 @@
 //! JSON that keeps its order and its digits, for the schemas and the records of all languages.
 
 pub mod input;
+pub mod print;
 pub mod tokens;
 
 mod document;
 mod number;
-mod print;
 mod reader;
 mod writer;
 

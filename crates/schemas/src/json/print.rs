@@ -1,6 +1,8 @@
 //! Prints JSON without spaces. Of several members with one name, the last value counts, at the
 //! position of the first.
 
+use std::cmp::Ordering;
+
 use milena_base::sort::StableSort;
 
 use super::document::{Kind, Step, Value};
@@ -29,21 +31,19 @@ impl Value<'_> {
         match self.kind() {
             Kind::Number if style == Style::Canonical => Number::parse(self.text()).print(out),
             Kind::Null | Kind::Boolean | Kind::Number => out.push_str(self.text()),
-            Kind::String => print_string(self.text(), out),
+            Kind::String => write_string(self.text(), out),
             Kind::Array => {
                 out.push('[');
-                for (index, item) in self.items().enumerate() {
-                    out.extend((index > 0).then_some(','));
+                for item in self.items() {
+                    write_comma(out);
                     item.print(style, out);
                 }
                 out.push(']');
             }
             Kind::Object => {
                 out.push('{');
-                for (index, (name, value)) in ordered_members(self, style).into_iter().enumerate() {
-                    out.extend((index > 0).then_some(','));
-                    print_string(name.text(), out);
-                    out.push(':');
+                for (name, value) in ordered_members(self, style) {
+                    write_key(name.text(), out);
                     value.print(style, out);
                 }
                 out.push('}');
@@ -52,12 +52,12 @@ impl Value<'_> {
     }
 }
 
-fn ordered_members(object: Value<'_>, style: Style) -> Vec<(Value<'_>, Value<'_>)> {
+/// Returns the names and values of an object, each name once.
+pub fn ordered_members(object: Value<'_>, style: Style) -> Vec<(Value<'_>, Value<'_>)> {
     let mut members: Vec<_> = object.entries().collect();
-    members.stable_sort_by(|(one, _), (other, _)| {
-        let by_name = one.text().encode_utf16().cmp(other.text().encode_utf16());
-        by_name.then(one.index.cmp(&other.index))
-    });
+    // Any order brings equal names together, and that of bytes is the fastest.
+    let compare = if style == Style::AsGiven { str::cmp } else { compare_as_java };
+    members.stable_sort_by(|(one, _), (other, _)| compare(one.text(), other.text()));
     members.dedup_by(|later, first| {
         let is_repeated = later.0.text() == first.0.text();
         if is_repeated {
@@ -71,7 +71,25 @@ fn ordered_members(object: Value<'_>, style: Style) -> Vec<(Value<'_>, Value<'_>
     members
 }
 
-fn print_string(text: &str, out: &mut String) {
+pub fn compare_as_java(left: &str, right: &str) -> Ordering {
+    left.encode_utf16().cmp(right.encode_utf16())
+}
+
+/// Appends the comma before an item, unless it is the first one.
+pub fn write_comma(out: &mut String) {
+    if !out.ends_with(['{', '[']) {
+        out.push(',');
+    }
+}
+
+pub fn write_key(key: &str, out: &mut String) {
+    write_comma(out);
+    write_string(key, out);
+    out.push(':');
+}
+
+/// Appends a string. Unlike `serde_json`, Java writes the digits of an escape in upper case.
+pub fn write_string(text: &str, out: &mut String) {
     out.push('"');
     for character in text.chars() {
         match character {

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use serde::de::IgnoredAny;
+
 use super::document::{Document, Kind, Token};
 use crate::decode_failure::DecodeFailure;
 
@@ -11,11 +13,31 @@ const MAX_TOKENS: usize = 2_000_000;
 
 impl<'a> Document<'a> {
     pub fn parse(text: &'a str) -> Result<Self, DecodeFailure> {
+        Self::read(text, MAX_DEPTH, Some(char::REPLACEMENT_CHARACTER))
+    }
+
+    /// Parses a text whose strings must not change, and so rejects half of a surrogate pair.
+    pub fn parse_exact(text: &'a str, max_depth: usize) -> Result<Self, DecodeFailure> {
+        Self::read(text, max_depth, None).map_err(|failure| {
+            // A syntax error is worded like those in the other JSON that users send.
+            match serde_json::from_str::<IgnoredAny>(text) {
+                Err(error) => format!("it is not JSON: {error}").into(),
+                Ok(_) => failure,
+            }
+        })
+    }
+
+    fn read(
+        text: &'a str,
+        max_depth: usize,
+        half_pair: Option<char>,
+    ) -> Result<Self, DecodeFailure> {
         if u32::try_from(text.len()).is_err() {
             return Err("it is too large".into());
         }
         let tokens = Vec::with_capacity((text.len() / 6 + 1).min(4_096));
-        let mut reader = Reader { text, position: 0, unescaped: String::new(), tokens };
+        let mut reader =
+            Reader { text, position: 0, unescaped: String::new(), tokens, max_depth, half_pair };
         reader.value(0)?;
         if reader.peek_past_spaces().is_some() {
             return Err(reader.expected("the end"));
@@ -29,6 +51,9 @@ struct Reader<'a> {
     position: usize,
     unescaped: String,
     tokens: Vec<Token>,
+    max_depth: usize,
+    /// What half of a surrogate pair becomes, which is valid JSON. `None` rejects it.
+    half_pair: Option<char>,
 }
 
 impl<'a> Reader<'a> {
@@ -39,8 +64,8 @@ impl<'a> Reader<'a> {
         let first = self.peek_past_spaces();
         let start = self.position;
         let kind = match first {
-            Some(b'{' | b'[') if depth == MAX_DEPTH => {
-                return Err(format!("it is nested more than {MAX_DEPTH} levels deep").into());
+            Some(b'{' | b'[') if depth == self.max_depth => {
+                return Err(format!("it is nested more than {depth} levels deep").into());
             }
             Some(b'{') => return self.children(Kind::Object, "}", depth),
             Some(b'[') => return self.children(Kind::Array, "]", depth),
@@ -144,12 +169,11 @@ impl<'a> Reader<'a> {
         Some(character)
     }
 
-    /// Half of a surrogate pair is valid JSON, and becomes U+FFFD.
     fn unicode_escape(&mut self) -> Option<char> {
         let first = code_unit(self.rest().get(1..)?)?;
         let second = self.rest()[5..].strip_prefix(b"\\u").and_then(code_unit);
         let decoded = char::decode_utf16(std::iter::once(first).chain(second)).next()?;
-        let character = decoded.unwrap_or(char::REPLACEMENT_CHARACTER);
+        let character = decoded.ok().or(self.half_pair)?;
         self.position += 6 * character.len_utf16() - 1;
         Some(character)
     }

@@ -9,7 +9,8 @@ use super::types::{Field, Kind, MessageType, ProtobufSchema};
 use super::well_known::{Shape, TextShape};
 use super::wire::{WireValue, put_tag};
 use crate::decode_failure::DecodeFailure;
-use crate::json::input::{Json, JsonFields, WorkBudget, expected};
+use crate::json::Document;
+use crate::json::input::{Json, JsonFields, WorkBudget, expected, parse_input};
 use crate::scalars::calendar;
 use crate::scalars::decimal::Decimal;
 
@@ -30,11 +31,12 @@ fn plain_message(values: &[WireValue]) -> Vec<u8> {
 
 impl ProtobufSchema {
     /// Encodes a message. `path` selects its type in the schema.
-    pub fn encode(&self, path: &[i64], value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
+    pub fn encode(&self, path: &[i64], json: &str) -> Result<Vec<u8>, DecodeFailure> {
+        let document = parse_input(json)?;
         // Clients number nested messages differently, so only the fields can decide.
         let mut result = Err(format!("the schema has no message {path:?}").into());
         for index in [true, false].into_iter().filter_map(|maps| self.message_at(path, maps)) {
-            result = self.encode_message(index, value);
+            result = self.encode_message(index, &document);
             if result.is_ok() {
                 break;
             }
@@ -43,12 +45,16 @@ impl ProtobufSchema {
     }
 
     /// Encodes the message with this index.
-    pub fn encode_message(&self, index: usize, value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
+    pub fn encode_message(
+        &self,
+        index: usize,
+        json: &Document<'_>,
+    ) -> Result<Vec<u8>, DecodeFailure> {
         if self.has_message_encoding {
             return Err("the schema sets the feature message_encoding".into());
         }
         let budget = WorkBudget::default();
-        MessageWriter { schema: self, depth: 0, budget }.message(index, value)
+        MessageWriter { schema: self, depth: 0, budget }.message(index, &Json::of(json.root()))
     }
 }
 
@@ -114,7 +120,7 @@ impl MessageWriter<'_> {
         } else {
             let value = given.take("value").ok_or("the field \"value\" is missing")?;
             given.finish()?;
-            self.message(index, value)?
+            self.message(index, &value)?
         };
         Ok(plain_message(&[WireValue::Bytes(url.into()), WireValue::Bytes(bytes)]))
     }
@@ -126,7 +132,7 @@ impl MessageWriter<'_> {
     ) -> Result<Vec<u8>, DecodeFailure> {
         let (mut present, mut missing) = (Vec::new(), None);
         for field in &message.fields {
-            let is_set = |value: &&Json<'_>| !matches!(value, Json::Null) || self.has_null(field);
+            let is_set = |value: &Json<'_>| !matches!(value, Json::Null) || self.has_null(field);
             match given.take(&field.name).filter(is_set) {
                 Some(value) => present.push((field, value)),
                 None if field.is_required => missing = Some(&field.name),
@@ -148,7 +154,7 @@ impl MessageWriter<'_> {
         present.stable_sort_by_key(|(field, _)| field.number);
         let mut out = Vec::new();
         for (field, value) in present {
-            self.field(message, field, value, &mut out).map_err(|it| it.within(&field.name))?;
+            self.field(message, field, &value, &mut out).map_err(|it| it.within(&field.name))?;
         }
         Ok(out)
     }
@@ -172,11 +178,15 @@ impl MessageWriter<'_> {
         if let Kind::Map(key_type, entry) = field.kind {
             return self.entries(field.number, (key_type, entry), value, out);
         }
-        let items = if field.is_repeated { value.items()? } else { std::slice::from_ref(value) };
+        let items = if field.is_repeated {
+            value.array()?.items().map(Json::of).collect()
+        } else {
+            vec![*value]
+        };
         let index = message.indexes.get(&field.number);
         let is_implicit = index.is_some_and(|index| message.defaults.binary_search(index).is_ok());
         let mut packed = Vec::new();
-        for item in items {
+        for item in &items {
             match self.value(field.kind, item)? {
                 WireValue::Bytes(fields) if field.is_group => {
                     put_tag(field.number, 3, out);
@@ -205,16 +215,16 @@ impl MessageWriter<'_> {
         out: &mut Vec<u8>,
     ) -> Result<(), DecodeFailure> {
         let value_type = self.schema.messages[entry].field(2).ok_or("a map has no values")?.kind;
-        for (name, value) in map.members()? {
-            let key = match (key_type, name.as_str()) {
-                (Scalar::String, _) => Json::Text(name.clone()),
+        for (name, value) in map.object()?.members() {
+            let key = match (key_type, name) {
+                (Scalar::String, _) => Json::Text(name),
                 (_, "true" | "false") => Json::Bool(name == "true"),
                 (_, digits) => Json::Number(digits),
             };
             let within = |error: DecodeFailure| error.within(name);
             let mut entry = Vec::new();
             scalar(key_type, &key).map_err(within)?.put_field(1, &mut entry);
-            self.value(value_type, value).map_err(within)?.put_field(2, &mut entry);
+            self.value(value_type, &Json::of(value)).map_err(within)?.put_field(2, &mut entry);
             WireValue::Bytes(entry).put_field(number, out);
         }
         Ok(())

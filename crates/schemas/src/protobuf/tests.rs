@@ -1,7 +1,6 @@
 //! Tests of parsing and decoding together.
 
 use super::{ProtobufSchema, built_in};
-use crate::json::input::Json;
 use crate::sources::Source;
 
 /// Parses files, each of which can import the others as `0.proto`, `1.proto` and so on.
@@ -214,7 +213,7 @@ fn extension_ranges_do_not_multiply_their_options() {
 }
 
 fn encode(text: &str, json: &str) -> Result<Vec<u8>, String> {
-    parse(&[text])?.encode(&[], &Json::parse(json).unwrap()).map_err(|why| why.to_string())
+    parse(&[text])?.encode(&[], json).map_err(|why| why.to_string())
 }
 
 #[test]

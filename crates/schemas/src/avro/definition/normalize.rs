@@ -8,7 +8,8 @@ use milena_base::sort::StableSort;
 
 use crate::avro::syntax::number::round_to_float;
 use crate::avro::syntax::tree::{Declaration, Primitive, Shape, Tree, Type, TypeIndex};
-use crate::avro::syntax::value::{Value, compare_as_java};
+use crate::avro::syntax::value::Value;
+use crate::json::print::compare_as_java;
 
 /// Java ignores the logical type of a type that names a class with one of these properties.
 const CLASS_PROPERTIES: [&str; 4] =

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use crate::avro::syntax::name::Name;
 use crate::avro::syntax::tree::{Declaration, Field, Primitive, Shape, Tree, Type, TypeIndex};
-use crate::avro::syntax::value::{write_comma, write_key, write_string};
 use crate::decode_failure::DecodeFailure;
+use crate::json::print::{write_comma, write_key, write_string};
 use crate::sources::MAX_BYTES;
 
 /// The maximum nesting of types, including those of references.

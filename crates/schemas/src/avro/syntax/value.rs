@@ -1,16 +1,16 @@
 //! JSON as Avro's Java library reads and writes it. It may have comments, a repeated key has the
 //! first position and the last value, and a number with a fraction or an exponent is a double.
+//! Defaults and properties are copied out of their [`Document`], since normalizing changes them.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 use milena_base::sort::StableSort;
 
 use super::number::format_double;
 use crate::decode_failure::DecodeFailure;
-use crate::json::input::Json;
+use crate::json::print::{compare_as_java, ordered_members, write_comma, write_key, write_string};
+use crate::json::{self, Document, Kind, Style};
 
 /// The maximum nesting of a schema's JSON, which is also what the decoder of records accepts.
 const MAX_DEPTH: usize = 127;
@@ -36,40 +36,36 @@ pub struct Members(pub Vec<(String, Value)>);
 impl Value {
     pub fn parse(text: &str) -> Result<Self, DecodeFailure> {
         let text = text.trim_start_matches('\u{feff}').trim_end_matches(|it| it <= ' ');
-        Self::convert(&Json::parse_with_max_depth(&blank_comments(text), MAX_DEPTH)?)
+        let text = blank_comments(text);
+        let document = Document::parse_exact(&text, MAX_DEPTH)?;
+        if document
+            .values()
+            .any(|it| it.kind() == Kind::Number && it.text().len() > MAX_NUMBER_BYTES)
+        {
+            return Err(format!("a number has more than {MAX_NUMBER_BYTES} digits").into());
+        }
+        Ok(Self::of(document.root()))
     }
 
-    fn convert(json: &Json<'_>) -> Result<Self, DecodeFailure> {
-        Ok(match json {
-            Json::Null => Self::Null,
-            Json::Bool(value) => Self::Bool(*value),
-            Json::Number(text) if text.len() > MAX_NUMBER_BYTES => {
-                return Err(format!("a number has more than {MAX_NUMBER_BYTES} digits").into());
+    fn of(json: json::Value<'_>) -> Self {
+        let text = json.text();
+        match json.kind() {
+            Kind::Null => Self::Null,
+            Kind::Boolean => Self::Bool(text == "true"),
+            Kind::Number if text.contains(['.', 'e', 'E']) => {
+                Self::Double(text.parse().unwrap_or(f64::NAN))
             }
-            Json::Number(text) if text.contains(['.', 'e', 'E']) => {
-                Self::Double(text.parse().map_err(|_| "a number is malformed")?)
+            Kind::Number => {
+                text.parse().map_or_else(|_| Self::BigInteger(text.into()), Self::Integer)
             }
-            Json::Number(text) => {
-                text.parse().map_or_else(|_| Self::BigInteger((*text).to_owned()), Self::Integer)
+            Kind::String => Self::Text(text.into()),
+            Kind::Array => Self::Array(json.items().map(Self::of).collect()),
+            Kind::Object => {
+                let members = ordered_members(json, Style::AsGiven).into_iter();
+                let members = members.map(|(key, value)| (key.text().into(), Self::of(value)));
+                Self::Object(Members(members.collect()))
             }
-            Json::Text(text) => Self::Text(text.clone()),
-            Json::Array(items) => {
-                Self::Array(items.iter().map(Self::convert).collect::<Result<_, _>>()?)
-            }
-            Json::Object(given) => {
-                let mut members: Vec<(String, Self)> = Vec::with_capacity(given.len());
-                let mut positions = BTreeMap::new();
-                for (key, value) in given {
-                    let value = Self::convert(value)?;
-                    let position = *positions.entry(key).or_insert(members.len());
-                    match members.get_mut(position) {
-                        Some(earlier) => earlier.1 = value,
-                        None => members.push((key.clone(), value)),
-                    }
-                }
-                Self::Object(Members(members))
-            }
-        })
+        }
     }
 
     pub fn as_int(&self) -> Option<i32> {
@@ -182,43 +178,6 @@ impl PartialEq for Members {
         self.0.len() == other.0.len()
             && other.0.iter().all(|(key, value)| values.get(key) == Some(&value))
     }
-}
-
-pub fn compare_as_java(left: &str, right: &str) -> Ordering {
-    left.encode_utf16().cmp(right.encode_utf16())
-}
-
-/// Appends the comma before an item, unless it is the first one.
-pub fn write_comma(out: &mut String) {
-    if !out.ends_with(['{', '[']) {
-        out.push(',');
-    }
-}
-
-pub fn write_key(key: &str, out: &mut String) {
-    write_comma(out);
-    write_string(key, out);
-    out.push(':');
-}
-
-/// Appends a string. Unlike `serde_json`, Java writes the digits of an escape in upper case.
-pub fn write_string(text: &str, out: &mut String) {
-    out.push('"');
-    for character in text.chars() {
-        match character {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\u{8}' => out.push_str("\\b"),
-            '\t' => out.push_str("\\t"),
-            '\n' => out.push_str("\\n"),
-            '\u{c}' => out.push_str("\\f"),
-            '\r' => out.push_str("\\r"),
-            // Writing to a string cannot fail.
-            '\0'..' ' => _ = write!(out, "\\u{:04X}", u32::from(character)),
-            _ => out.push(character),
-        }
-    }
-    out.push('"');
 }
 
 /// Replaces the comments before the end of the first value with spaces, so that errors keep their
