@@ -3,7 +3,7 @@
 
 use milena_base::protobuf::Input;
 
-use super::schema::{AvroSchema, Type, TypeIndex, sized};
+use super::schema::{AvroSchema, Field, Type, TypeIndex, sized};
 use crate::decode_failure::DecodeFailure;
 
 /// The maximum nesting depth of records, arrays and maps.
@@ -53,7 +53,7 @@ impl AvroChecker<'_> {
             Type::Array(items) => self.blocks(*items, false, depth + 1),
             Type::Map(values) => self.blocks(*values, true, depth + 1),
             Type::Record(fields) => {
-                for (name, kind) in fields {
+                for Field { name, kind, .. } in fields {
                     self.value(*kind, depth + 1).map_err(|error| error.within(name))?;
                 }
                 Ok(())

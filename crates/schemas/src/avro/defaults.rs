@@ -1,9 +1,8 @@
 //! Encodes the default of an Avro field. A schema gives it in Avro's own JSON form, in which bytes
 //! are Latin-1 and logical types have the form of their underlying type.
 
-use serde_json::Value;
-
-use super::schema::{AvroSchema, Type, TypeIndex};
+use super::schema::{AvroSchema, Field, Type, TypeIndex};
+use super::syntax::value::{Members, Value};
 use crate::scalars::output::{put_long, put_sized};
 
 const MAX_DEPTH: usize = 64;
@@ -15,15 +14,9 @@ const VALUE_WORK: usize = 16;
 impl AvroSchema {
     /// Appends the default of a field of a record, and adds to `work`. Returns false if the field
     /// has no default that matches its type.
-    pub fn put_default(
-        &self,
-        record: TypeIndex,
-        position: usize,
-        out: &mut Vec<u8>,
-        work: &mut usize,
-    ) -> bool {
+    pub fn put_default(&self, field: &Field, out: &mut Vec<u8>, work: &mut usize) -> bool {
         let mut writer = DefaultWriter { schema: self, out: Vec::new(), work: 0 };
-        let is_valid = writer.field(record, position, None, 0).is_some();
+        let is_valid = writer.field(field, None, 0).is_some();
         *work += writer.work;
         if is_valid {
             out.append(&mut writer.out);
@@ -39,17 +32,9 @@ struct DefaultWriter<'a> {
 }
 
 impl DefaultWriter<'_> {
-    fn field(
-        &mut self,
-        record: TypeIndex,
-        position: usize,
-        given: Option<&Value>,
-        depth: usize,
-    ) -> Option<()> {
-        let schema = self.schema;
-        let Type::Record(fields) = schema.types.get(record)? else { return None };
-        let value = given.or_else(|| schema.notes.get(&(record, position))?.default.as_ref())?;
-        self.value(fields.get(position)?.1, value, depth + 1)
+    fn field(&mut self, field: &Field, given: Option<&Value>, depth: usize) -> Option<()> {
+        let value = given.or_else(|| field.notes.as_ref()?.default.as_ref())?;
+        self.value(field.kind, value, depth + 1)
     }
 
     fn value(&mut self, index: TypeIndex, value: &Value, depth: usize) -> Option<()> {
@@ -65,18 +50,19 @@ impl DefaultWriter<'_> {
                 });
             }
             Type::Record(fields) => {
-                let given = value.as_object()?;
-                for (position, (name, _)) in fields.iter().enumerate() {
-                    self.field(index, position, given.get(&**name), depth)?;
+                let Value::Object(Members(given)) = value else { return None };
+                for field in fields {
+                    let found = given.binary_search_by(|(key, _)| key.as_str().cmp(&field.name));
+                    self.field(field, found.ok().map(|index| &given[index].1), depth)?;
                 }
             }
             Type::Array(kind) => {
-                let items = value.as_array()?;
+                let Value::Array(items) = value else { return None };
                 self.blocks(items.iter().map(|item| (None, item)), *kind, depth)?;
             }
             Type::Map(kind) => {
-                let entries = value.as_object()?.iter();
-                self.blocks(entries.map(|(key, item)| (Some(&**key), item)), *kind, depth)?;
+                let Value::Object(Members(all)) = value else { return None };
+                self.blocks(all.iter().map(|(key, item)| (Some(&**key), item)), *kind, depth)?;
             }
             Type::Enum(symbols) => {
                 self.work += symbols.len();
@@ -114,14 +100,19 @@ fn put_scalar(kind: &Type, value: &Value, out: &mut Vec<u8>) -> Option<()> {
         || value.as_str()?.chars().map(|it| u8::try_from(it).ok()).collect::<Option<Vec<_>>>();
     let fixed = |size: u64| bytes().filter(|bytes| bytes.len() as u64 == size);
     // Infinity and NaN are strings.
-    let float = || {
-        value.as_f64().or_else(|| value.as_str()?.parse().ok().filter(|it: &f64| !it.is_finite()))
+    let float = || match value {
+        Value::Integer(number) => Some(*number as f64),
+        Value::BigInteger(digits) => digits.parse().ok(),
+        Value::Double(number) => Some(*number),
+        _ => value.as_str()?.parse().ok().filter(|it: &f64| !it.is_finite()),
     };
     match *kind {
-        Type::Null => value.as_null()?,
-        Type::Boolean => out.push(value.as_bool()?.into()),
-        Type::Int | Type::Date => put_long(out, i32::try_from(value.as_i64()?).ok()?.into()),
-        Type::Long | Type::Time { .. } | Type::Timestamp { .. } => put_long(out, value.as_i64()?),
+        Type::Null => matches!(value, Value::Null).then_some(())?,
+        Type::Boolean => {
+            out.push(if let Value::Bool(it) = *value { it.into() } else { return None })
+        }
+        Type::Int | Type::Date => put_long(out, value.as_int()?.into()),
+        Type::Long | Type::Time { .. } | Type::Timestamp { .. } => put_long(out, value.as_long()?),
         Type::Float => out.extend((float()? as f32).to_le_bytes()),
         Type::Double => out.extend(float()?.to_le_bytes()),
         Type::String => put_sized(out, value.as_str()?.as_bytes()),

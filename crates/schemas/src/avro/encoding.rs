@@ -4,7 +4,7 @@
 
 use milena_base::sort::StableSort;
 
-use super::schema::{AvroSchema, Type, TypeIndex};
+use super::schema::{AvroSchema, Field, Type, TypeIndex};
 use crate::decode_failure::DecodeFailure;
 use crate::json::input::{Json, WorkBudget, expected, parse_input};
 use crate::scalars::calendar;
@@ -50,7 +50,7 @@ impl AvroWriter<'_> {
         self.budget.spend(value, steps)?;
         match kind {
             Type::Union(branches) => return self.write_union(branches, value),
-            Type::Record(fields) => return self.write_record(index, fields, value),
+            Type::Record(fields) => return self.write_record(fields, value),
             Type::Array(item_type) => {
                 let array = value.array()?;
                 self.start_block(array.count());
@@ -77,22 +77,17 @@ impl AvroWriter<'_> {
         }
     }
 
-    fn write_record(
-        &mut self,
-        record: TypeIndex,
-        fields: &[(Box<str>, TypeIndex)],
-        value: &Json<'_>,
-    ) -> Result<(), DecodeFailure> {
+    fn write_record(&mut self, fields: &[Field], value: &Json<'_>) -> Result<(), DecodeFailure> {
         let mut given = value.fields()?;
-        let values: Vec<_> = fields.iter().map(|(name, _)| given.take(name)).collect();
+        let values: Vec<_> = fields.iter().map(|field| given.take(&field.name)).collect();
         given.finish()?;
-        for (position, ((name, kind), value)) in fields.iter().zip(values).enumerate() {
+        for (field @ Field { name, kind, .. }, value) in fields.iter().zip(values) {
             if let Some(value) = value {
                 self.write(*kind, &value).map_err(|error| error.within(name))?;
                 continue;
             }
             let mut work = 0;
-            let has_default = self.schema.put_default(record, position, &mut self.out, &mut work);
+            let has_default = self.schema.put_default(field, &mut self.out, &mut work);
             self.budget.spend(&Json::Null, work)?;
             if !has_default {
                 return Err(format!("the field {name:?} is missing").into());
@@ -117,7 +112,7 @@ impl AvroWriter<'_> {
             match self.write(branch, value) {
                 Err(error) if !self.budget.is_exhausted() => {
                     errors.extend(
-                        (self.schema.types.get(branch) != Some(&Type::Null)).then_some(error),
+                        (!matches!(self.schema.types[branch], Type::Null)).then_some(error),
                     );
                 }
                 result => return result,
@@ -137,7 +132,7 @@ fn rounding(kind: Option<&Type>, value: &Json<'_>) -> u8 {
         return 0;
     };
     let as_float = || text.parse::<f32>().ok()?.to_string().parse::<f64>().ok();
-    if *kind == Type::Float && as_float() != text.parse::<f64>().ok() {
+    if matches!(kind, Type::Float) && as_float() != text.parse::<f64>().ok() {
         return 2;
     }
     u8::from(!text.contains(['.', 'e', 'E']))

@@ -2,7 +2,7 @@
 
 use milena_base::protobuf::Input;
 
-use super::schema::{AvroSchema, Type, TypeIndex};
+use super::schema::{AvroSchema, Field, Type, TypeIndex};
 use crate::decode_failure::DecodeFailure;
 use crate::form::{self, FieldKind, FormField, MAX_PART_BYTES, RecordForm};
 use crate::json::JsonWriter;
@@ -13,16 +13,16 @@ static ZEROS: [u8; 1_024] = [0; 1_024];
 impl AvroSchema {
     pub fn form(&self) -> RecordForm {
         let fields = match &self.types[self.root] {
-            Type::Record(fields) => fields.as_slice(),
+            Type::Record(fields) => &**fields,
             _ => &[],
         };
-        let fields = fields.iter().enumerate().map(|(position, (name, kind))| {
+        let fields = fields.iter().map(|field @ Field { name, kind, notes }| {
             let mut default = Vec::new();
-            let has_default = self.put_default(self.root, position, &mut default, &mut 0);
+            let has_default = self.put_default(field, &mut default, &mut 0);
             let mut json = JsonWriter::new(MAX_PART_BYTES);
             let is_printed =
                 has_default && self.write_type(*kind, &mut Input(&default), &mut json).is_ok();
-            let doc = self.notes.get(&(self.root, position)).and_then(|it| it.doc.as_deref());
+            let doc = notes.as_ref().and_then(|it| it.doc.as_deref());
             FormField {
                 name: name.to_string(),
                 kind: self.field_kind(*kind),
@@ -43,7 +43,7 @@ impl AvroSchema {
             _ => std::slice::from_ref(index),
         };
         let others: Vec<_> =
-            all.iter().copied().filter(|it| self.types[*it] != Type::Null).collect();
+            all.iter().copied().filter(|it| !matches!(self.types[*it], Type::Null)).collect();
         let is_nullable = others.len() < all.len();
         (others, is_nullable)
     }
@@ -84,7 +84,7 @@ impl AvroSchema {
                 self.example(*values, out, below)
             }),
             Type::Record(fields) => out.nested(["{", "}"], |out| {
-                fields.iter().try_for_each(|(name, kind)| {
+                fields.iter().try_for_each(|Field { name, kind, .. }| {
                     out.name(name)?;
                     self.example(*kind, out, below)
                 })

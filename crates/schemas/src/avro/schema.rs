@@ -1,4 +1,4 @@
-//! Avro: parses schemas from their JSON form and converts binary values to JSON.
+//! The types that the records of an Avro schema have, and their conversion to JSON.
 //!
 //! | Avro | JSON |
 //! | --- | --- |
@@ -10,27 +10,24 @@
 //! | uuid | string |
 //! | duration | string like `P1M2DT3.004S` |
 
-use std::collections::HashMap;
-
 use milena_base::protobuf::Input;
-use serde_json::Value;
 
+use super::syntax::parser::Parser;
+pub use super::syntax::tree::TypeIndex;
+use super::syntax::tree::{self, Primitive, Shape, Tree};
+use super::syntax::value::Value;
 use crate::decode_failure::DecodeFailure;
 use crate::json::JsonWriter;
-use crate::names::{check_length, full_name};
+use crate::json::input::{MAX_VALUES, count_values};
 use crate::payload::format_uuid;
 use crate::scalars::{calendar, decimal};
 
 /// The maximum scale of a decimal. With a larger one, the value is treated as plain bytes.
 const MAX_SCALE: u64 = 1_000;
-/// The maximum number of JSON values in a schema and its references. A field has three or more.
-const MAX_VALUES: usize = 200_000;
-/// The approximate memory use of one of those values once it is parsed, in bytes.
+/// The approximate memory use of a JSON value of a schema once it is parsed, in bytes.
 const VALUE_BYTES: usize = 50;
 
-pub type TypeIndex = usize;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Type {
     Null,
     Boolean,
@@ -64,7 +61,7 @@ pub enum Type {
     Array(TypeIndex),
     Map(TypeIndex),
     Union(Vec<TypeIndex>),
-    Record(Vec<(Box<str>, TypeIndex)>),
+    Record(Box<[Field]>),
 }
 
 /// A schema, with the named types of the schemas that it refers to.
@@ -72,14 +69,20 @@ pub enum Type {
 pub struct AvroSchema {
     pub(crate) types: Vec<Type>,
     pub(crate) root: TypeIndex,
-    /// By record and position, for the fields that have any.
-    pub(crate) notes: HashMap<(TypeIndex, usize), FieldNotes>,
     bytes: usize,
+}
+
+#[derive(Debug)]
+pub struct Field {
+    pub name: Box<str>,
+    pub kind: TypeIndex,
+    pub notes: Option<Box<FieldNotes>>,
 }
 
 /// What is only needed to write a field.
 #[derive(Debug)]
 pub struct FieldNotes {
+    /// The keys of its objects are sorted.
     pub default: Option<Value>,
     pub doc: Option<Box<str>>,
 }
@@ -89,25 +92,17 @@ impl AvroSchema {
     /// of the records.
     pub fn parse(texts: &[&str]) -> Result<Self, DecodeFailure> {
         // The tree of a JSON text can take a hundred times its size.
-        let values: usize = texts.iter().map(|text| text.matches(['{', '[', ',']).count()).sum();
+        let values: usize = texts.iter().map(|text| count_values(text)).sum();
         if values > MAX_VALUES {
             return Err("the schema has too many declarations".into());
         }
-        let mut parser = SchemaParser::default();
-        let mut root = None;
-        for text in texts {
-            // A primitive type may be written without quotes.
-            let schema = match serde_json::from_str(text) {
-                Ok(schema) => schema,
-                Err(_) if primitive(text.trim()).is_some() => Value::from(text.trim()),
-                Err(error) => return Err(format!("the schema is not JSON: {error}").into()),
-            };
-            root = Some(parser.schema(&schema, "")?);
-        }
+        let Tree { types, root, .. } = Parser::parse_lenient(texts)?;
+        let fields = types.iter().flat_map(|kind| kind.shape.fields());
+        let notes = fields.filter(|field| field.default.is_some() || field.doc.is_some()).count();
         let bytes = values * VALUE_BYTES + texts.iter().map(|text| text.len()).sum::<usize>();
-        let SchemaParser { types, notes, .. } = parser;
-        let bytes = bytes + notes.len() * size_of::<FieldNotes>();
-        Ok(Self { root: root.ok_or("there is no schema")?, types, notes, bytes })
+        let mut types: Vec<Type> = types.into_iter().map(record_type).collect();
+        types.shrink_to_fit();
+        Ok(Self { types, root, bytes: bytes + notes * size_of::<FieldNotes>() })
     }
 
     /// Returns the approximate memory use, in bytes.
@@ -213,7 +208,7 @@ impl AvroSchema {
                 })
             }),
             Type::Record(fields) => out.nested(["{", "}"], |out| {
-                for (name, kind) in fields {
+                for Field { name, kind, .. } in fields {
                     out.name(name)?;
                     self.write_type(*kind, input, out).map_err(|error| error.within(name))?;
                 }
@@ -257,142 +252,41 @@ fn blocks<'a>(
     }
 }
 
-#[derive(Debug, Default)]
-struct SchemaParser {
-    types: Vec<Type>,
-    /// The named types, by full name.
-    names: HashMap<String, TypeIndex>,
-    notes: HashMap<(TypeIndex, usize), FieldNotes>,
-}
-
-impl SchemaParser {
-    fn add(&mut self, kind: Type) -> TypeIndex {
-        self.types.push(kind);
-        self.types.len() - 1
-    }
-
-    /// Parses a schema. Its nesting depth is that of the JSON, which `serde_json` limits.
-    fn schema(&mut self, schema: &Value, namespace: &str) -> Result<TypeIndex, DecodeFailure> {
-        match schema {
-            Value::String(name) => self.named(name, namespace),
-            Value::Array(branches) => {
-                let branches = branches.iter().map(|branch| self.schema(branch, namespace));
-                let branches = branches.collect::<Result<Vec<_>, _>>()?;
-                if branches.iter().any(|branch| matches!(self.types[*branch], Type::Union(_))) {
-                    return Err("a union of the schema directly contains a union".into());
-                }
-                Ok(self.add(Type::Union(branches)))
-            }
-            Value::Object(_) => self.object(schema, namespace),
-            _ => Err("a part of the schema is not a type".into()),
-        }
-    }
-
-    fn named(&mut self, name: &str, namespace: &str) -> Result<TypeIndex, DecodeFailure> {
-        if let Some(primitive) = primitive(name) {
-            return Ok(self.add(primitive));
-        }
-        check_length(name.len())?;
-        let here = if name.contains('.') { name.to_owned() } else { format!("{namespace}.{name}") };
-        let found = self.names.get(&here).or_else(|| self.names.get(name)).copied();
-        found.ok_or_else(|| format!("the schema has no type {name:?}").into())
-    }
-
-    fn object(&mut self, schema: &Value, namespace: &str) -> Result<TypeIndex, DecodeFailure> {
-        let text = |name: &str| schema.get(name).and_then(Value::as_str);
-        let Some(kind) = text("type") else {
-            // A type may be wrapped in another object.
-            let within = schema.get("type").ok_or("a part of the schema has no type")?;
-            return self.schema(within, namespace);
-        };
-        let part = |name: &'static str| {
-            schema
-                .get(name)
-                .ok_or_else(|| DecodeFailure::from(format!("the schema lacks {name:?}")))
-        };
-        match kind {
-            "array" | "map" => {
-                let within = part(if kind == "array" { "items" } else { "values" })?;
-                let within = self.schema(within, namespace)?;
-                return Ok(self.add(match kind {
-                    "array" => Type::Array(within),
-                    _ => Type::Map(within),
-                }));
-            }
-            "record" | "error" | "enum" | "fixed" => {}
-            _ => {
-                let found = self.named(kind, namespace)?;
-                let logical = text("logicalType").and_then(|name| logical(name, kind, schema));
-                return Ok(logical.map_or(found, |kind| self.add(kind)));
-            }
-        }
-        let name = part("name")?.as_str().unwrap_or_default();
-        let namespace = match name.rsplit_once('.') {
-            Some((namespace, _)) => namespace,
-            None => text("namespace").unwrap_or(namespace),
-        };
-        let name = name.rsplit('.').next().unwrap_or_default();
-        // Register the name first, since nested types may refer to it.
-        let index = self.add(Type::Null);
-        let name = full_name(namespace, name)?;
-        self.names.insert(name, index);
-        let items = |name| part(name).map(|part| part.as_array().map_or(&[][..], Vec::as_slice));
-        let parsed = match kind {
-            "enum" => {
-                let symbols = items("symbols")?.iter();
-                Type::Enum(symbols.map(|one| one.as_str().unwrap_or_default().into()).collect())
-            }
-            "fixed" => {
-                let size =
-                    part("size")?.as_u64().ok_or("the size of a fixed type is not a number")?;
-                let logical = text("logicalType").and_then(|name| logical(name, kind, schema));
-                logical.unwrap_or(Type::Fixed(size))
-            }
-            _ => {
-                let field = |(position, field): (usize, &Value)| {
-                    let name = field.get("name").and_then(Value::as_str);
-                    let name = name.ok_or("a field of the schema has no name")?;
-                    let kind = field.get("type").ok_or("a field of the schema has no type")?;
-                    check_length(name.len())?;
-                    let default = field.get("default").cloned();
-                    let doc = field.get("doc").and_then(Value::as_str).map(Box::from);
-                    if default.is_some() || doc.is_some() {
-                        self.notes.insert((index, position), FieldNotes { default, doc });
-                    }
-                    Ok((name.into(), self.schema(kind, namespace)?))
-                };
-                let fields = items("fields")?.iter().enumerate().map(field);
-                Type::Record(fields.collect::<Result<_, DecodeFailure>>()?)
-            }
-        };
-        if let Some(place) = self.types.get_mut(index) {
-            *place = parsed;
-        }
-        Ok(index)
-    }
-}
-
-fn primitive(name: &str) -> Option<Type> {
-    Some(match name {
-        "null" => Type::Null,
-        "boolean" => Type::Boolean,
-        "int" => Type::Int,
-        "long" => Type::Long,
-        "float" => Type::Float,
-        "double" => Type::Double,
-        "bytes" => Type::Bytes,
-        "string" => Type::String,
-        _ => return None,
+/// Keeps only what records need of a parsed type.
+fn record_type(kind: tree::Type) -> Type {
+    logical_type(&kind).unwrap_or_else(|| match kind.shape {
+        Shape::Primitive(Primitive::Null) | Shape::Unresolved(_) => Type::Null,
+        Shape::Primitive(Primitive::Boolean) => Type::Boolean,
+        Shape::Primitive(Primitive::Int) => Type::Int,
+        Shape::Primitive(Primitive::Long) => Type::Long,
+        Shape::Primitive(Primitive::Float) => Type::Float,
+        Shape::Primitive(Primitive::Double) => Type::Double,
+        Shape::Primitive(Primitive::Bytes) => Type::Bytes,
+        Shape::Primitive(Primitive::String) => Type::String,
+        Shape::Array(items) => Type::Array(items),
+        Shape::Map(values) => Type::Map(values),
+        Shape::Union(branches) => Type::Union(branches),
+        Shape::Fixed(size) => Type::Fixed(size),
+        Shape::Enum(it) => Type::Enum(it.symbols.iter().map(|it| it.as_str().into()).collect()),
+        Shape::Record(record) => Type::Record(record.fields.into_iter().map(field_of).collect()),
     })
+}
+
+fn field_of(tree::Field { name, kind, mut default, doc, .. }: tree::Field) -> Field {
+    default.iter_mut().for_each(|default| default.sort_keys(str::cmp));
+    let has_notes = default.is_some() || doc.is_some();
+    let notes = has_notes.then(|| Box::new(FieldNotes { default, doc: doc.map(Box::from) }));
+    Field { name: name.into(), kind, notes }
 }
 
 /// Resolves a logical type. As the Avro specification requires, one that is unknown or does not
 /// match its underlying type is ignored.
-fn logical(name: &str, kind: &str, schema: &Value) -> Option<Type> {
+pub fn logical_type(kind: &tree::Type) -> Option<Type> {
     let time = |units_a_second| Type::Time { units_a_second };
     let timestamp = |units_a_second, zone| Type::Timestamp { units_a_second, zone };
-    let number = |name| schema.get(name).map_or(Some(0), Value::as_u64);
-    Some(match (name, kind) {
+    let number = |name| kind.properties.find(name).map_or(Some(0), Value::as_unsigned);
+    let size = if let Shape::Fixed(size) = kind.shape { Some(size) } else { None };
+    Some(match (kind.properties.find("logicalType")?.as_str()?, kind.shape.keyword()) {
         ("date", "int") => Type::Date,
         ("time-millis", "int") => time(1_000),
         ("time-micros", "long") => time(1_000_000),
@@ -403,14 +297,13 @@ fn logical(name: &str, kind: &str, schema: &Value) -> Option<Type> {
         ("local-timestamp-micros", "long") => timestamp(1_000_000, ""),
         ("local-timestamp-nanos", "long") => timestamp(1_000_000_000, ""),
         ("decimal", "bytes" | "fixed") => {
-            let size = (kind == "fixed").then(|| number("size")).flatten();
             let precision = number("precision").filter(|digits| *digits > 0)?;
             let scale = number("scale").filter(|scale| *scale <= precision.min(MAX_SCALE))?;
             Type::Decimal { scale: scale.cast_signed(), precision, size }
         }
         ("big-decimal", "bytes") => Type::BigDecimal,
-        ("uuid", "fixed") if number("size") == Some(16) => Type::Uuid,
-        ("duration", "fixed") if number("size") == Some(12) => Type::Duration,
+        ("uuid", "fixed") if size == Some(16) => Type::Uuid,
+        ("duration", "fixed") if size == Some(12) => Type::Duration,
         _ => return None,
     })
 }
@@ -509,6 +402,22 @@ mod tests {
             let error = display(&[schema], &[]).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn schemas_that_java_rejects_still_decode() {
+        let twice = r#"[{"type":"fixed","name":"F","size":2},
+            {"type":"fixed","name":"F","size":1,"aliases":7},"F"]"#;
+        for (kind, bytes, expected) in [
+            (r#"{"type":{"type":"int"}}"#, &[2][..], "1"),
+            (r#""int","order":"any"},{"name":"f","type":"int""#, &[2, 4], r#"1,"f":2"#),
+            (r#""float","default":"none""#, &[0; 4], "0.0"),
+            (r#"{"type":"enum","name":"int","symbols":["A","A"],"default":"B"}"#, &[2], r#""A""#),
+            (twice, &[4, 0], r#""AA==""#),
+        ] {
+            assert_eq!(field(kind, bytes), format!(r#"{{"f":{expected}}}"#), "{kind}");
+        }
+        assert_eq!(display(&["int"], &[2]).unwrap(), "1");
     }
 
     /// A schema can use the types of another schema.

@@ -6,6 +6,7 @@ use std::f64::consts::LOG10_2;
 
 use milena_base::sort::StableSort;
 
+use crate::avro::schema::logical_type;
 use crate::avro::syntax::number::round_to_float;
 use crate::avro::syntax::tree::{Declaration, Primitive, Shape, Tree, Type, TypeIndex};
 use crate::avro::syntax::value::Value;
@@ -29,9 +30,9 @@ pub fn normalize(tree: &Tree) -> Tree {
         record.is_error = false;
         for field in &mut record.fields {
             field.aliases.stable_sort_by(|left, right| compare_as_java(left, right));
-            field.properties.sort_keys();
+            field.properties.sort_keys(compare_as_java);
             let Some(default) = &mut field.default else { continue };
-            default.sort_keys();
+            default.sort_keys(compare_as_java);
             // A type that is defined again must remain equal to that of the reference.
             if !declaration.is_imported {
                 convert_numbers(&tree.types, field.kind, default);
@@ -57,7 +58,7 @@ fn normalize_declaration(declaration: &mut Declaration) {
 
 /// Sorts the properties. Those of a valid logical type come first.
 fn sort_properties(kind: &mut Type) {
-    kind.properties.sort_keys();
+    kind.properties.sort_keys(compare_as_java);
     for key in logical_type_keys(kind).iter().rev() {
         if let Some(value) = kind.properties.take(key) {
             kind.properties.0.insert(0, ((*key).to_owned(), value));
@@ -73,23 +74,9 @@ fn logical_type_keys(kind: &Type) -> &'static [&'static str] {
     }
     match (name.as_str(), &kind.shape) {
         ("decimal", Shape::Primitive(Primitive::Bytes)) => decimal_keys(kind, f64::INFINITY),
-        ("decimal", Shape::Fixed(size)) => {
-            decimal_keys(kind, LOG10_2 * (8.0 * f64::from(*size) - 1.0))
-        }
-        ("big-decimal", Shape::Primitive(Primitive::Bytes))
-        | ("uuid", Shape::Primitive(Primitive::String) | Shape::Fixed(16))
-        | ("duration", Shape::Fixed(12))
-        | ("date" | "time-millis", Shape::Primitive(Primitive::Int))
-        | (
-            "time-micros"
-            | "timestamp-millis"
-            | "timestamp-micros"
-            | "timestamp-nanos"
-            | "local-timestamp-millis"
-            | "local-timestamp-micros"
-            | "local-timestamp-nanos",
-            Shape::Primitive(Primitive::Long),
-        ) => &["logicalType"],
+        ("decimal", Shape::Fixed(size)) => decimal_keys(kind, LOG10_2 * (8.0 * *size as f64 - 1.0)),
+        ("uuid", Shape::Primitive(Primitive::String)) => &["logicalType"],
+        _ if logical_type(kind).is_some() => &["logicalType"],
         _ => &[],
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A name may be used before its definition in the same text, and a definition may be repeated.
 //! The recursion is as deep as the JSON, which is limited.
+//!
+//! Records must also decode with what other registries have stored and Java rejects. A *lenient*
+//! parser therefore checks only what decoding needs, and a name means its latest definition so far.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +23,7 @@ use crate::names::{check_length, full_name};
 const RESERVED: [&str; 10] =
     ["type", "name", "namespace", "doc", "aliases", "fields", "symbols", "items", "values", "size"];
 /// The size of Java's largest array.
-const MAX_FIXED_BYTES: i32 = i32::MAX - 8;
+const MAX_FIXED_BYTES: u64 = i32::MAX as u64 - 8;
 /// The maximum size of all full names together, each of which repeats its namespace.
 const MAX_TOTAL_NAME_BYTES: usize = 8 << 20;
 
@@ -28,9 +31,10 @@ type Parsed<T> = Result<T, DecodeFailure>;
 
 #[derive(Debug, Default)]
 pub struct Parser {
+    is_lenient: bool,
     types: Vec<Type>,
     references: Vec<TypeIndex>,
-    /// The first complete definition of each full name.
+    /// The first complete definition of each full name; if lenient, the latest that has begun.
     definitions: BTreeMap<String, TypeIndex>,
     /// The first type that is not from a reference, once the references are parsed.
     first_own_type: Option<TypeIndex>,
@@ -41,6 +45,23 @@ pub struct Parser {
 }
 
 impl Parser {
+    /// Parses schemas for decoding. Each may use the named types of those before it, and the last
+    /// one is the root. The tree must not be printed or compared.
+    pub fn parse_lenient(texts: &[&str]) -> Parsed<Tree> {
+        let mut parser = Self { is_lenient: true, ..Self::default() };
+        let mut references = Vec::new();
+        for text in texts {
+            // A primitive type may be written without quotes.
+            let value = match Primitive::from_keyword(text.trim()) {
+                None => Value::parse_plain(text)?,
+                Some(primitive) => Value::Text(primitive.keyword().to_owned()),
+            };
+            references.push(parser.parse_type(value, "")?);
+        }
+        let root = references.pop().ok_or("there is no schema")?;
+        Ok(Tree { types: parser.types, root, references })
+    }
+
     /// Parses a schema whose named types the later ones may use.
     pub fn add_reference(&mut self, text: &str) -> Parsed<()> {
         let root = self.parse_text(text)?;
@@ -128,13 +149,17 @@ impl Parser {
             Value::Array(values) => {
                 let mut branches = Vec::with_capacity(values.len());
                 for value in values {
-                    if matches!(value, Value::Array(_)) {
+                    if !self.is_lenient && matches!(value, Value::Array(_)) {
                         return Err("a union directly contains a union".into());
                     }
                     branches.push(self.parse_type(value, namespace)?);
                 }
+                if branches.iter().any(|it| matches!(self.types[*it].shape, Shape::Union(_))) {
+                    return Err("a union of the schema directly contains a union".into());
+                }
                 self.add(Shape::Union(branches), None, Members::default())
             }
+            _ if self.is_lenient => Err("a part of the schema is not a type".into()),
             _ => Err("a type must be a string, an object or an array".into()),
         }
     }
@@ -143,26 +168,38 @@ impl Parser {
         if let Some(primitive) = Primitive::from_keyword(name) {
             return self.add(Shape::Primitive(primitive), None, Members::default());
         }
-        let full = full_name(if name.contains('.') { "" } else { namespace }, name)?;
+        let full = match full_name(if name.contains('.') { "" } else { namespace }, name) {
+            Err(_) if self.is_lenient => check_length(name.len()).map(|()| name.to_owned())?,
+            full => full?,
+        };
         if let Some(index) = self.definitions.get(&full).or_else(|| self.definitions.get(name)) {
             return Ok(*index);
+        }
+        if self.is_lenient {
+            return Err(format!("the schema has no type {name:?}").into());
         }
         self.count_name(&full)?;
         self.add(Shape::Unresolved(full), None, Members::default())
     }
 
     fn parse_object(&mut self, mut members: Members, namespace: &str) -> Parsed<TypeIndex> {
-        let keyword = members.take_text("type").ok_or("an object needs a string as \"type\"")?;
+        let keyword = match members.take("type") {
+            Some(Value::Text(keyword)) => keyword,
+            _ if !self.is_lenient => return Err("an object needs a string as \"type\"".into()),
+            // A type may be wrapped in another object.
+            Some(inner) => return self.parse_type(inner, namespace),
+            None => return Err("a part of the schema has no type".into()),
+        };
         let shape = match keyword.as_str() {
             "record" | "error" | "enum" | "fixed" => {
                 return self.parse_named(&keyword, members, namespace);
             }
             "array" => {
-                let items = members.take("items").ok_or("an array needs \"items\"")?;
+                let items = self.require(&mut members, "items", "an array needs \"items\"")?;
                 Shape::Array(self.parse_type(items, namespace)?)
             }
             "map" => {
-                let values = members.take("values").ok_or("a map needs \"values\"")?;
+                let values = self.require(&mut members, "values", "a map needs \"values\"")?;
                 Shape::Map(self.parse_type(values, namespace)?)
             }
             name => match Primitive::from_keyword(name) {
@@ -179,6 +216,9 @@ impl Parser {
         mut members: Members,
         namespace: &str,
     ) -> Parsed<TypeIndex> {
+        if self.is_lenient {
+            return self.parse_named_lenient(keyword, members, namespace);
+        }
         let mut declaration = self.parse_declaration(&mut members, namespace)?;
         let name = declaration.name.clone();
         let shape = match keyword {
@@ -198,6 +238,61 @@ impl Parser {
         }
         self.definitions.entry(name.full().to_owned()).or_insert(index);
         Ok(index)
+    }
+
+    /// Ignores aliases, orders and repeated names. A name or a list of the wrong type is empty.
+    fn parse_named_lenient(
+        &mut self,
+        keyword: &str,
+        mut members: Members,
+        namespace: &str,
+    ) -> Parsed<TypeIndex> {
+        let text = |value: Value| value.into_text().unwrap_or_default();
+        let list = |value| if let Value::Array(items) = value { items } else { Vec::new() };
+        let name = text(take_required(&mut members, "name")?);
+        let name =
+            Name::new(&name, members.take_text("namespace").as_deref().unwrap_or(namespace))?;
+        // Register the name first, since nested types may refer to it.
+        let index = self.add(Shape::Unresolved(String::new()), None, Members::default())?;
+        self.definitions.insert(name.full().to_owned(), index);
+        self.types[index].shape = match keyword {
+            "enum" => {
+                let symbols = list(take_required(&mut members, "symbols")?).into_iter().map(text);
+                Shape::Enum(Enum { symbols: symbols.collect(), ..Enum::default() })
+            }
+            "fixed" => {
+                let size = take_required(&mut members, "size")?.as_unsigned();
+                Shape::Fixed(size.ok_or("the size of a fixed type is not a number")?)
+            }
+            _ => {
+                let mut record = Record::default();
+                for value in list(take_required(&mut members, "fields")?) {
+                    record.fields.push(self.parse_field_lenient(value, name.namespace())?);
+                }
+                Shape::Record(record)
+            }
+        };
+        self.types[index].properties = members;
+        Ok(index)
+    }
+
+    fn parse_field_lenient(&mut self, value: Value, namespace: &str) -> Parsed<Field> {
+        let mut members = if let Value::Object(it) = value { it } else { Members::default() };
+        let name = members.take_text("name").ok_or("a field of the schema has no name")?;
+        let kind = members.take("type").ok_or("a field of the schema has no type")?;
+        check_length(name.len())?;
+        let (doc, default) = (members.take_text("doc"), members.take("default"));
+        Ok(Field {
+            name,
+            kind: self.parse_type(kind, namespace)?,
+            doc,
+            default,
+            ..Field::default()
+        })
+    }
+
+    fn require(&self, members: &mut Members, key: &str, fault: &'static str) -> Parsed<Value> {
+        take_required(members, key).map_err(|it| if self.is_lenient { it } else { fault.into() })
     }
 
     fn parse_declaration(
@@ -281,7 +376,8 @@ impl Parser {
     ) -> Parsed<TypeIndex> {
         properties.0.retain(|(key, _)| !RESERVED.contains(&key.as_str()));
         // Java clients could not parse such a schema.
-        if matches!(shape, Shape::Record(_) | Shape::Array(_) | Shape::Map(_))
+        if !self.is_lenient
+            && matches!(shape, Shape::Record(_) | Shape::Array(_) | Shape::Map(_))
             && properties.0.iter().any(|(_, value)| value.has_big_integer())
         {
             return Err("an integer in a property of a record, array or map exceeds 64 bits".into());
@@ -304,6 +400,10 @@ impl Parser {
     }
 }
 
+fn take_required(members: &mut Members, key: &str) -> Parsed<Value> {
+    members.take(key).ok_or_else(|| format!("the schema lacks {key:?}").into())
+}
+
 fn parse_enum(members: &mut Members) -> Parsed<Shape> {
     let symbols = members.take("symbols").and_then(into_strings);
     let symbols = symbols.ok_or("an enum needs an array of strings as \"symbols\"")?;
@@ -322,7 +422,7 @@ fn parse_enum(members: &mut Members) -> Parsed<Shape> {
 }
 
 fn parse_fixed(members: &Members) -> Parsed<Shape> {
-    match members.find("size").and_then(Value::as_int) {
+    match members.find("size").and_then(Value::as_unsigned) {
         Some(size @ 0..=MAX_FIXED_BYTES) => Ok(Shape::Fixed(size)),
         _ => Err(format!("a fixed type needs a \"size\" from 0 to {MAX_FIXED_BYTES}").into()),
     }

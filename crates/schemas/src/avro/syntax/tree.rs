@@ -36,7 +36,7 @@ pub enum Shape {
     Record(Record),
     Enum(Enum),
     /// With its size in bytes.
-    Fixed(i32),
+    Fixed(u64),
     /// A full name that is used before its definition is complete. No other type of a finished
     /// tree contains one.
     Unresolved(String),
@@ -73,7 +73,7 @@ pub struct Record {
     pub is_error: bool,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Field {
     pub name: String,
     pub kind: TypeIndex,
@@ -85,7 +85,7 @@ pub struct Field {
     pub properties: Members,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Enum {
     pub symbols: Vec<String>,
     pub symbol_set: BTreeSet<String>,

@@ -3,16 +3,17 @@
 //! Defaults and properties are copied out of their [`Document`], since normalizing changes them.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use milena_base::sort::StableSort;
 
 use super::number::format_double;
 use crate::decode_failure::DecodeFailure;
-use crate::json::print::{compare_as_java, ordered_members, write_comma, write_key, write_string};
+use crate::json::print::{ordered_members, write_comma, write_key, write_string};
 use crate::json::{self, Document, Kind, Style};
 
-/// The maximum nesting of a schema's JSON, which is also what the decoder of records accepts.
+/// The maximum nesting of a schema's JSON.
 const MAX_DEPTH: usize = 127;
 const MAX_NUMBER_BYTES: usize = 1_000;
 
@@ -47,6 +48,16 @@ impl Value {
         Ok(Self::of(document.root()))
     }
 
+    /// Parses plain JSON, without Java's comments and its limit for numbers.
+    pub fn parse_plain(text: &str) -> Result<Self, DecodeFailure> {
+        let document = Document::parse_exact(text, MAX_DEPTH).map_err(|failure| {
+            // Only the wording comes from `serde_json`.
+            let error = serde_json::from_str::<serde_json::Value>(text).err();
+            error.map_or(failure, |error| format!("the schema is not JSON: {error}").into())
+        })?;
+        Ok(Self::of(document.root()))
+    }
+
     fn of(json: json::Value<'_>) -> Self {
         let text = json.text();
         match json.kind() {
@@ -69,7 +80,23 @@ impl Value {
     }
 
     pub fn as_int(&self) -> Option<i32> {
-        if let Self::Integer(number) = self { i32::try_from(*number).ok() } else { None }
+        self.as_long()?.try_into().ok()
+    }
+
+    pub fn as_long(&self) -> Option<i64> {
+        if let Self::Integer(number) = self { Some(*number) } else { None }
+    }
+
+    pub fn as_unsigned(&self) -> Option<u64> {
+        if let Self::BigInteger(it) = self {
+            it.parse().ok()
+        } else {
+            self.as_long()?.try_into().ok()
+        }
+    }
+
+    pub fn as_str(&self) -> Option<&str> {
+        if let Self::Text(text) = self { Some(text) } else { None }
     }
 
     pub fn into_text(self) -> Option<String> {
@@ -86,10 +113,10 @@ impl Value {
     }
 
     /// Sorts the keys of all objects in the value.
-    pub fn sort_keys(&mut self) {
+    pub fn sort_keys(&mut self, compare: fn(&str, &str) -> Ordering) {
         match self {
-            Self::Array(items) => items.iter_mut().for_each(Self::sort_keys),
-            Self::Object(members) => members.sort_keys(),
+            Self::Array(items) => items.iter_mut().for_each(|item| item.sort_keys(compare)),
+            Self::Object(members) => members.sort_keys(compare),
             _ => {}
         }
     }
@@ -156,9 +183,9 @@ impl Members {
     }
 
     /// Sorts the keys, and those of all objects in the values.
-    pub fn sort_keys(&mut self) {
-        self.0.stable_sort_by(|left, right| compare_as_java(&left.0, &right.0));
-        self.0.iter_mut().for_each(|it| it.1.sort_keys());
+    pub fn sort_keys(&mut self, compare: fn(&str, &str) -> Ordering) {
+        self.0.stable_sort_by(|left, right| compare(&left.0, &right.0));
+        self.0.iter_mut().for_each(|it| it.1.sort_keys(compare));
     }
 
     /// Appends the members to an object that is open.
