@@ -1,19 +1,17 @@
 //! Formats and parses the numeric dates and times in records.
 
+use time::Date;
+
 pub const SECONDS_A_DAY: i64 = 86_400;
+/// The calendar repeats after an era of 400 years. [`Date`] ends in 9999, and records do not.
+const DAYS_AN_ERA: i64 = 146_097;
+const JULIAN_1970: i32 = 2_440_588;
 
 /// Formats a date given as days since 1970.
 pub fn date(days: i64) -> String {
-    // Start years in March, so that the leap day is the last day of the year.
-    let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
+    let in_era = Date::from_julian_day(JULIAN_1970 + days.rem_euclid(DAYS_AN_ERA) as i32);
+    let (year, month, day) = in_era.expect("a day before 2370").to_calendar_date();
+    let (year, month) = (i64::from(year) + days.div_euclid(DAYS_AN_ERA) * 400, u8::from(month));
     // ISO 8601 requires a sign for the other years.
     let year =
         if (0..=9999).contains(&year) { format!("{year:04}") } else { format!("{year:+05}") };
@@ -40,14 +38,13 @@ pub fn timestamp(units: i64, units_a_second: i64) -> String {
 
 /// Parses the result of [`date`].
 pub fn parse_date(text: &str) -> Option<i64> {
-    let mut parts = text.rsplitn(3, '-').map(|part| part.parse::<i32>().ok().map(i64::from));
-    let (day, month, year) = (parts.next()??, parts.next()??, parts.next()??);
-    let year = year - i64::from(month <= 2);
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let day_of_era = 365 * year_of_era + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    let days = era * 146_097 + day_of_era - 719_468;
-    // A day that does not exist becomes another one.
+    let mut parts = text.rsplitn(3, '-');
+    let (day, month) = (parts.next()?.parse().ok()?, parts.next()?.parse::<u8>().ok()?);
+    let year: i32 = parts.next()?.parse().ok()?;
+    let in_era = Date::from_calendar_date(year % 400, month.try_into().ok()?, day).ok()?;
+    let days =
+        i64::from(in_era.to_julian_day() - JULIAN_1970) + i64::from(year / 400) * DAYS_AN_ERA;
+    // Each day has only one spelling.
     (date(days) == text).then_some(days)
 }
 
