@@ -101,6 +101,8 @@ impl<'a> Batch<'a> {
     /// Returns an id that no schema of a context has had.
     pub fn next_id(&self, context: &str) -> Result<u32, RegistryError> {
         let id = Some(self.highest_possible_id(context) + 1).filter(|id| *id <= MAX_ID);
+        let owner = id.and_then(|id| self.registry.with_id(id, context).next());
+        assert!(owner.is_none(), "a new id is unused");
         id.ok_or_else(|| RegistryError::not_permitted("No ids are left. Use another context."))
     }
 
@@ -129,6 +131,10 @@ impl<'a> Batch<'a> {
         let Version { subject, number, id, .. } = version;
         self.check_ids_are_undisputed(subject, &[*number])?;
         let (registry, context) = (self.registry, version.context());
+        registry.assert_owns_id(version);
+        let replaced = registry.version(subject, *number);
+        assert!(replaced.is_none_or(|old| old.id == *id), "a version keeps its id");
+        assert!(self.added.is_none(), "a batch has at most one new version");
         if context != crate::context::DEFAULT && registry.contexts.get(context).is_none() {
             if registry.contexts.len() >= MAX_CONTEXTS {
                 let message = format!("The registry has {MAX_CONTEXTS} contexts. Use one of them.");
@@ -147,6 +153,7 @@ impl<'a> Batch<'a> {
 
     /// Removes versions of one subject. The numbers must be in order.
     pub fn delete_versions(&mut self, subject: &str, numbers: &[i32]) -> Result<(), RegistryError> {
+        assert!(numbers.is_sorted(), "removed versions are in order");
         self.check_ids_are_undisputed(subject, numbers)?;
         numbers.iter().for_each(|number| self.delete(key_bytes(SCHEMA, subject, Some(*number))));
         self.removed = (subject.to_owned(), numbers.to_vec());
@@ -211,6 +218,7 @@ impl<'a> Batch<'a> {
                 highest += 1;
                 records.push(reservation(context, highest));
             }
+            assert!(highest >= self.registry.highest_id(context), "a checkpoint covers all ids");
             highest_ids.insert(context.to_owned(), highest);
         }
         let floor = self.registry.id_floor.saturating_add(self.gap).min(MAX_ID);

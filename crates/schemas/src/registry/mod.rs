@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | `state`, `version`, `sorted_list` | the state, whose clones share their memory |
 //! | `replay` | applies records, and notes the damaged ones |
+//! | `invariants` | what holds for the state, whatever the records are |
 //! | `request`, `route`, `response`, `error` | the API, and its form in HTTP |
 //! | `dispatch` | the entry points |
 //! | `access`, `audit` | the ACLs that a subject needs, and the words for a change |
@@ -26,6 +27,7 @@ mod config;
 mod delete;
 mod dispatch;
 mod error;
+mod invariants;
 mod matching;
 mod queries;
 mod register;

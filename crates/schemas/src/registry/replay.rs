@@ -22,9 +22,9 @@ use crate::stored::record::{
 };
 
 /// The maximum number of damaged records that are remembered individually.
-const MAX_DAMAGED: usize = 1_000;
+pub(super) const MAX_DAMAGED: usize = 1_000;
 /// The approximate memory use of a setting or of a key's form without its texts, in bytes.
-const ENTRY_BYTES: usize = 100;
+pub(super) const ENTRY_BYTES: usize = 100;
 /// The most ids that one range of missing offsets is assumed to have had. A log whose end is lost
 /// skips far more offsets than it had records.
 const MAX_IDS_IN_GAP: u64 = 100_000;
@@ -172,6 +172,8 @@ impl Registry {
         {
             version.schema = twin.schema.clone();
         }
+        self.assert_valid(&version);
+        let count = self.versions.len();
         self.bytes += self.own_bytes(&version);
         let new = Arc::new(version);
         self.versions.insert(new.clone(), &|it| it.key().cmp(&new.key()));
@@ -179,6 +181,7 @@ impl Registry {
         self.by_guid.insert(new.clone(), &|it| guid_order(it, &new));
         let words = word_hash(&new.schema.text);
         self.by_words.insert((words, new.clone()), &|it| word_order(it, words, &new));
+        self.assert_indexed(count + 1);
         for reference in new.schema.references() {
             let target = context::resolve(&reference.subject, &new.subject);
             let wanted = (&*target, reference.version, new.key());
@@ -193,12 +196,14 @@ impl Registry {
         self.by_guid.remove(&|it| guid_order(it, &old));
         let words = word_hash(&old.schema.text);
         self.by_words.remove(&|it| word_order(it, words, &old));
+        self.assert_indexed(self.versions.len());
+        self.assert_valid(&old);
         for reference in old.schema.references() {
             let target = context::resolve(&reference.subject, subject);
             let wanted = (&*target, reference.version, old.key());
             self.referrers.remove(&|it| (&*it.0, it.1, it.2.key()).cmp(&wanted));
         }
-        self.bytes = self.bytes.saturating_sub(self.own_bytes(&old));
+        self.resize(self.own_bytes(&old), 0);
         Some(old)
     }
 
@@ -207,6 +212,11 @@ impl Registry {
         let mut others = self.all_with_guid(version.schema.guid);
         let is_shared = others.any(|other| Arc::ptr_eq(&other.schema, &version.schema));
         version.bytes() + if is_shared { 0 } else { version.schema.bytes() }
+    }
+
+    fn resize(&mut self, old_bytes: usize, new_bytes: usize) {
+        assert!(old_bytes <= self.bytes, "only memory that was counted is released");
+        self.bytes = self.bytes - old_bytes + new_bytes;
     }
 
     fn note_id(&mut self, context: &str, id: u32, is_reserved: bool) {
@@ -247,7 +257,7 @@ impl Registry {
         let bytes = ENTRY_BYTES + size_of::<Config>() + scope.len() + value.map_or(0, <[u8]>::len);
         let new = config.as_ref().ok().cloned().flatten().map(|config| (Arc::new(config), bytes));
         let size = |entry: Option<&(Arc<Config>, usize)>| entry.map_or(0, |entry| entry.1);
-        self.bytes = self.bytes.saturating_sub(size(self.configs.get(scope))) + size(new.as_ref());
+        self.resize(size(self.configs.get(scope)), size(new.as_ref()));
         self.configs.set(scope, new);
         config.map(drop)
     }
@@ -256,8 +266,7 @@ impl Registry {
         let value = read::<ModeValue>(value);
         let new = value.as_ref().ok().and_then(|value| Some(value.as_ref()?.mode));
         let size = |is_set: bool| usize::from(is_set) * (ENTRY_BYTES + scope.len());
-        let old_bytes = size(self.modes.get(scope).is_some());
-        self.bytes = self.bytes.saturating_sub(old_bytes) + size(new.is_some());
+        self.resize(size(self.modes.get(scope).is_some()), size(new.is_some()));
         self.modes.set(scope, new);
         value.map(drop)
     }
@@ -279,7 +288,7 @@ impl Registry {
         let order = |it: &KeyForm| (&*it.0, &*it.1).cmp(&(usual, form));
         let bytes = ENTRY_BYTES + usual.len() + form.len();
         if self.key_forms.remove(&order).is_some() {
-            self.bytes = self.bytes.saturating_sub(bytes);
+            self.resize(bytes, 0);
         }
         if is_set {
             self.key_forms.insert((usual.into(), form.into()), &order);

@@ -2,4 +2,5 @@ mod api;
 mod fixture;
 mod foreign;
 mod identity;
+mod invariants;
 mod model;

@@ -201,7 +201,11 @@ fn random_change(rng: &mut Rng) -> Change {
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     let (mut rng, mut world) = (Rng::new(seed), World { bug, ..World::default() });
-    (0..STEPS).try_for_each(|_| world.step(&mut rng))
+    (0..STEPS).try_for_each(|_| {
+        world.step(&mut rng)?;
+        world.nodes.iter().for_each(Registry::check_invariants);
+        Ok(())
+    })
 }
 
 #[test]
