@@ -161,7 +161,7 @@ impl StoredSchema {
     pub(super) fn second_guid(&self) -> u128 {
         let documents = [self.metadata(), self.rule_set()].map(|it| it.map(Document::digest));
         let parts = (self.written_kind(), &self.text, self.references(), documents);
-        u128::from_be_bytes(md5::compute(json_bytes(&parts)).0)
+        u128::from_be_bytes(md5::compute(json_bytes(&parts).as_slice()).0)
     }
 
     /// Replaces the GUID, which its record then has to store.

@@ -115,7 +115,7 @@ impl Registry {
     fn memo_key(&self, schema: SchemaText<'_>) -> [u8; 16] {
         let mut hash = md5::Context::new();
         let mut add = |part: &[u8]| {
-            hash.consume(part.len().to_be_bytes());
+            hash.consume(part.len().to_be_bytes().as_slice());
             hash.consume(part);
         };
         add(schema.kind.api_name().as_bytes());
@@ -147,7 +147,7 @@ fn apparent_type(text: &str) -> Option<SchemaType> {
 }
 
 fn digests_of(definition: &Definition) -> Digests {
-    let [first, second, third, fourth, ..] = md5::compute(definition.text()).0;
-    let normalized = md5::compute(definition.normalized_text()).0;
+    let [first, second, third, fourth, ..] = md5::compute(definition.text().as_bytes()).0;
+    let normalized = md5::compute(definition.normalized_text().as_bytes()).0;
     Digests { normalized, printed: [first, second, third, fourth] }
 }

@@ -49,7 +49,7 @@ impl Document {
     pub(crate) fn digest(&self) -> &[u8; 16] {
         self.digest.get_or_init(|| {
             let plain = self.without_defaults().map(|value| value.to_string());
-            md5::compute(plain.as_deref().unwrap_or(self.json())).0
+            md5::compute(plain.as_deref().unwrap_or(self.json()).as_bytes()).0
         })
     }
 

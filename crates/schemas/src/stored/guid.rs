@@ -50,30 +50,31 @@ pub fn compute(
     metadata: Option<&Document>,
     rule_set: Option<&Document>,
 ) -> u128 {
+    // MD5 is compiled again for each type of argument, so it gets only slices in this crate.
     let mut hash = Context::new();
-    hash.consume(text);
+    hash.consume(text.as_bytes());
     for reference in references {
-        hash.consume(&reference.name);
-        hash.consume(&reference.subject);
-        hash.consume(reference.version.to_be_bytes());
+        hash.consume(reference.name.as_bytes());
+        hash.consume(reference.subject.as_bytes());
+        hash.consume(reference.version.to_be_bytes().as_slice());
     }
     if let Some(Metadata { tags, properties, sensitive }) = metadata.and_then(Document::read) {
-        hash.consume([1]);
+        hash.consume([1].as_slice());
         for (name, values) in &tags {
-            hash.consume(name);
-            values.iter().for_each(|value| hash.consume(value));
+            hash.consume(name.as_bytes());
+            values.iter().for_each(|value| hash.consume(value.as_bytes()));
         }
         for (name, value) in &properties {
-            hash.consume(name);
-            hash.consume(value);
+            hash.consume(name.as_bytes());
+            hash.consume(value.as_bytes());
         }
-        sensitive.iter().for_each(|name| hash.consume(name));
+        sensitive.iter().for_each(|name| hash.consume(name.as_bytes()));
     }
     if let Some(rules) = rule_set.and_then(Document::read::<RuleSet>) {
-        hash.consume([1]);
+        hash.consume([1].as_slice());
         let all = [&rules.migration_rules, &rules.domain_rules, &rules.encoding_rules];
         all.into_iter().flatten().for_each(|rule| rule.consume(&mut hash));
-        rules.enable_at.iter().for_each(|time| hash.consume(time));
+        rules.enable_at.iter().for_each(|time| hash.consume(time.as_bytes()));
     }
     u128::from_be_bytes(hash.finalize().0)
 }
@@ -82,19 +83,19 @@ impl Rule {
     fn consume(&self, hash: &mut Context) {
         let Self { name, doc, kind, mode, rule_type, .. } = self;
         [name, doc, kind, mode, rule_type].into_iter().flatten().for_each(|text| {
-            hash.consume(text);
+            hash.consume(text.as_bytes());
         });
-        self.tags.iter().for_each(|tag| hash.consume(tag));
+        self.tags.iter().for_each(|tag| hash.consume(tag.as_bytes()));
         for (name, value) in &self.params {
-            hash.consume(name);
-            hash.consume(value);
+            hash.consume(name.as_bytes());
+            hash.consume(value.as_bytes());
         }
         let Self { expr, on_success, on_failure, .. } = self;
         [expr, on_success, on_failure].into_iter().flatten().for_each(|text| {
-            hash.consume(text);
+            hash.consume(text.as_bytes());
         });
         if self.disabled {
-            hash.consume([1]);
+            hash.consume([1].as_slice());
         }
     }
 }
