@@ -1,10 +1,10 @@
 //! Finds schemas in a registry with Confluent's REST API.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use milena_base::collections::OrdMap;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
@@ -34,9 +34,9 @@ pub struct RemoteRegistry(Mutex<Cache>);
 #[derive(Debug, Default)]
 struct Cache {
     created_at: Option<Instant>,
-    lookups: BTreeMap<SchemaQuery, Result<Lookup, String>>,
+    lookups: OrdMap<SchemaQuery, Result<Lookup, String>>,
     /// The number of failed lookups, by topic.
-    misses: BTreeMap<String, usize>,
+    misses: OrdMap<String, usize>,
     bytes: usize,
 }
 

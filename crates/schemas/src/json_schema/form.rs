@@ -1,8 +1,9 @@
 //! Describes the properties of a schema, and makes up examples. An example may be invalid, such as
 //! for a `pattern`.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
+use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 
 use super::model::{Annotations, JsonSchema, Node, NodeId, ROOT, Types};
@@ -105,7 +106,7 @@ impl<'a> Shape<'a> {
         properties
     }
 
-    fn required(&self, max_count: usize) -> BTreeSet<&'a str> {
+    fn required(&self, max_count: usize) -> OrdSet<&'a str> {
         let rules = self.nodes.iter().filter_map(|node| node.object.as_ref());
         rules.flat_map(|rules| &rules.required).take(max_count).map(|name| &**name).collect()
     }

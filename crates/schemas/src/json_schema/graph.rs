@@ -1,7 +1,8 @@
 //! The nodes of a schema while it is compiled, and what URIs and anchors lead to.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 
+use milena_base::collections::OrdMap;
 use percent_encoding::percent_decode_str;
 
 use super::model::{Node, NodeId, SchemaFile, Types};
@@ -51,7 +52,7 @@ pub struct Resource<'a> {
     pub draft: Draft,
     pub root: NodeId,
     pub anchors: HashMap<&'a str, NodeId>,
-    pub dynamic_anchors: BTreeMap<Box<str>, NodeId>,
+    pub dynamic_anchors: OrdMap<Box<str>, NodeId>,
 }
 
 /// A reference that has not been resolved yet.

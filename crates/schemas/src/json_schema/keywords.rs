@@ -2,8 +2,7 @@
 //!
 //! Unknown keywords are ignored, and so are those of a later draft. Lists may repeat an item.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 
 use super::graph::{Draft, Graph, Link};
@@ -314,8 +313,8 @@ impl<'a> KeywordReader<'_, 'a> {
     fn named_schemas(
         &mut self,
         value: Value<'a>,
-    ) -> Result<BTreeMap<Box<str>, NodeId>, DecodeFailure> {
-        let mut schemas = BTreeMap::new();
+    ) -> Result<OrdMap<Box<str>, NodeId>, DecodeFailure> {
+        let mut schemas = OrdMap::new();
         for (name, schema) in self.expect(value, Kind::Object)?.members() {
             schemas.insert(name.into(), self.subschema(schema)?);
         }

@@ -1,7 +1,7 @@
 //! Builds the types for decoding from the declarations of a schema. A fault in a message affects
 //! only the records that contain it.
 
-use std::collections::BTreeMap;
+use milena_base::collections::OrdMap;
 
 use super::features::Presence;
 use super::files;
@@ -58,8 +58,8 @@ impl ProtobufSchema {
     }
 }
 
-fn value_names(declared: &PooledEnum<'_>) -> BTreeMap<i32, Box<str>> {
-    let mut names = BTreeMap::new();
+fn value_names(declared: &PooledEnum<'_>) -> OrdMap<i32, Box<str>> {
+    let mut names = OrdMap::new();
     for value in &declared.tree.values {
         // Of several aliases, the first wins.
         names.entry(value.number).or_insert_with(|| value.name.text.as_str().into());

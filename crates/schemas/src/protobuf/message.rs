@@ -4,8 +4,9 @@
 //! message is therefore read twice: first to record where its fields are, in 8 bytes each, then to
 //! write them in schema order.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
+use milena_base::collections::OrdMap;
 use milena_base::protobuf::{Input, unzigzag};
 
 use super::scalar::Scalar;
@@ -319,7 +320,7 @@ fn occurrences(
 ) -> Result<Vec<Occurrence>, DecodeFailure> {
     let mut present = Vec::new();
     // The first occurrence of each oneof that counts.
-    let mut oneofs: BTreeMap<usize, Occurrence> = BTreeMap::new();
+    let mut oneofs: OrdMap<usize, Occurrence> = OrdMap::new();
     let mut input = Input(bytes);
     while !input.is_empty() {
         let at = u32::try_from(bytes.len() - input.0.len()).map_err(|_| "it is too large")?;

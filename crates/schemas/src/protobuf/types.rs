@@ -1,6 +1,8 @@
 //! The messages and enums of a Protobuf schema.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
+
+use milena_base::collections::OrdMap;
 
 use super::scalar::Scalar;
 use super::well_known::Shape;
@@ -14,7 +16,7 @@ const ITEM_BYTES: usize = 200;
 pub struct ProtobufSchema {
     pub(super) messages: Vec<MessageType>,
     /// The value names of each enum, by number.
-    pub(super) enums: Vec<BTreeMap<i32, Box<str>>>,
+    pub(super) enums: Vec<OrdMap<i32, Box<str>>>,
     /// The index of each message, by full name.
     pub(super) names: HashMap<String, usize>,
     /// The top-level messages of the schema itself.
@@ -80,7 +82,7 @@ impl ProtobufSchema {
     /// Returns the approximate memory use, in bytes.
     pub fn bytes(&self) -> usize {
         let fields = self.messages.iter().flat_map(|message| &message.fields);
-        let values = self.enums.iter().flat_map(BTreeMap::values);
+        let values = self.enums.iter().flat_map(OrdMap::values);
         let names = fields.map(|field| &field.name).chain(values).map(|name| name.len());
         names.chain(self.names.keys().map(String::len)).map(|bytes| bytes + ITEM_BYTES).sum()
     }

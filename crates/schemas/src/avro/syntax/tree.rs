@@ -1,7 +1,7 @@
 //! The types of a schema and of its references. They refer to each other by index, so that a type
 //! can contain itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+use milena_base::collections::{OrdMap, OrdSet};
 
 use super::name::Name;
 use super::value::{Members, Value};
@@ -68,7 +68,7 @@ pub struct Declaration {
 pub struct Record {
     pub fields: Vec<Field>,
     /// The index of each field, by name.
-    pub positions: BTreeMap<String, usize>,
+    pub positions: OrdMap<String, usize>,
     /// Whether its type is written as `error`.
     pub is_error: bool,
 }
@@ -88,7 +88,7 @@ pub struct Field {
 #[derive(Clone, Debug, Default)]
 pub struct Enum {
     pub symbols: Vec<String>,
-    pub symbol_set: BTreeSet<String>,
+    pub symbol_set: OrdSet<String>,
     pub default: Option<String>,
 }
 

@@ -4,8 +4,8 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 
+use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 
 use super::number::format_double;
@@ -200,7 +200,7 @@ impl Members {
 /// The order of the members does not matter.
 impl PartialEq for Members {
     fn eq(&self, other: &Self) -> bool {
-        let mut values = BTreeMap::new();
+        let mut values = OrdMap::new();
         values.extend(self.0.iter().map(|(key, value)| (key, value)));
         self.0.len() == other.0.len()
             && other.0.iter().all(|(key, value)| values.get(key) == Some(&value))

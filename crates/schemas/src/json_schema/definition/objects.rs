@@ -4,9 +4,7 @@
 //! patterns that match, or else the schema for additional properties. Different patterns are taken
 //! to match different names.
 
-use std::collections::BTreeSet;
-
-use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 
 use super::comparison::{Comparison, Progress, Stop};
 use super::mismatch::{Child, Mismatch};
@@ -54,8 +52,7 @@ impl<'a> Comparison<'a> {
     pub fn compare_objects(&mut self, node: NodeId, writer: &Writer) -> Progress {
         let Some(read) = self.members(self.reader, node)? else { return Ok(()) };
         let written = self.written_members(writer)?;
-        let mut names: BTreeSet<&str> =
-            read.rules.properties.keys().map(|it| &**it).collect_btree();
+        let mut names: OrdSet<&str> = read.rules.properties.keys().map(|it| &**it).collect();
         // Without these, the reader accepts whatever it does not declare.
         if read.rest.is_some() || !read.rules.patterns.is_empty() || read.rules.names.is_some() {
             for rules in written.iter().flat_map(|members| &members.declaring) {
@@ -209,7 +206,7 @@ impl<'a> Comparison<'a> {
     fn compare_names(
         &mut self,
         schema: NodeId,
-        names: &BTreeSet<&str>,
+        names: &OrdSet<&str>,
         written: &[Members<'a>],
     ) -> Progress {
         let others: Vec<NodeId> = written.iter().filter_map(|it| it.rules.names).collect();

@@ -1,8 +1,7 @@
 //! Nodes decide on stale states and append conditionally, while the log is compacted, loses its
 //! end, and is restored from a backup.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::OrdMap;
 use milena_seeds::{Rng, quick_or_long};
 use serde_json::Value;
 
@@ -37,7 +36,7 @@ struct World {
     nodes: [Registry; 3],
     evidence: IdEvidence,
     /// Each acknowledged id, by context, with its schema.
-    assigned: BTreeMap<(String, u32), String>,
+    assigned: OrdMap<(String, u32), String>,
 }
 
 impl World {
@@ -143,7 +142,7 @@ impl World {
 }
 
 /// Each subject and version with its id, its schema, and whether it is deleted.
-type Contents = BTreeMap<(String, i32), (u32, String, bool)>;
+type Contents = OrdMap<(String, i32), (u32, String, bool)>;
 
 fn contents(registry: &Registry) -> Contents {
     let versions = registry.all_versions().map(|it| {
