@@ -1,5 +1,5 @@
 //! Tests of the responses that members of streams groups get when they join, miss a response, or
-//! return. The simulation in `tests/group/streams_sim.rs` covers the same cases randomly.
+//! return. The simulation in `machines/group/streams_sim` covers the same cases randomly.
 
 use std::time::Duration;
 
