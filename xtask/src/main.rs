@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
-use xtask::{dist, elections, long_build, mutants, sim, tidy, upgrade};
+use xtask::{code_size, dist, elections, long_build, mutants, sim, tidy, upgrade};
 
 const USAGE: &str = "usage: cargo xtask COMMAND
 
@@ -16,6 +16,7 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   tool       a program of the long tests, optimized and with assertions
              simulate-brokers|milena-fuzz|bucket-nemesis|mirror-nemesis [ARGUMENTS]
   tidy       rules of the source tree that a program can check
+  code-size  each crate's machine code in a release build, against its budget
   models     all models at their larger scope, as a table
              [--small] [--only TEXT] [--threads N] [--json] [--paths]
   interop    foreign clients and tools against the broker
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
     match command {
         "test-long" => exit_code(test_long(root, rest)),
         "tidy" => tidy(root),
+        "code-size" => exit_code(code_size::command(root)),
         "models" => exit_code(tool(root, "milena-models").and_then(|mut it| run(it.args(rest)))),
         "tool" => exit_code(run_tool(root, rest)),
         "interop" => exit_code(interop(root, rest)),
