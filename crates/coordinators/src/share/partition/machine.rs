@@ -193,10 +193,6 @@ impl<R: ShareRules> SharePartition<R> {
         self.ranges.end()
     }
 
-    pub fn acquired_records(&self) -> i64 {
-        self.ranges.totals().acquired
-    }
-
     pub fn archiving_records(&self) -> i64 {
         self.ranges.totals().archiving
     }
