@@ -249,7 +249,7 @@ fn is_wanted(name: &str, wanted: Option<&[Text]>) -> bool {
 #[cfg(test)]
 mod tests {
     use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
-    use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord, RegisterBrokerRecord};
+    use milena_protocol::metadata_record::RegisterBrokerRecord;
 
     use super::*;
     use crate::configs::{StaticValues, broker_keys};
@@ -257,13 +257,9 @@ mod tests {
 
     fn image(overrides: &[(i8, &str, &str, &str)]) -> MetadataImage {
         let mut image = MetadataImage::default();
-        for (resource_type, resource_name, name, value) in overrides {
-            let record = MetadataRecord::from(ConfigRecord {
-                resource_type: *resource_type,
-                resource_name: (*resource_name).into(),
-                name: (*name).into(),
-                value: Some((*value).into()),
-            });
+        for &(kind, resource_name, name, value) in overrides {
+            let resource = ConfigResource { kind, name: resource_name.into() };
+            let record = resource.record(name.into(), Some(value.into()));
             image.replay(Offset(0), LeaderEpoch(1), &record).unwrap();
         }
         image

@@ -530,16 +530,11 @@ mod tests {
     fn what_is_read_at_start_can_still_be_deleted() {
         let resource = ConfigResource { kind: ConfigResource::BROKER, name: Text::default() };
         let name = Text::from("listener.name.clients.ssl.client.auth");
-        let stored = ConfigRecord {
-            resource_type: resource.kind,
-            resource_name: resource.name.clone(),
-            name: name.clone(),
-            value: Some("required".into()),
-        };
+        let stored = resource.record(name.clone(), Some("required".into()));
         let mut controller =
             Controller::new(NodeId(1), StaticValues::new(), MetadataImage::default());
         let base = controller.image().offset().plus(1);
-        controller.replay(base, LeaderEpoch(1), &[stored.into()]).unwrap();
+        controller.replay(base, LeaderEpoch(1), &[stored]).unwrap();
         let alter = |operation, value: Option<&str>| {
             let changes = vec![(name.clone(), Some(operation), value.map(Text::from))];
             let alteration = ConfigAlteration { resource: resource.clone(), changes };

@@ -10,9 +10,9 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_protocol::metadata_record::{
-    MetadataRecord, RegisterBrokerEndpoint, RegisterBrokerFeature, RegisterBrokerRecord,
-    RegisterControllerEndpoint, RegisterControllerFeature, RegisterControllerRecord,
-    UnregisterBrokerRecord, UnregisterControllerRecord,
+    MetadataRecord, RegisterBrokerFeature, RegisterBrokerRecord, RegisterControllerEndpoint,
+    RegisterControllerFeature, RegisterControllerRecord, UnregisterBrokerRecord,
+    UnregisterControllerRecord,
 };
 
 use super::coordinator_epochs;
@@ -203,16 +203,7 @@ impl Controller {
             broker_id: registration.id,
             incarnation_id: registration.incarnation_id,
             broker_epoch: epoch,
-            end_points: registration
-                .endpoints
-                .iter()
-                .map(|endpoint| RegisterBrokerEndpoint {
-                    name: endpoint.name.clone(),
-                    host: endpoint.host.clone(),
-                    port: endpoint.port,
-                    security_protocol: endpoint.security_protocol,
-                })
-                .collect(),
+            end_points: registration.endpoints.iter().map(EndpointImage::to_record).collect(),
             features: features
                 .iter()
                 .map(|(name, min, max)| RegisterBrokerFeature {

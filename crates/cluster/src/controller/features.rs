@@ -11,7 +11,7 @@ use milena_base::sort::StableSort;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use milena_protocol::metadata_record::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
+use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
 
 use super::coordinator_epochs;
 use super::machine::{Controller, ControllerDecision, ControllerError};
@@ -125,12 +125,7 @@ fn min_insync(static_values: &StaticValues) -> Text {
 
 /// The record that sets `min.insync.replicas` for a broker, or for all if the name is empty.
 fn min_insync_record(resource_name: Text, value: Option<Text>) -> MetadataRecord {
-    MetadataRecord::Config(ConfigRecord {
-        resource_type: ConfigResource::BROKER,
-        resource_name,
-        name: MIN_INSYNC_REPLICAS.into(),
-        value,
-    })
+    ConfigResource::broker(resource_name).record(MIN_INSYNC_REPLICAS.into(), value)
 }
 
 impl Controller {

@@ -72,7 +72,7 @@ impl Controller {
 #[cfg(test)]
 mod tests {
     use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
-    use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord, RegisterBrokerRecord};
+    use milena_protocol::metadata_record::{MetadataRecord, RegisterBrokerRecord};
 
     use super::super::features::ranges;
     use super::*;
@@ -103,12 +103,8 @@ mod tests {
     #[test]
     fn an_earlier_release_cannot_register_while_a_topic_validates() {
         for (value, is_admitted) in [("true", false), ("false", true)] {
-            let controller = controller(MetadataRecord::Config(ConfigRecord {
-                resource_type: ConfigResource::TOPIC,
-                resource_name: "t".into(),
-                name: SETTING.into(),
-                value: Some(value.into()),
-            }));
+            let topic = ConfigResource::topic("t".into());
+            let controller = controller(topic.record(SETTING.into(), Some(value.into())));
             assert!(controller.check_validating_topics(&ranges()).is_ok());
             assert_eq!(controller.check_validating_topics(&[]).is_ok(), is_admitted);
         }

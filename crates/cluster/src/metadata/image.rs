@@ -12,8 +12,8 @@ use milena_protocol::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Uuid,
 };
 use milena_protocol::metadata_record::{
-    DelegationTokenRecord, MetadataRecord, PartitionRecord, RegisterControllerRecord,
-    UserScramCredentialRecord,
+    ConfigRecord, DelegationTokenRecord, MetadataRecord, PartitionRecord, RegisterBrokerEndpoint,
+    RegisterControllerRecord, UserScramCredentialRecord,
 };
 
 use crate::authorization::AclIndex;
@@ -73,6 +73,12 @@ impl ConfigResource {
 
     pub fn broker(name: Text) -> Self {
         Self { kind: Self::BROKER, name }
+    }
+
+    /// The record that sets a key of this resource, or removes it.
+    pub fn record(&self, name: Text, value: Option<Text>) -> MetadataRecord {
+        let (resource_type, resource_name) = (self.kind, self.name.clone());
+        ConfigRecord { resource_type, resource_name, name, value }.into()
     }
 }
 
@@ -475,4 +481,11 @@ pub struct EndpointImage {
     pub port: u16,
     /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
+}
+
+impl EndpointImage {
+    pub(crate) fn to_record(&self) -> RegisterBrokerEndpoint {
+        let Self { name, host, port, security_protocol } = self.clone();
+        RegisterBrokerEndpoint { name, host, port, security_protocol }
+    }
 }

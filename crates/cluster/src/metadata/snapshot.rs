@@ -18,16 +18,15 @@ use milena_protocol::control_record::{SnapshotFooterRecord, SnapshotHeaderRecord
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, ProducerId, Timestamp};
 use milena_protocol::message::{EncodeError, Message};
 use milena_protocol::metadata_record::{
-    ClientQuotaEntity, ClientQuotaRecord, ConfigRecord, FeatureLevelRecord, MetadataRecord,
-    ProducerIdsRecord, RegisterBrokerEndpoint, RegisterBrokerFeature, RegisterBrokerRecord,
-    TopicRecord,
+    ClientQuotaEntity, ClientQuotaRecord, FeatureLevelRecord, MetadataRecord, ProducerIdsRecord,
+    RegisterBrokerFeature, RegisterBrokerRecord, TopicRecord,
 };
 use milena_protocol::record::builder::BatchOptions;
 use milena_protocol::record::control::{ControlType, control_batch};
 use milena_protocol::record::run::{Batches, Tail};
 
 use super::batch::{self, BadBatch};
-use super::image::{BrokerImage, METADATA_VERSION, MetadataImage, TopicImage};
+use super::image::{BrokerImage, EndpointImage, METADATA_VERSION, MetadataImage, TopicImage};
 use crate::quorum::{DYNAMIC_VOTERS, MembershipRecord, QuorumMembership};
 
 const RECORDS_PER_BATCH: usize = 1024;
@@ -83,14 +82,9 @@ pub fn image_records(image: &MetadataImage) -> Vec<MetadataRecord> {
         topic_records(topic, &mut records);
     }
     for (resource, overrides) in image.configs() {
-        records.extend(overrides.iter().map(|(name, value)| {
-            MetadataRecord::from(ConfigRecord {
-                resource_type: resource.kind,
-                resource_name: resource.name.clone(),
-                name: name.clone(),
-                value: Some(value.clone()),
-            })
-        }));
+        for (name, value) in overrides {
+            records.push(resource.record(name.clone(), Some(value.clone())));
+        }
     }
     quota_records(image, &mut records);
     if image.next_producer_id() > ProducerId(0) {
@@ -112,16 +106,7 @@ fn broker_record(broker: &BrokerImage) -> RegisterBrokerRecord {
         is_migrating_zk_broker: false,
         incarnation_id: broker.incarnation_id,
         broker_epoch: broker.epoch,
-        end_points: broker
-            .endpoints
-            .iter()
-            .map(|endpoint| RegisterBrokerEndpoint {
-                name: endpoint.name.clone(),
-                host: endpoint.host.clone(),
-                port: endpoint.port,
-                security_protocol: endpoint.security_protocol,
-            })
-            .collect(),
+        end_points: broker.endpoints.iter().map(EndpointImage::to_record).collect(),
         features: broker
             .features
             .iter()

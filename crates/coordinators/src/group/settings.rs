@@ -149,7 +149,6 @@ impl Default for GroupSettings {
 mod tests {
     use milena_cluster::metadata::image::ConfigResource;
     use milena_protocol::ids::{LeaderEpoch, Offset};
-    use milena_protocol::metadata_record::ConfigRecord;
 
     use super::*;
 
@@ -166,13 +165,9 @@ mod tests {
             (2, ConfigResource::BROKER, "7", of_brokers, "300", 300),
             (3, ConfigResource::GROUP, "g", ours, "200", 200),
         ] {
-            let record = ConfigRecord {
-                resource_type,
-                resource_name: resource_name.into(),
-                name: name.into(),
-                value: Some(value.into()),
-            };
-            image.replay(Offset(offset), LeaderEpoch(1), &record.into()).unwrap();
+            let resource = ConfigResource { kind: resource_type, name: resource_name.into() };
+            let record = resource.record(name.into(), Some(value.into()));
+            image.replay(Offset(offset), LeaderEpoch(1), &record).unwrap();
             let found = settings.of_consumer_group("g", &image).membership.assignment_interval;
             assert_eq!(found, Duration::from_millis(expected_ms), "{resource_name}");
         }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset, Uuid};
 use milena_protocol::metadata_record::{
-    ConfigRecord, FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 use milena_seeds::quick_or_long;
 
@@ -279,13 +279,10 @@ fn the_first_complete_replica_leads_in_every_order_of_failures() {
 fn stays_eligible(is_static: bool, dynamic: Option<&str>) -> bool {
     const NAME: &str = "log.flush.interval.messages";
     let mut model = ElectionModel::new(2, 2, true);
-    let record = |broker: &str| ConfigRecord {
-        resource_type: ConfigResource::BROKER,
-        resource_name: broker.into(),
-        name: NAME.into(),
-        value: Some("1".into()),
-    };
-    dynamic.into_iter().for_each(|broker| model.replay(&[record(broker).into()]));
+    if let Some(broker) = dynamic {
+        let broker = ConfigResource::broker(broker.into());
+        model.replay(&[broker.record(NAME.into(), Some("1".into()))]);
+    }
     let flush = if is_static { "1" } else { "1000" };
     let values = [("min.insync.replicas", "2"), (NAME, flush)];
     let values = values.map(|(name, value)| (name.to_owned(), value.to_owned()));

@@ -8,7 +8,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{
-    ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+    MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
@@ -573,12 +573,7 @@ impl TopicCreation<'_> {
             topic_id: topic.id,
         }));
         for (name, value) in configs {
-            self.records.push(MetadataRecord::Config(ConfigRecord {
-                resource_type: ConfigResource::TOPIC,
-                resource_name: topic.name.clone(),
-                name,
-                value: Some(value),
-            }));
+            self.records.push(ConfigResource::topic(topic.name.clone()).record(name, Some(value)));
         }
         for (at, replicas) in assignments.into_iter().enumerate() {
             let index = PartitionIndex(at as i32);

@@ -6,7 +6,7 @@
 use milena_base::sort::StableSort;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
-use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord, TopicRecord};
+use milena_protocol::metadata_record::{MetadataRecord, TopicRecord};
 
 use crate::configs;
 use crate::controller::machine::{Controller, ControllerDecision, ControllerError};
@@ -69,12 +69,7 @@ impl Controller {
             default.as_deref() != Some(value.as_str())
         });
         records.extend(topic.overrides.iter().chain(pinned).map(|(key, value)| {
-            MetadataRecord::Config(ConfigRecord {
-                resource_type: ConfigResource::TOPIC,
-                resource_name: topic.name.clone(),
-                name: key.clone(),
-                value: Some(value.clone()),
-            })
+            ConfigResource::topic(topic.name.clone()).record(key.clone(), Some(value.clone()))
         }));
         for (index, replicas) in assignments.into_iter().enumerate() {
             let mut record =
