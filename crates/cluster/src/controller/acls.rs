@@ -165,13 +165,10 @@ fn check(acl: &Acl) -> Result<(), ControllerError> {
 #[cfg(test)]
 mod tests {
     use milena_protocol::acl::WILDCARD;
-    use milena_protocol::ids::{LeaderEpoch, NodeId};
     use milena_protocol::metadata_record::{AccessControlEntryRecord, FeatureLevelRecord};
 
     use super::*;
     use crate::authorization::PatternFilter;
-    use crate::configs::StaticValues;
-    use crate::metadata::image::MetadataImage;
 
     fn record(id: u128, principal: &str, topic: &str) -> AccessControlEntryRecord {
         AccessControlEntryRecord {
@@ -190,14 +187,9 @@ mod tests {
         Acl::from(&record(id, principal, topic))
     }
 
-    fn controller() -> Controller {
-        Controller::new(NodeId(1), StaticValues::default(), MetadataImage::default())
-    }
-
     fn create(controller: &mut Controller, acls: Vec<Acl>) -> Vec<Result<AclCreation, ErrorCode>> {
         let ControllerDecision { records, response } = controller.create_acls(acls);
-        let next = controller.image().offset().plus(1);
-        controller.replay(next, LeaderEpoch(1), &records).unwrap();
+        controller.replay_next(&records);
         response.into_iter().map(|result| result.map_err(|rejected| rejected.code)).collect()
     }
 
@@ -216,7 +208,7 @@ mod tests {
     /// Repeating a command must not create duplicates, which a deletion by id would leave behind.
     #[test]
     fn an_entry_is_created_once() {
-        let mut controller = controller();
+        let mut controller = Controller::empty();
         let requested = vec![acl(1, "User:a", "t"), acl(2, "User:a", "t"), acl(3, "User:b", "t")];
         let (added, existed) = (Ok(AclCreation::Added), Ok(AclCreation::Existed));
         assert_eq!(create(&mut controller, requested), [added, existed, added]);
@@ -227,7 +219,7 @@ mod tests {
     /// A node without support for networks would ignore such a DENY.
     #[test]
     fn networks_wait_for_the_level_of_the_cluster() {
-        let mut controller = controller();
+        let mut controller = Controller::empty();
         let network = |host: &str| {
             let record = AccessControlEntryRecord { host: host.into(), ..record(1, "User:a", "t") };
             vec![Acl::from(&record)]
@@ -235,8 +227,7 @@ mod tests {
         let rejected = create(&mut controller, network("10.0.0.0/8"));
         assert_eq!(rejected, [Err(ErrorCode::UNSUPPORTED_VERSION)]);
         let level = FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level: 32 };
-        let next = controller.image().offset().plus(1);
-        controller.replay(next, LeaderEpoch(1), &[level.into()]).unwrap();
+        controller.replay_next(&[level.into()]);
         assert_eq!(create(&mut controller, network("10.0.0.0/8")), [Ok(AclCreation::Added)]);
         for host in ["10.0.0.0/33", "a/b", ""] {
             let rejected = create(&mut controller, network(host));
@@ -247,7 +238,7 @@ mod tests {
     /// An ACL that can never match is rejected without affecting the rest of the request.
     #[test]
     fn senseless_entries_are_rejected_alone() {
-        let mut controller = controller();
+        let mut controller = Controller::empty();
         let broken: [fn(&mut AccessControlEntryRecord); 8] = [
             |acl| acl.resource_type = 1,
             |acl| acl.pattern_type = 2,
@@ -276,7 +267,7 @@ mod tests {
     /// Each filter reports exactly the ACLs that it deleted, and each removal is written once.
     #[test]
     fn each_filter_names_what_it_deletes() {
-        let mut controller = controller();
+        let mut controller = Controller::empty();
         let requested = vec![acl(1, "User:a", "t"), acl(2, "User:b", "t"), acl(3, "User:b", "u")];
         create(&mut controller, requested);
         let filters =
@@ -296,7 +287,7 @@ mod tests {
     /// A single request must not stall the controller or exceed a metadata log batch.
     #[test]
     fn ten_thousand_entries_are_the_most() {
-        let mut controller = controller();
+        let mut controller = Controller::empty();
         let many = |ids: std::ops::Range<u128>| {
             ids.map(|id| acl(id, "User:a", &format!("t{id}"))).collect::<Vec<_>>()
         };

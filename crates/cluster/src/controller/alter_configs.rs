@@ -518,11 +518,7 @@ pub fn resources_of_kind(
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::ids::LeaderEpoch;
-
     use super::*;
-    use crate::configs::StaticValues;
-    use crate::metadata::image::MetadataImage;
 
     /// A TLS setting stored by an earlier version must be deletable, or it would forever appear to
     /// be in effect.
@@ -531,10 +527,8 @@ mod tests {
         let resource = ConfigResource { kind: ConfigResource::BROKER, name: Text::default() };
         let name = Text::from("listener.name.clients.ssl.client.auth");
         let stored = resource.record(name.clone(), Some("required".into()));
-        let mut controller =
-            Controller::new(NodeId(1), StaticValues::new(), MetadataImage::default());
-        let base = controller.image().offset().plus(1);
-        controller.replay(base, LeaderEpoch(1), &[stored]).unwrap();
+        let mut controller = Controller::empty();
+        controller.replay_next(&[stored]);
         let alter = |operation, value: Option<&str>| {
             let changes = vec![(name.clone(), Some(operation), value.map(Text::from))];
             let alteration = ConfigAlteration { resource: resource.clone(), changes };

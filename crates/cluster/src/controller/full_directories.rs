@@ -51,11 +51,12 @@ impl Controller {
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex};
+    use milena_protocol::ids::{BrokerEpoch, PartitionIndex};
     use milena_protocol::metadata_record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
     use super::*;
     use crate::configs::StaticValues;
+    use crate::controller::fixture::healthy_partition;
     use crate::controller::space_reports::{ShortDirectories, SpaceReports};
     use crate::metadata::image::MetadataImage;
 
@@ -76,13 +77,9 @@ mod tests {
             ..Default::default()
         };
         let partition = PartitionRecord {
-            topic_id: TOPIC,
-            partition_id: PartitionIndex(0),
-            replicas: [1, 2, 3].map(NodeId).to_vec(),
             directories: [1, 2, 3].map(directory).to_vec(),
             isr: isr.iter().copied().map(NodeId).collect(),
-            leader: NodeId(1),
-            ..Default::default()
+            ..healthy_partition(TOPIC, &[1, 2, 3].map(NodeId))
         };
         let mut records: Vec<MetadataRecord> = (1..=3).map(|id| broker(id).into()).collect();
         records
@@ -96,8 +93,7 @@ mod tests {
         let controller = Controller::new(NodeId(0), values, MetadataImage::default());
         let mut controller = controller.with_space(&space).into_owned();
         let mut apply = |decide: &dyn Fn(&Controller) -> Vec<MetadataRecord>| {
-            let (base, records) = (controller.image.offset().plus(1), decide(&controller));
-            controller.replay(base.max(Offset::ZERO), LeaderEpoch(1), &records).unwrap();
+            controller.replay_next(&decide(&controller));
         };
         apply(&|_| records.clone());
         for id in (1..=3).map(NodeId) {

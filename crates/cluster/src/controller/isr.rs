@@ -238,42 +238,28 @@ fn altered(
 #[cfg(test)]
 mod tests {
     use milena_protocol::ids::Offset;
-    use milena_protocol::metadata_record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+    use milena_protocol::metadata_record::{PartitionRecord, TopicRecord};
 
     use super::*;
-    use crate::configs::StaticValues;
-    use crate::metadata::image::MetadataImage;
+    use crate::controller::fixture::{broker_record, healthy_partition};
 
     const TOPIC: Uuid = Uuid::from_u128(4711);
 
     /// Brokers 1 to 4 with epochs 101 to 104, of which 4 is fenced. A partition on all of them, led
     /// by 1 in leader epoch 7 and partition epoch 9, with 1 and 2 in sync.
     fn controller() -> Controller {
-        let mut image = MetadataImage::default();
-        let brokers = (1..=4).map(|id| {
-            MetadataRecord::from(RegisterBrokerRecord {
-                broker_id: NodeId(id),
-                broker_epoch: BrokerEpoch(100 + i64::from(id)),
-                fenced: id == 4,
-                ..Default::default()
-            })
-        });
+        let brokers = [1, 2, 3, 4].map(|id| broker_record(id, 100 + i64::from(id), id == 4));
         let topic = TopicRecord { name: "t".into(), topic_id: TOPIC };
         let partition = PartitionRecord {
-            topic_id: TOPIC,
-            partition_id: PartitionIndex(0),
-            replicas: [1, 2, 3, 4].map(NodeId).to_vec(),
             isr: [1, 2].map(NodeId).to_vec(),
-            leader: NodeId(1),
             leader_epoch: LeaderEpoch(7),
             partition_epoch: 9,
-            ..Default::default()
+            ..healthy_partition(TOPIC, &[1, 2, 3, 4].map(NodeId))
         };
-        let records = brokers.chain([topic.into(), partition.into()]);
-        for (offset, record) in records.enumerate() {
-            image.replay(Offset(offset as i64), LeaderEpoch(1), &record).unwrap();
-        }
-        Controller::new(NodeId(1), StaticValues::default(), image)
+        let mut controller = Controller::empty();
+        controller.replay_next(&brokers);
+        controller.replay_next(&[topic.into(), partition.into()]);
+        controller
     }
 
     fn proposal(isr: &[i32]) -> IsrChange {

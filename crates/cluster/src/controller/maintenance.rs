@@ -42,39 +42,27 @@ impl Controller {
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
-    use milena_protocol::metadata_record::{
-        MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
-    };
+    use milena_protocol::ids::{NodeId, Uuid};
+    use milena_protocol::metadata_record::{PartitionRecord, TopicRecord};
 
     use super::*;
     use crate::configs::StaticValues;
+    use crate::controller::fixture::{broker_record, healthy_partition};
     use crate::metadata::image::MetadataImage;
 
     /// One partition with the first broker as preferred leader and the second as leader, both in
     /// sync.
     fn controller(values: StaticValues) -> Controller {
         let topic_id = Uuid::from_u128(4711);
-        let broker = |id: i32| {
-            MetadataRecord::from(RegisterBrokerRecord {
-                broker_id: NodeId(id),
-                broker_epoch: BrokerEpoch(i64::from(id)),
-                fenced: false,
-                ..Default::default()
-            })
-        };
+        let broker = |id| broker_record(id, i64::from(id), false);
         let partition = PartitionRecord {
-            topic_id,
-            replicas: vec![NodeId(1), NodeId(2)],
-            isr: vec![NodeId(1), NodeId(2)],
             leader: NodeId(2),
-            ..Default::default()
+            ..healthy_partition(topic_id, &[1, 2].map(NodeId))
         };
         let topic = TopicRecord { name: "topic".into(), topic_id };
         let records = [broker(1), broker(2), topic.into(), partition.into()];
         let mut controller = Controller::new(NodeId(0), values, MetadataImage::default());
-        let replayed = controller.replay(Offset(0), LeaderEpoch(0), &records);
-        replayed.expect("the records fit");
+        controller.replay_next(&records);
         controller
     }
 

@@ -40,3 +40,6 @@ pub use mutation_quota::MutationQuota;
 pub use proposal::MetadataProposal;
 pub use sessions::BrokerSessions;
 pub use space_reports::{ShortDirectories, SpaceReports};
+
+#[cfg(test)]
+pub(crate) mod fixture;

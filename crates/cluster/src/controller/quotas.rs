@@ -232,10 +232,7 @@ pub fn matching_quotas<'a>(
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::ids::{LeaderEpoch, NodeId};
-
     use super::*;
-    use crate::configs::StaticValues;
 
     /// Entity types with names.
     type Entity<'a> = &'a [(&'a str, Option<&'a str>)];
@@ -256,14 +253,13 @@ mod tests {
 
     impl Cluster {
         fn new() -> Self {
-            Self(Controller::new(NodeId(1), StaticValues::new(), MetadataImage::default()))
+            Self(Controller::empty())
         }
 
         /// Changes quotas and returns the number of records and the error messages.
         fn alter(&mut self, alterations: Vec<QuotaAlteration>) -> (usize, Vec<String>) {
             let decided = self.0.alter_quotas(alterations, false);
-            let base = self.0.image().offset().plus(1);
-            self.0.replay(base, LeaderEpoch(1), &decided.records).unwrap();
+            self.0.replay_next(&decided.records);
             let rejected = decided.response.into_iter().filter_map(Result::err);
             let message = |rejected: ControllerError| {
                 assert_eq!(rejected.code, ErrorCode::INVALID_REQUEST);

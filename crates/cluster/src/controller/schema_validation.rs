@@ -76,14 +76,11 @@ mod tests {
 
     use super::super::features::ranges;
     use super::*;
-    use crate::configs::StaticValues;
-    use crate::metadata::image::MetadataImage;
 
     const SETTING: &str = "confluent.value.schema.validation";
 
     fn controller(record: MetadataRecord) -> Controller {
-        let mut controller =
-            Controller::new(NodeId(1), StaticValues::default(), MetadataImage::default());
+        let mut controller = Controller::empty();
         controller.replay(Offset(1), LeaderEpoch(1), &[record]).unwrap();
         controller
     }

@@ -159,12 +159,7 @@ impl Controller {
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::ids::{LeaderEpoch, NodeId};
-
     use super::*;
-    use crate::configs::StaticValues;
-    use crate::controller::features;
-    use crate::metadata::image::MetadataImage;
 
     fn set(user: &str, mechanism: i8, iterations: i32) -> CredentialChange {
         CredentialChange::Set(UserScramCredentialRecord {
@@ -185,23 +180,14 @@ mod tests {
 
     impl Cluster {
         fn new() -> Self {
-            let values = StaticValues::new();
-            let records = features::bootstrap(&values);
-            let mut new = Self(Controller::new(NodeId(1), values, MetadataImage::default()));
-            new.replay(&records);
-            new
-        }
-
-        fn replay(&mut self, records: &[MetadataRecord]) {
-            let base = self.0.image().offset().plus(1);
-            self.0.replay(base, LeaderEpoch(1), records).unwrap();
-            self.0.check_invariants();
+            Self(Controller::bootstrapped())
         }
 
         /// Changes credentials and returns the code for each user.
         fn alter(&mut self, changes: Vec<CredentialChange>) -> Vec<(String, ErrorCode)> {
             let decided = self.0.alter_credentials(changes, |user| user == "node");
-            self.replay(&decided.records);
+            self.0.replay_next(&decided.records);
+            self.0.check_invariants();
             let code = |result: Result<(), ControllerError>| {
                 result.err().map_or(ErrorCode::NONE, |rejected| rejected.code)
             };

@@ -233,11 +233,10 @@ impl BrokerSessions {
 #[cfg(test)]
 mod tests {
     use milena_protocol::ids::LeaderEpoch;
-    use milena_protocol::metadata_record::{
-        BrokerRegistrationChangeRecord, MetadataRecord, RegisterBrokerRecord,
-    };
+    use milena_protocol::metadata_record::{BrokerRegistrationChangeRecord, MetadataRecord};
 
     use super::*;
+    use crate::controller::fixture::broker_record;
 
     const TIMEOUT: Duration = Duration::from_secs(9);
 
@@ -256,7 +255,7 @@ mod tests {
         fn new() -> Self {
             let mut image = MetadataImage::default();
             for (offset, id) in (1..=3).enumerate() {
-                let record = registration(id, 100 + i64::from(id), false);
+                let record = broker_record(id, 100 + i64::from(id), false);
                 image.replay(Offset(offset as i64), LeaderEpoch(1), &record).unwrap();
             }
             let sessions = BrokerSessions::begin(at(0), TIMEOUT, &image);
@@ -286,16 +285,6 @@ mod tests {
         fn stale(&self, seconds: u64) -> Option<i32> {
             self.sessions.find_expired_broker(at(seconds)).map(|id| id.0)
         }
-    }
-
-    fn registration(id: i32, epoch: i64, fenced: bool) -> MetadataRecord {
-        RegisterBrokerRecord {
-            broker_id: NodeId(id),
-            broker_epoch: BrokerEpoch(epoch),
-            fenced,
-            ..Default::default()
-        }
-        .into()
     }
 
     fn change(id: i32, fenced: i8, in_controlled_shutdown: i8) -> BrokerRegistrationChangeRecord {
@@ -384,7 +373,7 @@ mod tests {
         let mut stage = SessionsFixture::new();
         stage.receive_epoch(5, 1, 99);
         assert_eq!(stage.stale(9), Some(1));
-        stage.replay(9, registration(1, 200, true));
+        stage.replay(9, broker_record(1, 200, true));
         assert!(
             stage.sessions.is_live(at(17), NodeId(1)),
             "a fenced broker is live after it registers"

@@ -220,14 +220,11 @@ fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::ids::{LeaderEpoch, NodeId};
     use milena_protocol::metadata_record::{
         RemoveUserScramCredentialRecord, UserScramCredentialRecord,
     };
 
     use super::*;
-    use crate::configs::StaticValues;
-    use crate::controller::features;
     use crate::controller::scram::CredentialChange;
 
     const HOUR: i64 = 3_600_000;
@@ -238,10 +235,7 @@ mod tests {
     impl Cluster {
         /// A cluster in which alice has a token that bob may renew, created at 0.
         fn with_token(max_lifetime: Option<Duration>) -> Self {
-            let values = StaticValues::new();
-            let bootstrap = features::bootstrap(&values);
-            let mut new = Self(Controller::new(NodeId(1), values, MetadataImage::default()));
-            new.replay(&bootstrap);
+            let mut new = Self(Controller::bootstrapped());
             let token = NewToken {
                 id: "id".into(),
                 owner: ALICE.into(),
@@ -254,13 +248,8 @@ mod tests {
             new
         }
 
-        fn replay(&mut self, records: &[MetadataRecord]) {
-            let base = self.0.image().offset().plus(1);
-            self.0.replay(base, LeaderEpoch(1), records).unwrap();
-        }
-
         fn apply(&mut self, decided: TokenDecision) -> Result<i64, ErrorCode> {
-            self.replay(&decided.records);
+            self.0.replay_next(&decided.records);
             decided.response.map(|it| it.expiration_timestamp.0).map_err(|it| it.code)
         }
 
@@ -332,13 +321,15 @@ mod tests {
             let mut cluster = Cluster::with_token(None);
             let token = cluster.0.image().token("id").unwrap().clone();
             let token = DelegationTokenRecord { requester: "User:scheduler".into(), ..token };
-            cluster.replay(&[token.into()]);
-            cluster.replay(&["alice", "bob", "scheduler"].map(|it| password(it, 1, "old").into()));
+            cluster.0.replay_next(&[token.into()]);
+            cluster.0.replay_next(
+                &["alice", "bob", "scheduler"].map(|it| password(it, 1, "old").into()),
+            );
             let before = MetadataImage::clone(cluster.0.image());
             let records = cluster.0.alter_credentials(vec![change.clone()], |_| false).records;
             // A controller of an earlier release writes only the first record.
             let (credential, removals) = records.split_at(1);
-            cluster.replay(credential);
+            cluster.0.replay_next(credential);
             let orphans = orphaned_tokens(&before, cluster.0.image());
             assert_eq!(orphans.len(), usize::from(is_revoked), "{change:?}");
             assert_eq!(removals.len(), usize::from(is_revoked), "{change:?}");
@@ -350,7 +341,7 @@ mod tests {
         let mut cluster = Cluster::with_token(None);
         assert_eq!(tokens_of_unknown_users(cluster.0.image(), |_| false), [Text::from("id")]);
         assert!(tokens_of_unknown_users(cluster.0.image(), |name| name == ALICE).is_empty());
-        cluster.replay(&[password("alice", 2, "key").into()]);
+        cluster.0.replay_next(&[password("alice", 2, "key").into()]);
         assert!(tokens_of_unknown_users(cluster.0.image(), |_| false).is_empty());
     }
 
@@ -379,7 +370,7 @@ mod tests {
         assert_eq!(cluster.0.remove_expired_tokens(Timestamp(24 * HOUR)).response, 0);
         let removed = cluster.0.remove_expired_tokens(Timestamp(late));
         assert_eq!(removed.response, 1);
-        cluster.replay(&removed.records);
+        cluster.0.replay_next(&removed.records);
         assert_eq!(cluster.0.image().tokens().count(), 0);
     }
 }

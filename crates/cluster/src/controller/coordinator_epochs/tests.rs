@@ -4,9 +4,9 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::{FeatureLevelRecord, PartitionRecord, TopicRecord};
 
 use super::*;
-use crate::configs::StaticValues;
 use crate::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use crate::controller::features::{FeatureRange, FeatureUpdate, METADATA_VERSION, ranges};
+use crate::controller::fixture::healthy_partition;
 use crate::controller::{BrokerSessions, Controller};
 use crate::time::MonotonicTime;
 
@@ -33,33 +33,23 @@ impl Cluster {
     /// Creates two 0.1.0 brokers and three partitions. Partitions 0 and 2 exchange keys and have
     /// epochs 7 and 2.
     fn of_first_release() -> Self {
-        let controller = Controller::new(NodeId(1), StaticValues::new(), MetadataImage::default());
-        let mut cluster = Self(controller);
+        let mut cluster = Self(Controller::empty());
         let level = FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level: 30 };
-        cluster.replay(&[level.into()]);
+        cluster.0.replay_next(&[level.into()]);
         cluster.start(1, Release::First);
         cluster.start(2, Release::First);
         let topic_id = Uuid::from_u128(9 << 64);
-        cluster.replay(&[TopicRecord { name: TRANSACTIONS_TOPIC.into(), topic_id }.into()]);
+        cluster.0.replay_next(&[TopicRecord { name: TRANSACTIONS_TOPIC.into(), topic_id }.into()]);
         for (index, epoch) in [(0, 7), (1, 0), (2, 2)] {
             // Their broker is never restarted, so that only the migration changes them.
             let partition = PartitionRecord {
                 partition_id: PartitionIndex(index),
-                topic_id,
-                replicas: vec![NodeId(9)],
-                isr: vec![NodeId(9)],
-                leader: NodeId(9),
                 leader_epoch: LeaderEpoch(epoch),
-                ..Default::default()
+                ..healthy_partition(topic_id, &[NodeId(9)])
             };
-            cluster.replay(&[partition.into()]);
+            cluster.0.replay_next(&[partition.into()]);
         }
         cluster
-    }
-
-    fn replay(&mut self, records: &[MetadataRecord]) {
-        let base = self.0.image().offset().plus(1);
-        self.0.replay(base, LeaderEpoch(1), records).unwrap();
     }
 
     fn start(&mut self, id: u8, release: Release) {
@@ -78,14 +68,14 @@ impl Cluster {
         let sessions = BrokerSessions::begin(now, timeout, self.0.image());
         let decision = self.0.admit_broker(now, &request, &sessions);
         decision.response.unwrap();
-        self.replay(&decision.records);
+        self.0.replay_next(&decision.records);
     }
 
     fn raise(&mut self, name: &str, level: i16) {
         let update = FeatureUpdate { name: name.to_owned(), level, upgrade_type: 1 };
         let decision = self.0.update_features(&[update], false);
         assert!(decision.response[0].1.is_ok(), "{:?}", decision.response);
-        self.replay(&decision.records);
+        self.0.replay_next(&decision.records);
     }
 
     fn state(&self) -> (KeyPlacement, Vec<i32>) {
@@ -127,7 +117,7 @@ fn leaders_are_fenced_when_the_last_broker_of_the_first_release_is_removed() {
         [(1, (KeyPlacement::Legacy, vec![7, 0, 2])), (2, (KeyPlacement::Kafka, vec![8, 0, 8]))]
     {
         let decision = cluster.0.unregister_broker(NodeId(id));
-        cluster.replay(&decision.records);
+        cluster.0.replay_next(&decision.records);
         assert_eq!(cluster.state(), expected);
     }
 }

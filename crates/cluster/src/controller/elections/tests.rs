@@ -4,13 +4,12 @@
 use std::collections::VecDeque;
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset, Uuid};
-use milena_protocol::metadata_record::{
-    FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
-};
+use milena_protocol::ids::{BrokerEpoch, Uuid};
+use milena_protocol::metadata_record::{FeatureLevelRecord, TopicRecord};
 use milena_seeds::quick_or_long;
 
 use super::*;
+use crate::controller::fixture::{broker_record, healthy_partition};
 use crate::controller::isr::IsrChange;
 use crate::metadata::image::{ConfigResource, MetadataImage};
 
@@ -53,34 +52,14 @@ impl ElectionModel {
             feature_level: i16::from(has_eligible),
         };
         let mut records: Vec<MetadataRecord> = vec![feature.into()];
-        records.extend(ids.iter().map(|id| {
-            MetadataRecord::from(RegisterBrokerRecord {
-                broker_id: *id,
-                broker_epoch: epoch_of(*id),
-                fenced: false,
-                ..Default::default()
-            })
-        }));
+        records.extend(ids.iter().map(|id| broker_record(id.0, epoch_of(*id).0, false)));
         records.push(TopicRecord { name: "t".into(), topic_id: TOPIC }.into());
-        let partition = PartitionRecord {
-            topic_id: TOPIC,
-            partition_id: ONLY,
-            replicas: ids.clone(),
-            isr: ids.clone(),
-            leader: NodeId(1),
-            ..Default::default()
-        };
-        records.push(partition.into());
+        records.push(healthy_partition(TOPIC, &ids).into());
         let values = [("min.insync.replicas".to_owned(), min_in_sync.to_string())].into();
         let controller = Controller::new(NodeId(0), values, MetadataImage::default());
         let mut world = Self { controller, min_in_sync, complete: ids.into_iter().collect() };
-        world.replay(&records);
+        world.controller.replay_next(&records);
         world
-    }
-
-    fn replay(&mut self, records: &[MetadataRecord]) {
-        let base = self.controller.image().offset().plus(1).max(Offset::ZERO);
-        self.controller.replay(base, LeaderEpoch(1), records).unwrap();
     }
 
     fn partition(&self) -> &PartitionImage {
@@ -123,7 +102,7 @@ impl ElectionModel {
             ReplicaFault::Returns(id) => self.controller.unfence_broker(id).records,
             ReplicaFault::CatchesUp(id) => self.proposal(id),
         };
-        self.replay(&records);
+        self.controller.replay_next(&records);
         let partition = self.partition();
         let (leader, isr) = (partition.leader, partition.isr.clone());
         if let ReplicaFault::CatchesUp(id) = step
@@ -162,7 +141,7 @@ impl ElectionModel {
             self.apply(step);
         }
         let records = self.controller.balance_leaders(0, 1).records;
-        self.replay(&records);
+        self.controller.replay_next(&records);
     }
 }
 
@@ -221,10 +200,10 @@ fn check_demotions(world: &ElectionModel) {
     let before = world.key();
     for id in before.live.iter().copied() {
         let (mut demoted, mut expected) = (world.clone(), world.clone());
-        demoted.replay(&world.controller.demote_broker(id).records);
+        demoted.controller.replay_next(&world.controller.demote_broker(id).records);
         if before.isr.contains(&id) && before.isr.len() > world.min_in_sync {
-            expected.replay(&world.controller.fence_broker(id).records);
-            expected.replay(&expected.controller.unfence_broker(id).records);
+            expected.controller.replay_next(&world.controller.fence_broker(id).records);
+            expected.controller.replay_next(&expected.controller.unfence_broker(id).records);
         }
         assert_eq!(demoted.key(), expected.key(), "demotion of {id} from {before:?}");
     }
@@ -281,14 +260,14 @@ fn stays_eligible(is_static: bool, dynamic: Option<&str>) -> bool {
     let mut model = ElectionModel::new(2, 2, true);
     if let Some(broker) = dynamic {
         let broker = ConfigResource::broker(broker.into());
-        model.replay(&[broker.record(NAME.into(), Some("1".into()))]);
+        model.controller.replay_next(&[broker.record(NAME.into(), Some("1".into()))]);
     }
     let flush = if is_static { "1" } else { "1000" };
     let values = [("min.insync.replicas", "2"), (NAME, flush)];
     let values = values.map(|(name, value)| (name.to_owned(), value.to_owned()));
     model.controller = Controller::new(NodeId(1), values.into(), model.controller.image().clone());
     let records = model.controller.after_lossy_restart(NodeId(2), false);
-    model.replay(&records);
+    model.controller.replay_next(&records);
     model.partition().elr.contains(&NodeId(2))
 }
 

@@ -15,6 +15,17 @@ fn position() -> LogPosition {
     }
 }
 
+/// A log without records or epochs.
+fn blank(start: i64) -> LogPosition {
+    LogPosition {
+        start_offset: Offset(start),
+        end_offset: Offset(start),
+        last_epoch: LeaderEpoch::NONE,
+        high_watermark: Offset(start),
+        ..position()
+    }
+}
+
 fn follower() -> PartitionFollower {
     PartitionFollower::begin(LEADER, position(), &mut Vec::new())
 }
@@ -38,6 +49,10 @@ fn records(base: i64, end: i64, epoch: i32, high_watermark: i64) -> ReplicaFetch
         high_watermark: Offset(high_watermark),
         log_start_offset: Offset::ZERO,
     }
+}
+
+fn failure(code: ErrorCode, log_start_offset: Offset) -> ReplicaFetchResult {
+    ReplicaFetchResult::Error { code, log_start_offset }
 }
 
 fn end(epoch: i32, end_offset: i64) -> EpochEnd {
@@ -124,21 +139,10 @@ fn records_have_to_follow_the_log() {
 #[test]
 fn it_is_reset_to_the_leaders_log_start() {
     let mut follower = follower();
-    let code = ErrorCode::OFFSET_OUT_OF_RANGE;
-    let gone = ReplicaFetchResult::Error { code, log_start_offset: Offset(50) };
+    let gone = failure(ErrorCode::OFFSET_OUT_OF_RANGE, Offset(50));
     assert_eq!(fetched(&mut follower, gone), [FollowerOutput::StartAt(Offset(50))]);
-    let fresh = LogPosition {
-        start_offset: Offset(50),
-        end_offset: Offset(50),
-        last_epoch: LeaderEpoch::NONE,
-        high_watermark: Offset(50),
-        ..position()
-    };
-    assert_eq!(step(&mut follower, FollowerInput::Truncated(fresh)), [fetch(50, -1)]);
-    let passing = ReplicaFetchResult::Error {
-        code: ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        log_start_offset: Offset::NONE,
-    };
+    assert_eq!(step(&mut follower, FollowerInput::Truncated(blank(50))), [fetch(50, -1)]);
+    let passing = failure(ErrorCode::NOT_LEADER_OR_FOLLOWER, Offset::NONE);
     assert_eq!(fetched(&mut follower, passing), [FollowerOutput::BackOff]);
 }
 
@@ -147,21 +151,11 @@ fn it_is_reset_to_the_leaders_log_start() {
 #[test]
 fn an_empty_log_begins_with_a_whole_batch() {
     let at = Offset(50);
-    let empty = LogPosition {
-        start_offset: at,
-        end_offset: at,
-        last_epoch: LeaderEpoch::NONE,
-        high_watermark: at,
-        ..position()
-    };
-    let mut follower = PartitionFollower::begin(LEADER, empty, &mut Vec::new());
-    let ReplicaFetchResult::Records { end_offset, last_epoch, .. } = records(45, 55, 4, 55) else {
-        return;
-    };
+    let mut follower = PartitionFollower::begin(LEADER, blank(50), &mut Vec::new());
     let response = ReplicaFetchResult::Records {
         base_offset: Offset(45),
-        end_offset,
-        last_epoch,
+        end_offset: Offset(55),
+        last_epoch: LeaderEpoch(4),
         high_watermark: Offset(55),
         log_start_offset: at,
     };
@@ -192,17 +186,7 @@ fn a_log_that_starts_after_the_leaders_end_is_reset() {
 /// missing its first records.
 #[test]
 fn a_blank_log_begins_where_its_leader_does() {
-    let blank = |start| LogPosition {
-        start_offset: Offset(start),
-        end_offset: Offset(start),
-        last_epoch: LeaderEpoch::NONE,
-        high_watermark: Offset(start),
-        ..position()
-    };
-    let out_of_range = ReplicaFetchResult::Error {
-        code: ErrorCode::OFFSET_OUT_OF_RANGE,
-        log_start_offset: Offset(0),
-    };
+    let out_of_range = failure(ErrorCode::OFFSET_OUT_OF_RANGE, Offset(0));
     for response in [out_of_range, records(100, 105, 5, 105), records(100, 100, -1, 50)] {
         let mut follower = PartitionFollower::begin(LEADER, blank(100), &mut Vec::new());
         assert_eq!(fetched(&mut follower, response), [FollowerOutput::StartAt(Offset(0))]);
@@ -214,10 +198,7 @@ fn a_blank_log_begins_where_its_leader_does() {
 fn it_records_the_epoch_of_a_leader_that_accepts_its_log() {
     let earlier = LogPosition { followed_epoch: LeaderEpoch(4), ..position() };
     let mut follower = PartitionFollower::begin(LEADER, earlier, &mut Vec::new());
-    let rejected = ReplicaFetchResult::Error {
-        code: ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        log_start_offset: Offset::NONE,
-    };
+    let rejected = failure(ErrorCode::NOT_LEADER_OR_FOLLOWER, Offset::NONE);
     assert_eq!(fetched(&mut follower, rejected), [FollowerOutput::BackOff]);
     let outputs = fetched(&mut follower, records(10, 10, -1, 6));
     assert_eq!(outputs, [FollowerOutput::RecordFollowedEpoch(LEADER.epoch), fetch(10, 4)]);
@@ -244,8 +225,7 @@ fn a_replica_in_sync_keeps_its_committed_records_until_the_next_epoch() {
 fn records_of_an_epoch_that_no_leader_had_are_fetched_again() {
     let damaged = LogPosition { last_epoch: LeaderEpoch(68), ..position() };
     let mut follower = PartitionFollower::begin(LEADER, damaged, &mut Vec::new());
-    let code = ErrorCode::OFFSET_OUT_OF_RANGE;
-    let unknown_epoch = ReplicaFetchResult::Error { code, log_start_offset: Offset::NONE };
+    let unknown_epoch = failure(ErrorCode::OFFSET_OUT_OF_RANGE, Offset::NONE);
     assert_eq!(fetched(&mut follower, unknown_epoch), [FollowerOutput::FindEpoch(end(5, 10))]);
     let found = FollowerInput::FoundEpoch { leader: end(5, 10), own: end(4, 9) };
     assert_eq!(step(&mut follower, found), [FollowerOutput::Truncate(Offset(9))]);

@@ -27,6 +27,7 @@ use crate::controller::brokers::{
 };
 use crate::controller::directories::DirectoryAssignment;
 use crate::controller::features;
+use crate::controller::fixture::healthy_partition;
 use crate::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use crate::controller::isr::{IsrChange, LeaderAndIsr};
 use crate::metadata::image::{EndpointImage, MetadataImage};
@@ -57,21 +58,13 @@ impl ControllerFixture {
             };
             stage.ask(&beat.to_request(), 2);
         }
-        let replicas = [1, 2].map(NodeId).to_vec();
-        stage.replay(&[
-            TopicRecord { name: "t".into(), topic_id: TOPIC }.into(),
-            PartitionRecord {
-                topic_id: TOPIC,
-                partition_id: PartitionIndex(0),
-                isr: replicas.clone(),
-                replicas,
-                leader: NodeId(1),
-                leader_epoch: LeaderEpoch(0),
-                partition_epoch: 0,
-                ..Default::default()
-            }
-            .into(),
-        ]);
+        let topic = TopicRecord { name: "t".into(), topic_id: TOPIC };
+        let partition = PartitionRecord {
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: 0,
+            ..healthy_partition(TOPIC, &[1, 2].map(NodeId))
+        };
+        stage.replay(&[topic.into(), partition.into()]);
         stage
     }
 
@@ -89,8 +82,7 @@ impl ControllerFixture {
     }
 
     fn replay(&mut self, records: &[MetadataRecord]) {
-        let base = self.end().plus(1);
-        self.controller.replay(base, LeaderEpoch(1), records).unwrap();
+        self.controller.replay_next(records);
         self.sessions.update_from_image(MonotonicTime(0), self.controller.image());
     }
 
@@ -126,6 +118,26 @@ fn application(id: i32) -> UncheckedRegistration {
         },
         features: features::SUPPORTED.iter().map(range).collect(),
         is_migrating: false,
+    }
+}
+
+fn controller_registration(id: i32) -> ControllerRegistration {
+    ControllerRegistration {
+        id: NodeId(id),
+        incarnation_id: Uuid::from_u128(44),
+        endpoints: application(4).registration.endpoints,
+        features: application(4).features,
+    }
+}
+
+fn first_isr_change(isr: Vec<(NodeId, Option<BrokerEpoch>)>) -> IsrChange {
+    IsrChange {
+        topic_id: TOPIC,
+        partition: PartitionIndex(0),
+        leader_epoch: LeaderEpoch(0),
+        partition_epoch: 0,
+        isr,
+        is_recovering: false,
     }
 }
 
@@ -197,14 +209,7 @@ fn isr_proposals_and_their_results_arrive() {
     for version in 2..=3 {
         let mut stage = ControllerFixture::new();
         let known = |id: i32| (NodeId(id), Some(stage.epoch(id)));
-        let good = IsrChange {
-            topic_id: TOPIC,
-            partition: PartitionIndex(0),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: 0,
-            isr: vec![known(1)],
-            is_recovering: false,
-        };
+        let good = first_isr_change(vec![known(1)]);
         let bad = IsrChange { topic_id: Uuid::from_u128(1), ..good.clone() };
         let unknown = IsrChange { partition: PartitionIndex(5), ..good.clone() };
         let request =
@@ -243,14 +248,7 @@ fn a_restarted_replica_is_rejected_if_its_epoch_is_sent() {
     let outcome = |version| {
         let mut stage = ControllerFixture::new();
         let replicas = [(NodeId(1), Some(stage.epoch(1))), (NodeId(2), Some(BrokerEpoch(1)))];
-        let proposed = IsrChange {
-            topic_id: TOPIC,
-            partition: PartitionIndex(0),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: 0,
-            isr: replicas.to_vec(),
-            is_recovering: false,
-        };
+        let proposed = first_isr_change(replicas.to_vec());
         let request = wire::alter_partition_request(NodeId(1), stage.epoch(1), &[proposed]);
         let response = wire::altered(&stage.ask(&request, version)).unwrap();
         response[0].2.as_ref().map(|altered| altered.isr.len()).map_err(|code| *code)
@@ -276,12 +274,7 @@ fn blocks_of_producer_ids_arrive() {
 #[test]
 fn controllers_register_and_brokers_are_unregistered() {
     let mut stage = ControllerFixture::new();
-    let sent = ControllerRegistration {
-        id: NodeId(4),
-        incarnation_id: Uuid::from_u128(44),
-        endpoints: application(4).registration.endpoints,
-        features: application(4).features,
-    };
+    let sent = controller_registration(4);
     let request = over_the_wire(&sent.to_request(), 0);
     assert_eq!(format!("{:?}", ControllerRegistration::of(&request)), format!("{sent:?}"));
     assert!(stage.ask(&request, 0).error_code.is_none());
@@ -298,12 +291,7 @@ fn controllers_register_and_brokers_are_unregistered() {
 fn controllers_are_unregistered() {
     let mut stage = ControllerFixture::new();
     for id in [4, 9] {
-        let registered = ControllerRegistration {
-            id: NodeId(id),
-            incarnation_id: Uuid::from_u128(44),
-            endpoints: application(4).registration.endpoints,
-            features: application(4).features,
-        };
+        let registered = controller_registration(id);
         assert!(stage.ask(&registered.to_request(), 0).error_code.is_none());
     }
     let forget = |stage: &mut ControllerFixture, id| {
