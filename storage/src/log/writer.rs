@@ -140,11 +140,6 @@ impl Log {
         self.state.durable_end()
     }
 
-    /// Returns whether its data directory is [full](crate::SpaceState::Full).
-    pub fn is_directory_full(&self) -> bool {
-        self.state.environment.space.is_full()
-    }
-
     /// Makes sure that the metadata log can take `bytes` more, and still leaves the space for
     /// changes that cannot be rejected. Allocates them if they fit into the active segment.
     ///
