@@ -7,6 +7,7 @@ mod consumer_group_sim;
 mod consumer_topics;
 mod group;
 mod record_owners;
+mod replay;
 mod share_partition_sim;
 mod share_state_sim;
 mod transaction;

@@ -24,7 +24,7 @@ impl Topics {
         it
     }
 
-    fn replay(&mut self, record: MetadataRecord) {
+    pub fn replay(&mut self, record: MetadataRecord) {
         let next = Offset(self.image.offset().0 + 1);
         self.image.replay(next, LeaderEpoch(1), &record).unwrap();
     }

@@ -7,7 +7,9 @@ use milena_coordinators::group::{GroupRequest, GroupRequestContext, GroupSetting
 use milena_protocol::api::sync_group::SyncGroupRequest;
 use milena_protocol::error_code::ErrorCode;
 
-use super::world::{CoordinatorFixture, GROUP, JoiningMember, REBALANCE_MS, SESSION_MS, reads};
+use super::world::{
+    CoordinatorFixture, GROUP, JoiningMember, REBALANCE_MS, SESSION_MS, reads, undelayed_settings,
+};
 
 const NONE: ErrorCode = ErrorCode::NONE;
 
@@ -16,19 +18,16 @@ const NONE: ErrorCode = ErrorCode::NONE;
 fn a_new_member_gets_its_id_first() {
     let mut world = CoordinatorFixture::new();
     let mut member = JoiningMember::new();
-    let ticket = world.send_join(&member);
-    let reported = world.joined(ticket).unwrap();
+    let reported = world.join(&member);
     assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED);
     member.id = reported.member_id.to_string();
     assert!(member.id.starts_with("client-"), "{}", member.id);
-    let ticket = world.send_join(&member);
-    let joined = world.joined(ticket).unwrap();
+    let joined = world.join(&member);
     assert_eq!((joined.error_code, joined.generation_id, joined.members.len()), (NONE, 1, 1));
     // Older clients do not support this.
     let old = JoiningMember { version: 3, ..JoiningMember::new() };
     let mut world = CoordinatorFixture::new();
-    let ticket = world.send_join(&old);
-    assert_eq!(world.joined(ticket).unwrap().error_code, NONE);
+    assert_eq!(world.join(&old).error_code, NONE);
 }
 
 /// A member id is longer than the client id that it starts with, and neither a response nor a
@@ -40,16 +39,16 @@ fn an_id_that_is_too_long_is_rejected() {
     for version in [3, 9] {
         let mut world = CoordinatorFixture::new();
         let too_long = JoiningMember { client_id: name(0x8000), version, ..JoiningMember::new() };
-        let ticket = world.send_join(&too_long);
-        assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::INVALID_REQUEST);
+        assert_eq!(world.join(&too_long).error_code, ErrorCode::INVALID_REQUEST);
         assert_eq!(world.written(), 0, "{GROUP} was never there");
         let longest = JoiningMember { client_id: name(0x7fff), ..too_long };
-        let ticket = world.send_join(&longest);
-        assert_eq!(world.joined(ticket).unwrap().member_id.len(), 0x7fff);
+        assert_eq!(world.join(&longest).member_id.len(), 0x7fff);
     }
     let mut world = CoordinatorFixture::new();
-    let ticket = world.send_join(&JoiningMember::named(name(0x8000).leak()));
-    assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::INVALID_REQUEST);
+    assert_eq!(
+        world.join(&JoiningMember::named(name(0x8000).leak())).error_code,
+        ErrorCode::INVALID_REQUEST
+    );
 }
 
 /// Accepting an unknown member id would bring back members of a deleted group.
@@ -57,11 +56,9 @@ fn an_id_that_is_too_long_is_rejected() {
 fn an_unknown_id_is_rejected() {
     let mut world = CoordinatorFixture::new();
     let outsider = JoiningMember { id: "stranger".into(), ..JoiningMember::new() };
-    let ticket = world.send_join(&outsider);
-    assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::UNKNOWN_MEMBER_ID);
+    assert_eq!(world.join(&outsider).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
     world.stable(1);
-    let ticket = world.send_join(&outsider);
-    assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::UNKNOWN_MEMBER_ID);
+    assert_eq!(world.join(&outsider).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
 /// The delay avoids one rebalance per member of a new group.
@@ -92,8 +89,7 @@ fn members_get_the_assignment_of_the_leader() {
     let mut world = CoordinatorFixture::new();
     let (members, generation) = world.stable(3);
     for member in &members {
-        let ticket = world.send_sync(&member.id, generation, &[]);
-        let part = world.synced(ticket).unwrap();
+        let part = world.sync(&member.id, generation, &[]);
         assert_eq!(part.assignment, format!("of {}", member.id).as_bytes());
         assert_eq!(world.heartbeat(&member.id, generation), NONE);
     }
@@ -110,8 +106,7 @@ fn heartbeats_announce_a_rebalance() {
     let ticket = world.send_join(&members[0]);
     assert!(world.joined(ticket).is_none());
     assert_eq!(world.heartbeat(id, generation), ErrorCode::REBALANCE_IN_PROGRESS);
-    let ticket = world.send_sync(id, generation, &[]);
-    let rejected = world.synced(ticket).unwrap().error_code;
+    let rejected = world.sync(id, generation, &[]).error_code;
     assert_eq!(rejected, ErrorCode::REBALANCE_IN_PROGRESS);
 }
 
@@ -124,8 +119,7 @@ fn a_silent_member_is_removed() {
     world.pass(1);
     let stays = &members[0];
     assert_eq!(world.heartbeat(&stays.id, generation), ErrorCode::REBALANCE_IN_PROGRESS);
-    let ticket = world.send_join(stays);
-    let joined = world.joined(ticket).unwrap();
+    let joined = world.join(stays);
     assert_eq!((joined.generation_id, joined.members.len()), (generation + 1, 1));
     assert_eq!(world.heartbeat(&members[1].id, generation), ErrorCode::UNKNOWN_MEMBER_ID);
 }
@@ -157,14 +151,12 @@ fn a_rebalance_does_not_wait_for_ever() {
 fn a_follower_that_joins_again_causes_no_rebalance() {
     let mut world = CoordinatorFixture::new();
     let (members, generation) = world.stable(2);
-    let ticket = world.send_join(&members[1]);
-    assert_eq!(world.joined(ticket).unwrap().generation_id, generation);
+    assert_eq!(world.join(&members[1]).generation_id, generation);
     // Its subscription has changed, so the leader must assign again.
     let changed = JoiningMember { metadata: reads(&["other"]), ..members[1].clone() };
     let follower = world.send_join(&changed);
     assert!(world.joined(follower).is_none());
-    let leader = world.send_join(&members[0]);
-    assert_eq!(world.joined(leader).unwrap().generation_id, generation + 1);
+    assert_eq!(world.join(&members[0]).generation_id, generation + 1);
     assert_eq!(world.joined(follower).unwrap().generation_id, generation + 1);
 }
 
@@ -176,8 +168,7 @@ fn leaving_starts_a_rebalance_at_once() {
     assert_eq!(world.leave(&members[0].id), NONE);
     let left = &members[1];
     assert_eq!(world.heartbeat(&left.id, generation), ErrorCode::REBALANCE_IN_PROGRESS);
-    let ticket = world.send_join(left);
-    let joined = world.joined(ticket).unwrap();
+    let joined = world.join(left);
     assert_eq!((joined.leader.as_str(), joined.members.len()), (left.id.as_str(), 1));
     assert_eq!(world.leave(&left.id), NONE);
     assert_eq!(world.leave(&left.id), ErrorCode::UNKNOWN_MEMBER_ID);
@@ -188,28 +179,22 @@ fn leaving_starts_a_rebalance_at_once() {
 #[test]
 fn a_returning_static_member_keeps_its_place() {
     let mut world = CoordinatorFixture::new();
-    let ticket = world.send_join(&JoiningMember::named("one"));
-    let first = world.joined(ticket).unwrap();
+    let first = world.join(&JoiningMember::named("one"));
     assert_eq!((first.error_code, first.generation_id), (NONE, 1));
     let old = first.member_id.to_string();
-    let ticket = world.send_sync(&old, 1, &[(&old, "all")]);
-    assert_eq!(world.synced(ticket).unwrap().assignment, "all");
+    assert_eq!(world.sync(&old, 1, &[(&old, "all")]).assignment, "all");
 
-    let ticket = world.send_join(&JoiningMember::named("one"));
-    let again = world.joined(ticket).unwrap();
+    let again = world.join(&JoiningMember::named("one"));
     assert_eq!((again.generation_id, again.skip_assignment), (1, true));
     let new = again.member_id.to_string();
     assert_ne!(new, old);
-    let ticket = world.send_sync(&new, 1, &[]);
-    assert_eq!(world.synced(ticket).unwrap().assignment, "all");
+    assert_eq!(world.sync(&new, 1, &[]).assignment, "all");
     let stale = JoiningMember { id: old, ..JoiningMember::named("one") };
-    let ticket = world.send_join(&stale);
-    assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::FENCED_INSTANCE_ID);
+    assert_eq!(world.join(&stale).error_code, ErrorCode::FENCED_INSTANCE_ID);
     // An older client must not believe that it is the leader, because its assignment would be
     // ignored.
     let older = JoiningMember { version: 8, ..JoiningMember::named("one") };
-    let ticket = world.send_join(&older);
-    let reported = world.joined(ticket).unwrap();
+    let reported = world.join(&older);
     assert_eq!(reported.leader.as_str(), new);
     assert!(reported.members.is_empty());
 }
@@ -219,20 +204,16 @@ fn a_returning_static_member_keeps_its_place() {
 #[test]
 fn a_static_member_may_change_its_metadata() {
     let mut world = CoordinatorFixture::new();
-    let ticket = world.send_join(&JoiningMember::named("one"));
-    let old = world.joined(ticket).unwrap().member_id.to_string();
-    let ticket = world.send_sync(&old, 1, &[(&old, "all")]);
-    assert_eq!(world.synced(ticket).unwrap().error_code, NONE);
+    let old = world.join(&JoiningMember::named("one")).member_id.to_string();
+    assert_eq!(world.sync(&old, 1, &[(&old, "all")]).error_code, NONE);
     let other = || JoiningMember { metadata: reads(&["other"]), ..JoiningMember::named("one") };
-    let ticket = world.send_join(&other());
-    let again = world.joined(ticket).unwrap();
+    let again = world.join(&other());
     assert_eq!((again.generation_id, again.skip_assignment), (1, true));
     // With another protocol the group rebalances.
-    let ticket = world.send_join(&JoiningMember { protocols: vec!["sticky".into()], ..other() });
-    assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+    let response = world.join(&JoiningMember { protocols: vec!["sticky".into()], ..other() });
+    assert_eq!(response.error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     let both = vec!["sticky".into(), "range".into()];
-    let ticket = world.send_join(&JoiningMember { protocols: both, ..other() });
-    let joined = world.joined(ticket).unwrap();
+    let joined = world.join(&JoiningMember { protocols: both, ..other() });
     assert_eq!((joined.generation_id, joined.protocol_name.as_deref()), (2, Some("sticky")));
 }
 
@@ -275,8 +256,7 @@ fn a_group_survives_its_coordinator() {
     world.pass(SESSION_MS as u64 - 1);
     for member in &members {
         assert_eq!(world.heartbeat(&member.id, generation), NONE);
-        let ticket = world.send_sync(&member.id, generation, &[]);
-        let part = world.synced(ticket).unwrap();
+        let part = world.sync(&member.id, generation, &[]);
         assert_eq!(part.assignment, format!("of {}", member.id).as_bytes());
     }
     let ticket = world.send_join(&members[0]);
@@ -286,21 +266,16 @@ fn a_group_survives_its_coordinator() {
 /// Checks the maximum group size and the minimum and maximum session timeouts.
 #[test]
 fn groups_and_sessions_have_bounds() {
-    let settings = GroupSettings {
-        max_size: 1,
-        initial_rebalance_delay: Duration::ZERO,
-        ..GroupSettings::default()
-    };
+    let settings = GroupSettings { max_size: 1, ..undelayed_settings() };
     let mut world = CoordinatorFixture::with(settings);
     world.stable(1);
-    let late = world.send_join(&JoiningMember { version: 3, ..JoiningMember::new() });
-    assert_eq!(world.joined(late).unwrap().error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
+    let response = world.join(&JoiningMember { version: 3, ..JoiningMember::new() });
+    assert_eq!(response.error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
     let mut world = CoordinatorFixture::with(GroupSettings {
         min_session_timeout: Duration::from_millis(SESSION_MS as u64 + 1),
         ..GroupSettings::default()
     });
-    let short = world.send_join(&JoiningMember::new());
-    assert_eq!(world.joined(short).unwrap().error_code, ErrorCode::INVALID_SESSION_TIMEOUT);
+    assert_eq!(world.join(&JoiningMember::new()).error_code, ErrorCode::INVALID_SESSION_TIMEOUT);
     assert_eq!(world.written(), 0, "{GROUP} was never there");
 }
 
@@ -311,19 +286,18 @@ fn protocols_are_few_and_count_once() {
     let mut world = CoordinatorFixture::new();
     let old = || JoiningMember { version: 3, ..JoiningMember::new() };
     let many = |count: usize| (0..count).map(|number| format!("p{number}")).collect();
-    let ticket = world.send_join(&JoiningMember { protocols: many(1_001), ..old() });
-    assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::INVALID_REQUEST);
-    let ticket = world.send_join(&JoiningMember { protocols: many(1_000), ..old() });
-    let first = world.joined(ticket).unwrap();
+    let response = world.join(&JoiningMember { protocols: many(1_001), ..old() });
+    assert_eq!(response.error_code, ErrorCode::INVALID_REQUEST);
+    let first = world.join(&JoiningMember { protocols: many(1_000), ..old() });
     assert_eq!(first.error_code, NONE);
     let twice = || vec!["other".into(), "other".into(), "p7".into()];
     let second = world.send_join(&JoiningMember { protocols: twice(), ..old() });
-    let ticket = world.send_join(&JoiningMember {
+    let response = world.join(&JoiningMember {
         id: first.member_id.to_string(),
         protocols: many(1_000),
         ..old()
     });
-    assert_eq!(world.joined(ticket).unwrap().protocol_name.as_deref(), Some("p7"));
+    assert_eq!(response.protocol_name.as_deref(), Some("p7"));
     assert_eq!(world.joined(second).unwrap().protocol_name.as_deref(), Some("p7"));
     // A member without a common protocol is rejected, however often it lists one.
     let ticket = world.send_join(&JoiningMember { protocols: vec!["other".into(); 2], ..old() });
@@ -334,21 +308,15 @@ fn protocols_are_few_and_count_once() {
 /// A group that does not fit in a record must not stop the coordinator's other groups.
 #[test]
 fn a_group_that_is_too_large_is_rejected_alone() {
-    let mut world = CoordinatorFixture::with(GroupSettings {
-        max_group_bytes: 10_000,
-        initial_rebalance_delay: Duration::ZERO,
-        ..GroupSettings::default()
-    });
+    let mut world =
+        CoordinatorFixture::with(GroupSettings { max_group_bytes: 10_000, ..undelayed_settings() });
     let large = |bytes: usize| Bytes::from(vec![0; bytes]);
     let old = |metadata| JoiningMember { metadata, version: 3, ..JoiningMember::new() };
-    let ticket = world.send_join(&old(large(10_000)));
-    assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::UNKNOWN_SERVER_ERROR);
+    assert_eq!(world.join(&old(large(10_000))).error_code, ErrorCode::UNKNOWN_SERVER_ERROR);
     assert_eq!(world.written(), 0, "{GROUP} was never there");
-    let ticket = world.send_join(&old(large(6_000)));
-    let leader = world.joined(ticket).unwrap();
+    let leader = world.join(&old(large(6_000)));
     assert_eq!(leader.error_code, NONE);
-    let ticket = world.send_join(&old(large(6_000)));
-    assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::UNKNOWN_SERVER_ERROR);
+    assert_eq!(world.join(&old(large(6_000))).error_code, ErrorCode::UNKNOWN_SERVER_ERROR);
     // Assignments count too, but only those for members of the group.
     let (id, generation) = (leader.member_id.as_str(), leader.generation_id);
     let written = world.written();
@@ -356,8 +324,8 @@ fn a_group_that_is_too_large_is_rejected_alone() {
     assert_eq!(world.synced(ticket).unwrap().error_code, ErrorCode::UNKNOWN_SERVER_ERROR);
     assert_eq!(world.written(), written);
     assert_eq!(world.heartbeat(id, generation), ErrorCode::REBALANCE_IN_PROGRESS);
-    let ticket = world.send_join(&JoiningMember { id: id.to_owned(), ..old(large(6_000)) });
-    let generation = world.joined(ticket).unwrap().generation_id;
+    let generation =
+        world.join(&JoiningMember { id: id.to_owned(), ..old(large(6_000)) }).generation_id;
     let parts = vec![(id, large(3_000)), ("nobody", large(6_000))];
     let ticket = world.send_parts(id, generation, parts);
     assert_eq!(world.synced(ticket).unwrap().error_code, NONE);
@@ -381,8 +349,7 @@ fn an_older_request_of_a_member_gets_a_response() {
 #[test]
 fn a_new_member_outlives_the_members_it_waits_for() {
     let mut world = CoordinatorFixture::new();
-    let ticket = world.send_join(&JoiningMember::named("dies"));
-    assert_eq!(world.joined(ticket).unwrap().error_code, NONE);
+    assert_eq!(world.join(&JoiningMember::named("dies")).error_code, NONE);
     // The first member never sends SyncGroup, so the group still waits for that.
     let ticket = world.send_join(&JoiningMember::named("comes"));
     assert!(world.joined(ticket).is_none());

@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, GroupSettings, Reply};
-use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
-use milena_protocol::api::streams_group_heartbeat::{
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatSubtopology, StreamsGroupHeartbeatTopology,
-};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 
 use super::offsets::{TOPIC, commit, commit_of, committed};
-use super::world::{CoordinatorFixture, GROUP, JoiningMember};
+use super::requests::{consumer_request, streams_request};
+use super::world::{CoordinatorFixture, JoiningMember};
 
 const MINUTE_MS: u64 = 60_000;
 const JOIN: i32 = 0;
@@ -21,38 +18,13 @@ const LEAVE: i32 = -1;
 type Heartbeat = fn(&mut CoordinatorFixture, i32) -> i32;
 
 fn consumer_heartbeat(world: &mut CoordinatorFixture, member_epoch: i32) -> i32 {
-    let response = world.beat(ConsumerGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        member_id: "m".into(),
-        member_epoch,
-        rebalance_timeout_ms: 30_000,
-        subscribed_topic_names: Some(vec![TOPIC.into()]),
-        topic_partitions: (member_epoch == JOIN).then(Vec::new),
-        ..Default::default()
-    });
+    let response = world.beat(consumer_request(member_epoch, &[TOPIC]));
     assert_eq!(response.error_code, ErrorCode::NONE);
     response.member_epoch
 }
 
 fn streams_heartbeat(world: &mut CoordinatorFixture, member_epoch: i32) -> i32 {
-    let subtopologies = vec![StreamsGroupHeartbeatSubtopology {
-        subtopology_id: "0".into(),
-        source_topics: vec![TOPIC.into()],
-        ..Default::default()
-    }];
-    let joins = member_epoch == JOIN;
-    let request = StreamsGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        member_id: "m".into(),
-        member_epoch,
-        rebalance_timeout_ms: 30_000,
-        topology: joins.then_some(StreamsGroupHeartbeatTopology { epoch: 0, subtopologies }),
-        active_tasks: joins.then(Vec::new),
-        standby_tasks: joins.then(Vec::new),
-        warmup_tasks: joins.then(Vec::new),
-        process_id: Some("process".into()),
-        ..Default::default()
-    };
+    let request = streams_request(member_epoch, TOPIC);
     let request = GroupRequest::StreamsHeartbeat(GroupRequestContext::default(), Box::new(request));
     let Reply::StreamsHeartbeat(result) = world.ask(request) else { panic!("another reply") };
     assert_eq!(result.response.error_code, ErrorCode::NONE);
@@ -115,8 +87,7 @@ fn a_classic_member_that_never_joins_does_not_shorten_the_retention() {
     for heartbeat in [consumer_heartbeat, streams_heartbeat] {
         let mut world = idle_group(heartbeat);
         heartbeat(&mut world, LEAVE);
-        let ticket = world.send_join(&JoiningMember::new());
-        assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::MEMBER_ID_REQUIRED);
+        assert_eq!(world.join(&JoiningMember::new()).error_code, ErrorCode::MEMBER_ID_REQUIRED);
         assert_retention_starts_now(world);
     }
 }

@@ -1,19 +1,15 @@
 //! Conversion between classic and consumer groups that have members, through the coordinator.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::coordinator::record;
 use milena_coordinators::group::consumer::{self, GroupMigrationPolicy};
-use milena_coordinators::group::{GroupRequest, GroupRequestContext, GroupSettings, Reply};
+use milena_coordinators::group::{GroupRequest, GroupSettings, Reply};
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     ConsumerGroupHeartbeatTopicPartitions,
-};
-use milena_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use milena_protocol::api::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use milena_protocol::codec::{Reader, Text};
@@ -22,10 +18,12 @@ use milena_protocol::consumer_protocol::{
     ConsumerProtocolSubscription, ConsumerProtocolSubscriptionTopicPartition,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::PartitionIndex;
 use milena_protocol::message::Message;
 
-use super::world::{CoordinatorFixture, GROUP, JoiningMember, SESSION_MS};
+use super::offsets;
+use super::requests::commit_request;
+use super::world::{CoordinatorFixture, GROUP, JoiningMember, SESSION_MS, undelayed_settings};
 use crate::consumer_topics::{Topics, incarnation};
 
 const NONE: ErrorCode = ErrorCode::NONE;
@@ -35,9 +33,8 @@ const NEW_SESSION_MS: u64 = 45_000;
 
 fn world(migration: GroupMigrationPolicy) -> CoordinatorFixture {
     let settings = GroupSettings {
-        initial_rebalance_delay: Duration::ZERO,
         consumer: consumer::ConsumerGroupSettings { migration, ..Default::default() },
-        ..GroupSettings::default()
+        ..undelayed_settings()
     };
     CoordinatorFixture::with_topics(settings, &[(TOPIC, 4)])
 }
@@ -115,8 +112,7 @@ pub fn listed(world: &mut CoordinatorFixture) -> String {
 }
 
 fn sync(world: &mut CoordinatorFixture, id: &str, generation: i32) -> Result<Vec<i32>, ErrorCode> {
-    let ticket = world.send_sync(id, generation, &[]);
-    let response = world.synced(ticket).expect("a consumer group answers at once");
+    let response = world.sync(id, generation, &[]);
     if response.error_code.is_none() {
         Ok(partitions(&response.assignment))
     } else {
@@ -125,30 +121,10 @@ fn sync(world: &mut CoordinatorFixture, id: &str, generation: i32) -> Result<Vec
 }
 
 fn commit(world: &mut CoordinatorFixture, id: &str, generation: i32) -> ErrorCode {
-    let partition = OffsetCommitRequestPartition {
-        partition_index: PartitionIndex(0),
-        committed_offset: Offset(5),
-        ..Default::default()
-    };
-    let request = OffsetCommitRequest {
-        group_id: GROUP.into(),
-        generation_id_or_member_epoch: generation,
-        member_id: id.into(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: TOPIC.into(),
-            topic_id: incarnation(TOPIC, 0),
-            partitions: vec![partition],
-        }],
-        ..Default::default()
-    };
+    let mut request = commit_request(id, generation, TOPIC, &[(0, 5)]);
+    request.topics[0].topic_id = incarnation(TOPIC, 0);
     // Clients of the classic protocol use older versions.
-    match world.ask(GroupRequest::Commit(
-        GroupRequestContext { version: 8, ..Default::default() },
-        request,
-    )) {
-        Reply::Commit(topics) => topics[0].1[0].1,
-        other => panic!("{other:?}"),
-    }
+    offsets::commit(world, request, 8)
 }
 
 fn fetch(world: &mut CoordinatorFixture, id: &str, epoch: i32) -> Result<i64, ErrorCode> {
@@ -202,8 +178,7 @@ fn a_group_with_members_is_converted_to_the_consumer_protocol() {
             let reported = world.heartbeat(&member.id, generation);
             assert_eq!(reported, ErrorCode::REBALANCE_IN_PROGRESS);
             member.metadata = owning(&had);
-            let ticket = world.send_join(member);
-            let joined = world.joined(ticket).expect("the answer comes at once");
+            let joined = world.join(member);
             assert_eq!((joined.error_code, joined.leader.as_str()), (NONE, ""));
             crash(&mut world);
             let mine = sync(&mut world, &member.id, joined.generation_id).unwrap();
@@ -212,8 +187,7 @@ fn a_group_with_members_is_converted_to_the_consumer_protocol() {
                 let reported = world.heartbeat(&member.id, joined.generation_id);
                 assert_eq!(reported, ErrorCode::REBALANCE_IN_PROGRESS, "it has revoked some");
                 member.metadata = owning(&mine);
-                let ticket = world.send_join(member);
-                assert_eq!(world.joined(ticket).unwrap().generation_id, epoch);
+                assert_eq!(world.join(member).generation_id, epoch);
                 assert_eq!(sync(&mut world, &member.id, epoch), Ok(mine.clone()));
             }
             owned.extend(mine);
@@ -236,8 +210,7 @@ fn waiting_members_of_the_classic_group_join_again() {
     assert!(world.joined(waits).is_none());
     assert_eq!(world.beat(join("new")).error_code, NONE);
     assert_eq!(world.joined(waits).unwrap().error_code, ErrorCode::REBALANCE_IN_PROGRESS);
-    let ticket = world.send_join(&members[0]);
-    assert_eq!(world.joined(ticket).unwrap().error_code, NONE);
+    assert_eq!(world.join(&members[0]).error_code, NONE);
 
     // The same for SyncGroup requests.
     let mut world = self::world(GroupMigrationPolicy::Bidirectional);
@@ -291,8 +264,7 @@ fn not_every_classic_group_is_converted() {
     // Groups whose members are not consumers are not converted.
     let mut world = self::world(GroupMigrationPolicy::Bidirectional);
     let connect = JoiningMember { protocol_type: "connect", version: 3, ..JoiningMember::new() };
-    let ticket = world.send_join(&connect);
-    assert_eq!(world.joined(ticket).unwrap().error_code, NONE);
+    assert_eq!(world.join(&connect).error_code, NONE);
     assert_eq!(world.beat(join("new")).error_code, ErrorCode::GROUP_ID_NOT_FOUND);
     // A member that does not join gets an error.
     assert_eq!(world.beat(request("new", 3)).error_code, ErrorCode::GROUP_ID_NOT_FOUND);
@@ -313,8 +285,8 @@ fn a_deleted_topic_is_omitted() {
     assert_eq!((joined.error_code, joined.member_epoch), (NONE, generation + 1));
     let mut owned = assigned(&joined).unwrap();
     for member in &members {
-        let ticket = world.send_join(&JoiningMember { metadata: owning(&[]), ..member.clone() });
-        let at = world.joined(ticket).unwrap().generation_id;
+        let at =
+            world.join(&JoiningMember { metadata: owning(&[]), ..member.clone() }).generation_id;
         assert_eq!(at, generation + 1, "there is nothing to revoke");
         owned.extend(sync(&mut world, &member.id, at).unwrap());
     }
@@ -328,12 +300,10 @@ fn a_classic_member_joins_a_consumer_group() {
     let epoch = world.beat(join("new")).member_epoch;
     world.pass(1_000);
     let mut old = JoiningMember { metadata: owning(&[]), ..JoiningMember::new() };
-    let ticket = world.send_join(&old);
-    let reported = world.joined(ticket).unwrap();
+    let reported = world.join(&old);
     assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED);
     old.id = reported.member_id.to_string();
-    let ticket = world.send_join(&old);
-    let joined = world.joined(ticket).unwrap();
+    let joined = world.join(&old);
     assert_eq!((joined.error_code, joined.generation_id), (NONE, epoch + 1));
     let generation = joined.generation_id;
     assert_eq!(sync(&mut world, &old.id, generation), Ok(vec![]));
@@ -350,8 +320,7 @@ fn a_classic_member_joins_a_consumer_group() {
         ..request("new", epoch)
     });
     assert_eq!(world.heartbeat(&old.id, generation), ErrorCode::REBALANCE_IN_PROGRESS);
-    let ticket = world.send_join(&old);
-    assert_eq!(world.joined(ticket).unwrap().generation_id, generation);
+    assert_eq!(world.join(&old).generation_id, generation);
     let mine = sync(&mut world, &old.id, generation).unwrap();
     assert_eq!((mine.len(), has.len()), (2, 2));
     assert!(mine.iter().all(|index| !has.contains(index)), "each has one reader");
@@ -364,8 +333,7 @@ fn a_classic_member_joins_a_consumer_group() {
 
     // Clients that are not consumers, and unknown members, are rejected.
     let connect = JoiningMember { protocol_type: "connect", version: 3, ..JoiningMember::new() };
-    let ticket = world.send_join(&connect);
-    let rejected = world.joined(ticket).unwrap().error_code;
+    let rejected = world.join(&connect).error_code;
     assert_eq!(rejected, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     assert_eq!(world.heartbeat("new", epoch), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(sync(&mut world, "who", 1), Err(ErrorCode::UNKNOWN_MEMBER_ID));
@@ -384,8 +352,7 @@ fn the_policy_can_keep_the_protocols_apart() {
     let mut world = world(GroupMigrationPolicy::Disabled);
     assert_eq!(world.beat(join("new")).error_code, NONE);
     let written = world.written();
-    let ticket = world.send_join(&JoiningMember { version: 3, ..JoiningMember::new() });
-    let rejected = world.joined(ticket).unwrap().error_code;
+    let rejected = world.join(&JoiningMember { version: 3, ..JoiningMember::new() }).error_code;
     assert_eq!(rejected, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     assert_eq!(world.written(), written);
 }
@@ -498,13 +465,11 @@ fn a_group_is_converted_back_when_its_last_consumer_member_is_replaced() {
     };
     assert_eq!(world.beat(new).error_code, NONE);
     let old = JoiningMember { metadata: owning(&[]), ..JoiningMember::named("one") };
-    let ticket = world.send_join(&old);
-    let joined = world.joined(ticket).unwrap();
+    let joined = world.join(&old);
     assert_eq!(joined.error_code, NONE);
     assert_eq!(listed(&mut world), "classic PreparingRebalance");
     world.crash();
-    let ticket = world.send_join(&old);
-    let joined = world.joined(ticket).unwrap();
+    let joined = world.join(&old);
     assert_eq!((joined.error_code, joined.members.len()), (NONE, 1));
 }
 

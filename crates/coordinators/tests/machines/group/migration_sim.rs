@@ -5,11 +5,8 @@
 //! `MIGRATION_SEEDS=1000000 cargo test -r -p milena-coordinators group::migration_sim` runs that
 //! many schedules.
 
-use std::time::Duration;
-
 use milena_base::collections::OrdSet;
 use milena_cluster::coordinator::RequestTicket;
-use milena_coordinators::group::GroupSettings;
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatTopicPartitions,
 };
@@ -20,7 +17,7 @@ use milena_seeds::simulation::{self, Outcome, Report, quietly};
 
 use super::bugs::CoordinatorBug;
 use super::migration::{TOPIC, assigned, join, listed, owning, part, partitions, request};
-use super::world::{CoordinatorFixture, JoiningMember, SESSION_MS};
+use super::world::{CoordinatorFixture, JoiningMember, SESSION_MS, undelayed_settings};
 use crate::consumer_topics::incarnation;
 
 const SEEDS: u64 = 60;
@@ -85,12 +82,10 @@ struct MigrationSimulation {
 
 impl MigrationSimulation {
     fn new(rng: &mut Rng, is_traced: bool) -> Self {
-        let settings =
-            GroupSettings { initial_rebalance_delay: Duration::ZERO, ..GroupSettings::default() };
         let mut clients: Vec<MigratingClient> =
             (0..CLIENTS).map(|_| MigratingClient::new(rng.chance(667))).collect();
         clients.iter_mut().enumerate().for_each(|(index, client)| client.start_over(index));
-        let world = CoordinatorFixture::with_topics(settings, &[(TOPIC, PARTITIONS)]);
+        let world = CoordinatorFixture::with_topics(undelayed_settings(), &[(TOPIC, PARTITIONS)]);
         Self { world, clients, is_traced, report: Report::default() }
     }
 

@@ -10,6 +10,7 @@ mod migration_sim;
 mod offsets;
 mod overview;
 mod progress;
+mod requests;
 mod share;
 mod share_sim;
 mod sim;

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, GroupSettings, Reply};
-use milena_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
+use milena_protocol::api::offset_commit::OffsetCommitRequest;
 use milena_protocol::api::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
@@ -18,7 +16,8 @@ use milena_protocol::api::txn_offset_commit::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
 
-use super::world::{CoordinatorFixture, GROUP};
+use super::requests::commit_request;
+use super::world::{CoordinatorFixture, GROUP, undelayed_settings};
 use crate::consumer_topics::{Topics, incarnation};
 
 const NONE: ErrorCode = ErrorCode::NONE;
@@ -27,22 +26,10 @@ const PARTITION: PartitionIndex = PartitionIndex(0);
 const PRODUCER: ProducerIdentity = ProducerIdentity { id: ProducerId(7), epoch: ProducerEpoch(0) };
 
 pub(super) fn commit_of(offset: i64, member: &str, generation: i32) -> OffsetCommitRequest {
-    OffsetCommitRequest {
-        group_id: GROUP.into(),
-        generation_id_or_member_epoch: generation,
-        member_id: member.into(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: TOPIC.into(),
-            topic_id: Uuid::from_u128(1),
-            partitions: vec![OffsetCommitRequestPartition {
-                partition_index: PARTITION,
-                committed_offset: Offset(offset),
-                committed_metadata: Some("said".into()),
-                ..Default::default()
-            }],
-        }],
-        ..Default::default()
-    }
+    let mut request = commit_request(member, generation, TOPIC, &[(PARTITION.0, offset)]);
+    request.topics[0].topic_id = Uuid::from_u128(1);
+    request.topics[0].partitions[0].committed_metadata = Some("said".into());
+    request
 }
 
 pub(super) fn commit(
@@ -89,6 +76,12 @@ fn commit_in_transaction_as(
         Reply::Commit(topics) => topics[0].1[0].1,
         other => panic!("{other:?}"),
     }
+}
+
+fn delete_offset() -> GroupRequest {
+    let partitions = vec![OffsetDeleteRequestPartition { partition_index: PARTITION }];
+    let topics = vec![OffsetDeleteRequestTopic { name: TOPIC.into(), partitions }];
+    GroupRequest::DeleteOffsets(OffsetDeleteRequest { group_id: GROUP.into(), topics })
 }
 
 fn fetch(world: &mut CoordinatorFixture, waits: bool, topic_id: u128) -> (i64, ErrorCode) {
@@ -191,15 +184,6 @@ fn errors_of_a_transactional_commit_depend_on_the_version() {
 /// Covers an administrator deleting the offsets, the group or the topic.
 #[test]
 fn an_open_transaction_does_not_restore_deleted_offsets() {
-    let delete_offset = || {
-        GroupRequest::DeleteOffsets(OffsetDeleteRequest {
-            group_id: GROUP.into(),
-            topics: vec![OffsetDeleteRequestTopic {
-                name: TOPIC.into(),
-                partitions: vec![OffsetDeleteRequestPartition { partition_index: PARTITION }],
-            }],
-        })
-    };
     let deletions = [
         delete_offset(),
         GroupRequest::Delete(GROUP.into()),
@@ -259,10 +243,9 @@ fn a_later_commit_outlives_a_transaction() {
 fn offsets_of_unused_groups_expire() {
     let minute = 60_000;
     let settings = || GroupSettings {
-        initial_rebalance_delay: Duration::ZERO,
         offsets_retention: Duration::from_secs(3600),
         offsets_retention_check_interval: Duration::from_secs(60),
-        ..GroupSettings::default()
+        ..undelayed_settings()
     };
     let mut world = CoordinatorFixture::with(settings());
     commit(&mut world, commit_of(5, "", -1), 9);
@@ -295,24 +278,13 @@ fn offsets_of_subscribed_topics_cannot_be_deleted() {
     let mut world = CoordinatorFixture::new();
     let (members, generation) = world.stable(1);
     commit(&mut world, commit_of(5, &members[0].id, generation), 9);
-    let delete = || OffsetDeleteRequest {
-        group_id: GROUP.into(),
-        topics: vec![OffsetDeleteRequestTopic {
-            name: TOPIC.into(),
-            partitions: vec![OffsetDeleteRequestPartition { partition_index: PARTITION }],
-        }],
-    };
-    let mut deleted = || match world.ask(GroupRequest::DeleteOffsets(delete())) {
+    let deleted = |world: &mut CoordinatorFixture| match world.ask(delete_offset()) {
         Reply::DeleteOffsets(response) => response.topics[0].partitions[0].error_code,
         other => panic!("{other:?}"),
     };
-    assert_eq!(deleted(), ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
+    assert_eq!(deleted(&mut world), ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
     world.leave(&members[0].id);
-    let mut deleted = || match world.ask(GroupRequest::DeleteOffsets(delete())) {
-        Reply::DeleteOffsets(response) => response.topics[0].partitions[0].error_code,
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(deleted(), NONE);
+    assert_eq!(deleted(&mut world), NONE);
     assert_eq!(committed(&mut world), -1);
 }
 

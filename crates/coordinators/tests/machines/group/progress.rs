@@ -3,28 +3,14 @@
 use milena_coordinators::group::{
     GroupProgress, GroupProgressPage, GroupRequest, GroupRequestContext, Reply,
 };
-use milena_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use milena_protocol::ids::{Offset, PartitionIndex};
 
+use super::requests::commit_request;
 use super::world::{CoordinatorFixture, GROUP};
 
 fn commit(world: &mut CoordinatorFixture, group: &str, topic: &str, partitions: i32) {
-    let partition = |index| OffsetCommitRequestPartition {
-        partition_index: PartitionIndex(index),
-        committed_offset: Offset(10 + i64::from(index)),
-        ..Default::default()
-    };
-    let request = OffsetCommitRequest {
-        group_id: group.into(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: topic.into(),
-            partitions: (0..partitions).map(partition).collect(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let offsets = Vec::from_iter((0..partitions).map(|index| (index, 10 + i64::from(index))));
+    let mut request = commit_request("", -1, topic, &offsets);
+    request.group_id = group.into();
     world.ask(GroupRequest::Commit(GroupRequestContext::default(), request));
 }
 

@@ -17,7 +17,6 @@ use milena_protocol::api::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
     DeleteShareGroupOffsetsResponse,
 };
-use milena_protocol::api::offset_commit::OffsetCommitRequest;
 use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
@@ -26,6 +25,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
+use super::requests::{commit_request, consumer_request};
 use super::world::{CoordinatorFixture, GROUP};
 use crate::consumer_topics::{Topics, incarnation};
 
@@ -479,30 +479,13 @@ fn groups_of_other_types_stay_what_they_are() {
 
     let mut world = group(&[("t", 1)]);
     world.share_joined("a", &["t"]);
-    let commit = OffsetCommitRequest {
-        group_id: GROUP.into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![milena_protocol::api::offset_commit::OffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions: vec![Default::default()],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let commit = commit_request("", -1, "t", &[(0, 0)]);
     let commit = GroupRequest::Commit(GroupRequestContext::default(), commit);
     let Reply::Commit(response) = world.ask(commit) else { panic!("no commit") };
     assert_eq!(response[0].1[0].1, ErrorCode::GROUP_ID_NOT_FOUND);
-    let joining = world.send_join(&super::world::JoiningMember::new());
-    let joined = world.joined(joining).unwrap();
+    let joined = world.join(&super::world::JoiningMember::new());
     assert_eq!(joined.error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
-    let consumer = milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        member_id: "c".into(),
-        rebalance_timeout_ms: 1000,
-        subscribed_topic_names: Some(vec!["t".into()]),
-        topic_partitions: Some(Vec::new()),
-        ..Default::default()
-    };
+    let consumer = consumer_request(0, &["t"]);
     assert_eq!(world.beat(consumer).error_code, ErrorCode::GROUP_ID_NOT_FOUND);
     assert_eq!(world.share(share_heartbeat("a", 2)).error_code, ErrorCode::NONE);
 }

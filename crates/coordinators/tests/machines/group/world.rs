@@ -31,6 +31,7 @@ use milena_protocol::ids::{Offset, Timestamp, Uuid};
 
 use super::bugs::CoordinatorBug;
 use crate::consumer_topics::Topics;
+use crate::replay::record_at;
 
 pub const GROUP: &str = "group";
 const BEGIN_MS: u64 = 1_000_000;
@@ -61,10 +62,7 @@ pub struct CoordinatorFixture {
 impl CoordinatorFixture {
     /// Creates a coordinator without the initial rebalance delay.
     pub fn new() -> Self {
-        Self::with(GroupSettings {
-            initial_rebalance_delay: Duration::ZERO,
-            ..GroupSettings::default()
-        })
+        Self::with(undelayed_settings())
     }
 
     pub fn with(settings: GroupSettings) -> Self {
@@ -275,6 +273,13 @@ impl CoordinatorFixture {
         }
     }
 
+    /// Sends a JoinGroup request that gets an immediate response.
+    #[track_caller]
+    pub fn join(&mut self, member: &JoiningMember) -> JoinGroupResponse {
+        let ticket = self.send_join(member);
+        self.joined(ticket).expect("an immediate response")
+    }
+
     pub fn send_sync(
         &mut self,
         id: &str,
@@ -311,6 +316,13 @@ impl CoordinatorFixture {
             Reply::Sync(response) => Some(response),
             other => panic!("{other:?}"),
         }
+    }
+
+    /// Sends a SyncGroup request that gets an immediate response.
+    #[track_caller]
+    pub fn sync(&mut self, id: &str, generation: i32, parts: &[(&str, &str)]) -> SyncGroupResponse {
+        let ticket = self.send_sync(id, generation, parts);
+        self.synced(ticket).expect("an immediate response")
     }
 
     pub fn heartbeat(&mut self, id: &str, generation: i32) -> ErrorCode {
@@ -370,8 +382,7 @@ impl CoordinatorFixture {
     ) -> (Vec<JoiningMember>, i32) {
         let mut members: Vec<JoiningMember> = (0..count).map(|_| JoiningMember::new()).collect();
         for member in &mut members {
-            let ticket = self.send_join(member);
-            let reported = self.joined(ticket).unwrap();
+            let reported = self.join(member);
             assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED);
             member.id = reported.member_id.to_string();
         }
@@ -397,10 +408,9 @@ impl CoordinatorFixture {
     }
 }
 
-impl Default for CoordinatorFixture {
-    fn default() -> Self {
-        Self::new()
-    }
+/// The default settings without the initial rebalance delay.
+pub fn undelayed_settings() -> GroupSettings {
+    GroupSettings { initial_rebalance_delay: Duration::ZERO, ..GroupSettings::default() }
 }
 
 type FixtureOutputs = Vec<CoordinatorOutput<Reply, GroupEffect>>;
@@ -411,12 +421,7 @@ fn replay(
     record: &CoordinatorRecord,
     of: Option<ProducerIdentity>,
 ) {
-    coordinator.replay(ReplayedRecord {
-        offset,
-        transaction: of,
-        key: &record.key,
-        value: record.value.as_deref(),
-    });
+    coordinator.replay(ReplayedRecord { transaction: of, ..record_at(offset, record) });
 }
 
 #[derive(Clone, Debug)]
@@ -446,12 +451,6 @@ impl JoiningMember {
 
     pub fn named(instance_id: &'static str) -> Self {
         Self { instance_id: Some(instance_id), ..Self::new() }
-    }
-}
-
-impl Default for JoiningMember {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

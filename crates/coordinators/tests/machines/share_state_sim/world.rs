@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
-    CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, ReplayedRecord, RequestTicket,
+    CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, RequestTicket,
 };
 use milena_cluster::metadata::image::{ConfigResource, MILENA_VERSION, MetadataImage};
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -26,6 +26,7 @@ use milena_protocol::metadata_record::{
 use milena_seeds::Rng;
 use milena_seeds::simulation::Report;
 
+use crate::replay::record_at;
 use crate::share_state_sim::model::{Model, random_batches};
 
 const STEPS: usize = 400;
@@ -369,11 +370,6 @@ fn replay(
     offset: Offset,
     (record, timestamp): &(CoordinatorRecord, Timestamp),
 ) {
-    let record = ReplayedRecord {
-        offset,
-        transaction: None,
-        key: &record.key,
-        value: record.value.as_deref(),
-    };
+    let record = record_at(offset, record);
     machine.replay_with_timestamp(record, *timestamp);
 }

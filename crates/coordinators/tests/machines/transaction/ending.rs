@@ -63,10 +63,7 @@ fn version_1_keeps_the_epoch_and_repeats_the_response() {
 /// Builds a node whose producer (epoch 5) has just ended a transaction, or has had none.
 fn ended(is_commit: Option<bool>) -> TransactionFixture {
     let mut node = TransactionFixture::new();
-    let mut holder = node.begin();
-    while holder.epoch.0 < 4 {
-        holder = node.begin();
-    }
+    let holder = node.begin_at(4);
     match is_commit {
         None => {
             node.begin();
@@ -121,10 +118,7 @@ fn a_retry_gets_the_decision_at_once() {
 #[test]
 fn the_last_epochs_transaction_ends_with_another_id() {
     let mut node = TransactionFixture::new();
-    let mut holder = node.begin();
-    while holder.epoch.0 < i16::MAX - 1 {
-        holder = node.begin();
-    }
+    let holder = node.begin_at(i16::MAX - 1);
     node.open(holder, 0);
     let next = producer(FIRST + 1, 0);
     assert_eq!(node.immediate_response(5, end(holder, true)), Ok(next));

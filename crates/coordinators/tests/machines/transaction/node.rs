@@ -5,7 +5,7 @@ use std::time::Duration;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord, ProducerIdentity,
-    ReplayedRecord, RequestTicket,
+    RequestTicket,
 };
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::transaction::{
@@ -24,6 +24,8 @@ use milena_protocol::ids::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
 };
 use milena_protocol::partition::TopicPartition;
+
+use crate::replay::record_at;
 
 pub const ID: &str = "txn-1";
 pub const FIRST: i64 = 4000;
@@ -107,12 +109,7 @@ impl TransactionFixture {
 
     fn replay(&mut self, offset: usize) {
         let record = &self.log[offset];
-        self.machine.replay(ReplayedRecord {
-            offset: Offset(offset as i64),
-            transaction: None,
-            key: &record.key,
-            value: record.value.as_deref(),
-        });
+        self.machine.replay(record_at(Offset(offset as i64), record));
     }
 
     fn clock(&self) -> ClockReading {
@@ -226,6 +223,11 @@ impl TransactionFixture {
 
     pub fn begin(&mut self) -> ProducerIdentity {
         self.immediate_response(5, init(None)).expect("a producer")
+    }
+
+    /// Initializes the producer repeatedly, until it has this epoch.
+    pub fn begin_at(&mut self, epoch: i16) -> ProducerIdentity {
+        std::iter::repeat_with(|| self.begin()).find(|holder| holder.epoch.0 >= epoch).unwrap()
     }
 
     /// Starts a transaction with version 2 and one partition.

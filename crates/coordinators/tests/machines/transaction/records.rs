@@ -1,11 +1,12 @@
 //! Records of `__transaction_state` in Kafka's format. The bytes were written by Kafka 4.3.1.
 
 use bytes::Bytes;
-use milena_cluster::coordinator::{CoordinatorRecord, ReplayedRecord};
+use milena_cluster::coordinator::CoordinatorRecord;
 use milena_coordinators::transaction::{TransactionSettings, TransactionState, record};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, ProducerId};
 
+use crate::replay::record_at;
 use crate::transaction::node::{ID, TransactionFixture, add, end, init, partition, producer};
 
 const KEY: &str = "0000000574786e2d31";
@@ -68,12 +69,7 @@ fn kafkas(values: &[&str]) -> Vec<CoordinatorRecord> {
 fn records_of_kafka_are_read_and_written_unchanged() {
     for (values, level) in [(&VERSION_2[..], 2), (&VERSION_0[..], 0), (&ROTATING[..], 2)] {
         for (at, record) in kafkas(values).iter().enumerate() {
-            let replayed = ReplayedRecord {
-                offset: Offset(0),
-                transaction: None,
-                key: &record.key,
-                value: record.value.as_deref(),
-            };
+            let replayed = record_at(Offset(0), record);
             let (id, transaction) = record::read(&replayed).expect("a record");
             let written = record::record(&id, &transaction.expect("no tombstone"), level);
             assert_eq!(written, *record, "{level} {at}");

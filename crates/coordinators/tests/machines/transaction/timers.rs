@@ -72,10 +72,7 @@ fn an_abort_that_is_rejected_is_tried_again() {
 #[test]
 fn a_producer_with_the_last_epoch_can_be_fenced() {
     let mut node = TransactionFixture::new();
-    let mut holder = node.begin();
-    while holder.epoch.0 < i16::MAX - 1 {
-        holder = node.begin();
-    }
+    let holder = node.begin_at(i16::MAX - 1);
     node.open(holder, 0);
     node.pass(TIMEOUT);
     assert_eq!(node.markers[0].producer, producer(FIRST, i16::MAX));

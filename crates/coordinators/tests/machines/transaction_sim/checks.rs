@@ -2,13 +2,14 @@
 //! write.
 
 use milena_base::collections::{OrdMap, OrdSet};
-use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};
+use milena_cluster::coordinator::{CoordinatorRecord, ProducerIdentity};
 use milena_coordinators::transaction::{
     TransactionMarkers, TransactionMetadata, TransactionState, record,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, ProducerId};
 
+use crate::replay::record_at;
 use crate::transaction_sim::partition::{TransactionUid, TransactionalPartition};
 
 pub type Violation = String;
@@ -34,12 +35,7 @@ impl LogCheck {
         record: &CoordinatorRecord,
         partitions: &OrdMap<i32, TransactionalPartition>,
     ) -> Result<(), Violation> {
-        let replayed = ReplayedRecord {
-            offset: Offset(0),
-            transaction: None,
-            key: &record.key,
-            value: record.value.as_deref(),
-        };
+        let replayed = record_at(Offset(0), record);
         let (id, content) = record::read(&replayed).ok_or("an unreadable record")?;
         let before = self.ids.remove(&id);
         let Some(now) = content else { return Ok(()) };

@@ -14,8 +14,7 @@ use milena_protocol::api::streams_group_heartbeat::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use milena_protocol::metadata_record::ConfigRecord;
+use milena_protocol::ids::Timestamp;
 use milena_seeds::Rng;
 use milena_seeds::simulation::Report;
 
@@ -200,14 +199,9 @@ impl<H: StreamsHost> StreamsSimulation<H> {
             16 => {
                 self.meet("standbys changed");
                 self.standbys = self.rng.below(3) as usize;
-                let record = ConfigRecord {
-                    resource_type: ConfigResource::GROUP,
-                    resource_name: GROUP.into(),
-                    name: "streams.num.standby.replicas".into(),
-                    value: Some(self.standbys.to_string().into()),
-                };
-                let next = Offset(self.topics.image.offset().0 + 1);
-                self.topics.image.replay(next, LeaderEpoch(1), &record.into()).unwrap();
+                let group = ConfigResource { kind: ConfigResource::GROUP, name: GROUP.into() };
+                let value = Some(self.standbys.to_string().into());
+                self.topics.replay(group.record("streams.num.standby.replicas".into(), value));
                 self.publish();
             }
             17 | 18 => {

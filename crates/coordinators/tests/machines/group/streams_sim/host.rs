@@ -5,8 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
-    CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord, ReplayedRecord,
-    RequestTicket,
+    CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord, RequestTicket,
 };
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -17,15 +16,14 @@ use milena_coordinators::group::streams::{
 use milena_coordinators::group::{
     GroupCoordinator, GroupRequest, GroupRequestContext, GroupSettings, Reply,
 };
-use milena_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeGroup;
 use milena_protocol::api::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
+use crate::group::requests::commit_request;
 use crate::group::world::GROUP;
+use crate::replay::record_at;
 
 /// The first version of OffsetCommit that members of streams groups may use.
 const COMMIT_VERSION: i16 = 9;
@@ -84,15 +82,7 @@ impl StreamsHost for GroupCoordinator {
     }
 
     fn replay(&mut self, record: &CoordinatorRecord) {
-        CoordinatorMachine::replay(
-            self,
-            ReplayedRecord {
-                offset: Offset::ZERO,
-                transaction: None,
-                key: &record.key,
-                value: record.value.as_deref(),
-            },
-        );
+        CoordinatorMachine::replay(self, record_at(Offset::ZERO, record));
     }
 
     fn take_over(&mut self, now: ClockReading, topics: &Arc<MetadataImage>) {
@@ -143,20 +133,7 @@ impl StreamsHost for GroupCoordinator {
         topic: &str,
         partition: PartitionIndex,
     ) -> bool {
-        let partition =
-            OffsetCommitRequestPartition { partition_index: partition, ..Default::default() };
-        let name = topic.into();
-        let request = OffsetCommitRequest {
-            group_id: GROUP.into(),
-            generation_id_or_member_epoch: epoch,
-            member_id: member_id.clone(),
-            topics: vec![OffsetCommitRequestTopic {
-                name,
-                partitions: vec![partition],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let request = commit_request(member_id, epoch, topic, &[(partition.0, 0)]);
         let caller = GroupRequestContext { version: COMMIT_VERSION, ..Default::default() };
         match ask(self, ClockReading::default(), GroupRequest::Commit(caller, request)) {
             (_, Reply::Commit(codes)) => codes[0].1[0].1.is_none(),

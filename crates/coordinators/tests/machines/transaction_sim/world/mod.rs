@@ -8,8 +8,7 @@ use std::collections::VecDeque;
 
 use milena_base::collections::OrdMap;
 use milena_cluster::coordinator::{
-    CoordinatorMachine as _, CoordinatorOutput, CoordinatorRecord, ProducerIdentity,
-    ReplayedRecord, RequestTicket,
+    CoordinatorMachine as _, CoordinatorOutput, CoordinatorRecord, ProducerIdentity, RequestTicket,
 };
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::transaction::{
@@ -23,6 +22,7 @@ use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_seeds::Rng;
 use milena_seeds::simulation::Report;
 
+use crate::replay::record_at;
 use crate::transaction_sim::bugs::PartitionBug;
 use crate::transaction_sim::checks::{FateCheck, LogCheck, Violation, ensure};
 use crate::transaction_sim::partition::{TransactionUid, TransactionalPartition};
@@ -519,12 +519,7 @@ fn replay<R: TransactionRules>(
     at: usize,
 ) {
     let record = &log[at];
-    machine.replay(ReplayedRecord {
-        offset: Offset(at as i64),
-        transaction: None,
-        key: &record.key,
-        value: record.value.as_deref(),
-    });
+    machine.replay(record_at(Offset(at as i64), record));
 }
 
 fn reported(response: &TransactionResponse) -> Result<Option<ProducerIdentity>, ErrorCode> {
