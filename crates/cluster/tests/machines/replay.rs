@@ -84,14 +84,8 @@ fn handle(node: &mut Node, ask: &ClusterAction, step: usize) {
     let dir = |broker: i32| Uuid::from_u128(2000 + broker as u128);
     match ask {
         ClusterAction::Create { topic, partitions, factor } => {
-            let topics = [NewTopic {
-                name: name(*topic),
-                id: Uuid::from_u128(10_000 + step as u128),
-                partitions: *partitions,
-                replication_factor: *factor,
-                assignments: Vec::new(),
-                configs: Vec::new(),
-            }];
+            let id = Uuid::from_u128(10_000 + step as u128);
+            let topics = [NewTopic::new(name(*topic), id, *partitions, *factor)];
             node.decide(|controller| controller.create_topics(&topics, false));
         }
         ClusterAction::Delete { topic } => {
@@ -358,13 +352,9 @@ fn ten_thousand_partitions_are_shared_between_images() {
     handle(&mut node, &ClusterAction::Register { broker: 1, incarnation: 0 }, 0);
     handle(&mut node, &ClusterAction::Heartbeat { broker: 1, stops: false }, 0);
     let topics: Vec<NewTopic> = (0..10_000u32)
-        .map(|number| NewTopic {
-            name: format!("t{number}").into(),
-            id: Uuid::from_u128(100_000 + u128::from(number)),
-            partitions: 1,
-            replication_factor: 1,
-            assignments: Vec::new(),
-            configs: Vec::new(),
+        .map(|number| {
+            let id = Uuid::from_u128(100_000 + u128::from(number));
+            NewTopic::new(format!("t{number}").into(), id, 1, 1)
         })
         .collect();
     let decision = node.decide(|controller| controller.create_topics(&topics, false));

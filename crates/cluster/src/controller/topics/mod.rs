@@ -42,6 +42,14 @@ pub struct NewTopic {
     pub configs: Vec<(Text, Option<Text>)>,
 }
 
+impl NewTopic {
+    /// A topic with the default settings, whose replicas the controller places.
+    pub fn new(name: Text, id: Uuid, partitions: i32, replication_factor: i16) -> Self {
+        let (assignments, configs) = (Vec::new(), Vec::new());
+        Self { name, id, partitions, replication_factor, assignments, configs }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
     pub id: Uuid,

@@ -142,15 +142,7 @@ impl World {
 
     pub fn create_topic(&mut self, name: &str, partitions: i32, factor: i16) {
         let id = Uuid::from_u128(u128::from(self.rng.draw()) << 64 | u128::from(self.rng.draw()));
-        let (assignments, configs) = (Vec::new(), Vec::new());
-        let topic = NewTopic {
-            name: name.into(),
-            id,
-            partitions,
-            replication_factor: factor,
-            assignments,
-            configs,
-        };
+        let topic = NewTopic::new(name.into(), id, partitions, factor);
         let created = self.controller.create_topics(&[topic], false);
         assert!(created.response.iter().all(Result::is_ok), "{:?}", created.response);
         self.commit(&created.records);

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use milena_cluster::quorum::{
-    CorrelationId, QuorumEnvelope, QuorumInput, QuorumMessage, QuorumOutput, QuorumRequest,
-    QuorumResponse, QuorumTimeouts, ResponseBody, RestoredMember, VoteRequest,
+    CorrelationId, QuorumInput, QuorumOutput, QuorumRequest, QuorumTimeouts, ResponseBody,
+    RestoredMember, VoteRequest,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
-use super::fixture::{MemberFixture, batches, follower, key, log, restored, state, votes};
+use super::fixture::{
+    MemberFixture, batches, follower, key, log, responses, restarted, restored, state, votes,
+};
 
 /// A follower that has given up on a dead leader must not return to it because another voter still
 /// names it.
@@ -53,9 +55,7 @@ fn a_rejected_pre_vote_is_repeated_before_the_next_ranks_election() {
 
 /// Builds node 2 of five after it has lost its leader and sent its pre-votes.
 fn pre_vote_of_five() -> (MemberFixture, Vec<(NodeId, CorrelationId)>) {
-    let found =
-        RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(2, &[1, 2, 3, 4, 5]) };
-    let mut member = MemberFixture::new(found);
+    let mut member = MemberFixture::new(restarted(2, &[1, 2, 3, 4, 5]));
     member.step(QuorumInput::Tick);
     member.step(QuorumInput::Gone(NodeId(1)));
     let requested = votes(&member.wait(QuorumTimeouts::default().slot() * 5));
@@ -146,18 +146,7 @@ fn a_vote_is_durable_before_the_response() {
         })
     };
     let is_granted = |outputs: &[QuorumOutput]| {
-        outputs.iter().any(|output| {
-            matches!(
-                output,
-                QuorumOutput::Send(QuorumEnvelope {
-                    message: QuorumMessage::Response(QuorumResponse {
-                        body: ResponseBody::Vote { granted: true },
-                        ..
-                    }),
-                    ..
-                })
-            )
-        })
+        responses(outputs).any(|response| response.body == ResponseBody::Vote { granted: true })
     };
     assert!(!is_granted(&member.request(1, ask(1, 9))), "its log is shorter");
     let outputs = member.request(3, ask(3, 10));
@@ -182,12 +171,7 @@ fn a_pre_vote_changes_nothing() {
         pre_vote: true,
     });
     let outputs = member.request(3, pre_vote.clone());
-    let Some(QuorumOutput::Send(QuorumEnvelope {
-        message: QuorumMessage::Response(response), ..
-    })) = outputs.first()
-    else {
-        panic!("no answer: {outputs:?}");
-    };
+    let response = responses(&outputs[..1]).next().expect("a response comes first");
     assert_eq!(response.body, ResponseBody::Vote { granted: false }, "it hears from its leader");
     member.wait(Duration::from_millis(2400));
     assert_eq!(member.role(), "prospective");

@@ -40,6 +40,11 @@ pub fn restored(id: i32, of: &[i32]) -> RestoredMember {
     }
 }
 
+/// A member that last knew node 1 as the leader of epoch 5, and has offsets 0–9 of that epoch.
+pub fn restarted(id: i32, of: &[i32]) -> RestoredMember {
+    RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(id, of) }
+}
+
 /// Builds a log of one epoch, as found on startup.
 pub fn log(epoch: i32, end_offset: i64) -> RestoredLog {
     let epochs = vec![EpochStart { epoch: LeaderEpoch(epoch), start_offset: Offset::ZERO }];
@@ -185,6 +190,13 @@ pub fn sent(
         .collect()
 }
 
+pub fn responses(outputs: &[QuorumOutput]) -> impl Iterator<Item = &QuorumResponse> {
+    outputs.iter().filter_map(|output| match output {
+        QuorumOutput::Send(QuorumEnvelope { message: QuorumMessage::Response(it), .. }) => Some(it),
+        _ => None,
+    })
+}
+
 pub fn votes(outputs: &[QuorumOutput]) -> Vec<(NodeId, CorrelationId)> {
     sent(outputs, |request| matches!(request, QuorumRequest::Vote(_)))
 }
@@ -196,8 +208,15 @@ pub fn fetches(outputs: &[QuorumOutput]) -> Vec<(NodeId, CorrelationId)> {
 /// Builds a follower of node 1 in epoch 5, with offsets 0–9 of that epoch, and returns its
 /// in-flight fetch too.
 pub fn follower() -> (MemberFixture, (NodeId, CorrelationId)) {
-    let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(2, &[1, 2, 3]) };
-    let mut member = MemberFixture::new(found);
+    let mut member = MemberFixture::new(restarted(2, &[1, 2, 3]));
     let fetch = fetches(&member.step(QuorumInput::Tick))[0];
     (member, fetch)
+}
+
+/// Builds node 1 of three with the same log, which node 2 has just elected.
+pub fn elected_leader() -> MemberFixture {
+    let found = RestoredMember { log: log(5, 10), ..restored(1, &[1, 2, 3]) };
+    let mut member = MemberFixture::new(found);
+    member.elect(&[2]);
+    member
 }

@@ -5,13 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_cluster::quorum::{
     EndQuorumEpochRequest, QuorumFetchResult, QuorumInput, QuorumOutput, QuorumRequest,
-    QuorumTimeouts, ResponseBody, RestoredMember,
+    QuorumTimeouts, ResponseBody,
 };
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 
-use super::fixture::{MemberFixture, batches, fetches, follower, key, log, restored, state, votes};
+use super::fixture::{
+    MemberFixture, batches, elected_leader, fetches, follower, key, restarted, restored, votes,
+};
 
 #[test]
 fn a_follower_does_not_count_its_own_stall_as_silence_of_the_leader() {
@@ -40,8 +42,7 @@ fn a_leader_does_not_count_its_own_stall_as_silence_of_the_voters() {
 /// Otherwise, a broker would get no metadata after its leader died.
 #[test]
 fn an_observer_looks_for_a_new_leader() {
-    let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(9, &[1, 2, 3]) };
-    let mut member = MemberFixture::new(found);
+    let mut member = MemberFixture::new(restarted(9, &[1, 2, 3]));
     let requested = fetches(&member.step(QuorumInput::Tick))[0];
     let rejected = ResponseBody::Fetch(QuorumFetchResult::Nothing);
     let not_leader = ErrorCode::NOT_LEADER_OR_FOLLOWER;
@@ -62,8 +63,7 @@ fn an_observer_looks_for_a_new_leader() {
 /// voter must not wait for that, because its broker has no controller until then.
 #[test]
 fn a_restarted_leader_looks_for_the_new_one() {
-    let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(1, &[1, 2, 3]) };
-    let mut member = MemberFixture::new(found);
+    let mut member = MemberFixture::new(restarted(1, &[1, 2, 3]));
     let requested = fetches(&member.step(QuorumInput::Tick))[0];
     assert_eq!((member.role(), requested.0), ("resigned", NodeId(2)));
     let rejected = ResponseBody::Fetch(QuorumFetchResult::Nothing);
@@ -75,9 +75,7 @@ fn a_restarted_leader_looks_for_the_new_one() {
 /// A leader that is cut off must stop accepting proposals.
 #[test]
 fn a_leader_without_a_majority_resigns() {
-    let mut member =
-        MemberFixture::new(RestoredMember { log: log(5, 10), ..restored(1, &[1, 2, 3]) });
-    member.elect(&[2]);
+    let mut member = elected_leader();
     let outputs = member.wait(Duration::from_millis(3100));
     assert!(outputs.contains(&QuorumOutput::ResignLeader));
     assert_eq!(member.role(), "resigned");

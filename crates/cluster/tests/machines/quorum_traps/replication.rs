@@ -12,7 +12,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::fixture::{
-    MemberFixture, batch, batches, fetches, follower, key, log, restored, sent, state, voters,
+    MemberFixture, batch, batches, elected_leader, fetches, follower, key, log, restarted,
+    restored, sent, voters,
 };
 
 /// A duplicate of an old response must not truncate committed records.
@@ -42,8 +43,7 @@ fn a_stale_response_truncates_nothing() {
 /// cut can remove them.
 #[test]
 fn a_fetch_never_claims_unsynced_records() {
-    let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(9, &[1, 2, 3]) };
-    let mut member = MemberFixture::new(found);
+    let mut member = MemberFixture::new(restarted(9, &[1, 2, 3]));
     let requested = fetches(&member.step(QuorumInput::Tick))[0];
     let nothing = ResponseBody::Fetch(QuorumFetchResult::Nothing);
     let outputs = member.respond(&requested, 5, 1, ErrorCode::NOT_LEADER_OR_FOLLOWER, nothing);
@@ -123,9 +123,7 @@ fn a_sync_from_before_a_truncation_does_not_count_after_it() {
 /// next leader.
 #[test]
 fn records_of_an_older_epoch_commit_with_one_of_the_current_epoch() {
-    let mut member =
-        MemberFixture::new(RestoredMember { log: log(5, 10), ..restored(1, &[1, 2, 3]) });
-    member.elect(&[2]);
+    let mut member = elected_leader();
     member.flush();
     let outputs = member.fetched(2, 10, 5);
     assert!(!outputs.iter().any(|output| matches!(output, QuorumOutput::Commit(_))));

@@ -3,29 +3,20 @@
 use std::time::Duration;
 
 use milena_cluster::quorum::{
-    AddVoterRequest, MembershipRecord, QuorumEndpoint, QuorumEnvelope, QuorumInput,
-    QuorumMembership, QuorumMessage, QuorumOutput, QuorumRequest, RemoveVoterRequest, ReplicaKey,
-    ReplicatedBatch, ResponseBody, RestoredMember, UpdateVoterRequest, Voter,
+    AddVoterRequest, MembershipRecord, QuorumEndpoint, QuorumInput, QuorumMembership, QuorumOutput,
+    QuorumRequest, RemoveVoterRequest, ReplicaKey, ReplicatedBatch, ResponseBody, RestoredMember,
+    UpdateVoterRequest, Voter,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
 
 use super::fixture::{
-    MemberFixture, batch, batches, fetches, follower, key, log, restored, sent, state, voters,
-    votes,
+    MemberFixture, batch, batches, elected_leader, fetches, follower, key, log, responses,
+    restarted, restored, sent, voters, votes,
 };
 
 fn errors(outputs: &[QuorumOutput]) -> Vec<ErrorCode> {
-    outputs
-        .iter()
-        .filter_map(|output| match output {
-            QuorumOutput::Send(QuorumEnvelope {
-                message: QuorumMessage::Response(response),
-                ..
-            }) => Some(response.error),
-            _ => None,
-        })
-        .collect()
+    responses(outputs).map(|response| response.error).collect()
 }
 
 /// A voter that was removed while it was down must not request votes for ever.
@@ -55,7 +46,7 @@ fn a_removed_voter_becomes_an_observer() {
 fn a_restarted_follower_still_reaches_a_leader_that_removes_itself() {
     let endpoint = QuorumEndpoint { name: "CONTROLLER".into(), host: "one".into(), port: 9093 };
     let leader = Voter { endpoints: vec![endpoint.clone()], ..Voter::bare(key(1)) };
-    let mut found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(2, &[]) };
+    let mut found = restarted(2, &[]);
     found.base.voters = [leader, Voter::bare(key(2)), Voter::bare(key(3))].into_iter().collect();
     let mut member = MemberFixture::new(found);
     let fetch = fetches(&member.step(QuorumInput::Tick))[0];
@@ -72,12 +63,7 @@ fn a_restarted_follower_still_reaches_a_leader_that_removes_itself() {
 #[test]
 fn a_removed_leader_can_be_elected_until_its_removal_is_committed() {
     let removal = (Offset(9), MembershipRecord::Voters(voters(&[2])));
-    let found = RestoredMember {
-        state: state(5, 1),
-        log: log(5, 10),
-        control: vec![removal],
-        ..restored(1, &[1, 2])
-    };
+    let found = RestoredMember { control: vec![removal], ..restarted(1, &[1, 2]) };
     let mut member = MemberFixture::new(found);
     assert_eq!(member.role(), "resigned");
     member.elect(&[2]);
@@ -91,9 +77,7 @@ fn a_removed_leader_can_be_elected_until_its_removal_is_committed() {
 /// Otherwise, two leaders could have disjoint majorities.
 #[test]
 fn voters_change_one_at_a_time_after_a_commit_in_the_epoch() {
-    let mut member =
-        MemberFixture::new(RestoredMember { log: log(5, 10), ..restored(1, &[1, 2, 3]) });
-    member.elect(&[2]);
+    let mut member = elected_leader();
     member.flush();
     let remove = |id| QuorumRequest::RemoveVoter(RemoveVoterRequest { voter: key(id) });
     let add = || {
@@ -175,12 +159,7 @@ fn a_voter_reports_its_new_endpoint() {
         endpoints: vec![QuorumEndpoint { name: "C".into(), host: "new".into(), port: 9093 }],
         ..Voter::bare(key(2))
     };
-    let found = RestoredMember {
-        me: moved.clone(),
-        state: state(5, 1),
-        log: log(5, 10),
-        ..restored(2, &[1, 2, 3])
-    };
+    let found = RestoredMember { me: moved.clone(), ..restarted(2, &[1, 2, 3]) };
     let mut moving = MemberFixture::new(found);
     let outputs = moving.step(QuorumInput::Tick);
     let is_update = |request: &QuorumRequest| match request {
@@ -189,9 +168,7 @@ fn a_voter_reports_its_new_endpoint() {
     };
     assert_eq!(sent(&outputs, is_update).len(), 1);
 
-    let mut leader =
-        MemberFixture::new(RestoredMember { log: log(5, 10), ..restored(1, &[1, 2, 3]) });
-    leader.elect(&[2]);
+    let mut leader = elected_leader();
     leader.flush();
     let end = leader.machine.log_end_offset().0;
     leader.fetched(2, end, 6);

@@ -332,14 +332,10 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             return Ok(());
         }
         self.topics += 1;
-        let topic = NewTopic {
-            name: format!("t{}", self.topics).into(),
-            id: Uuid::from_u128((1 << 64) + u128::from(self.topics)),
-            partitions: self.rng.within(1, 2) as i32,
-            replication_factor: *self.rng.pick(&[1, 2, 3, 3]).unwrap_or(&1),
-            assignments: Vec::new(),
-            configs: Vec::new(),
-        };
+        let id = Uuid::from_u128((1 << 64) + u128::from(self.topics));
+        let partitions = self.rng.within(1, 2) as i32;
+        let factor = *self.rng.pick(&[1, 2, 3, 3]).unwrap_or(&1);
+        let topic = NewTopic::new(format!("t{}", self.topics).into(), id, partitions, factor);
         let decision = self.controller.create_topics(&[topic], false);
         self.replay(DecisionKind::Other, decision.records, &[], false)
     }
