@@ -145,8 +145,7 @@ fn a_chunk_restores_saved_records_that_were_cut_from_the_segment() {
     let segment = OpenOptions::new().write(true).open(first_segment(root.path())).unwrap();
     segment.set_len(saved_bytes - 20).unwrap();
 
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    assert_eq!(values(&open_log(&directory, LogConfig::default())), expected);
+    assert_eq!(values_at_start(root.path(), RealDisk, LogConfig::default()), expected);
 }
 
 /// `sendfile` would send the zeros that the file still has.
@@ -172,8 +171,7 @@ fn a_power_cut_does_not_undo_a_truncation() {
     drop((log, directory));
     disk.cut_power(root.path()).unwrap();
 
-    let directory = open_directory(root.path(), Arc::new(disk));
-    assert_eq!(values(&open_log(&directory, LogConfig::default())), expected);
+    assert_eq!(values_at_start(root.path(), disk, LogConfig::default()), expected);
 }
 
 #[test]
@@ -246,8 +244,7 @@ fn readers_at_the_end_and_behind_it_see_intact_batches() {
     });
     assert_eq!(read_to_end(Offset(0)), Offset(400));
     drop((reader, log, directory));
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    assert_eq!(values(&open_log(&directory, config)).len(), 400);
+    assert_eq!(values_at_start(root.path(), RealDisk, config).len(), 400);
 }
 
 /// If a copy shares its blocks, an append to the buffer needs new ones.

@@ -11,7 +11,9 @@ use super::fixture::{
     Holder, append_numbered, commit, crash_with, durable, edit, file_has, fill_buffer,
     fill_journal, is_tail_lost, new_fast_log, open,
 };
-use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log, start_log, values};
+use crate::support::{
+    NOW, PARTITION, TOPIC, open_directory, open_log, start_log, values, values_at_start,
+};
 
 /// Cuts the power after `work`, and returns what it expects and what is left.
 fn after_power_cut(
@@ -22,8 +24,7 @@ fn after_power_cut(
     work(&directory, log, &mut expected);
     drop(directory);
     disk.cut_power(root.path()).unwrap();
-    let directory = open_directory(root.path(), Arc::new(disk));
-    (expected, values(&open_log(&directory, durable())))
+    (expected, values_at_start(root.path(), disk, durable()))
 }
 
 #[test]
@@ -50,8 +51,7 @@ fn an_awaited_sync_of_an_unsynced_topic_uses_the_journal_too() {
     assert_eq!(FlushHandle::flush_together([&log.flush_handle()]), [true]);
     drop((log, directory));
     disk.cut_power(root.path()).unwrap();
-    let directory = open_directory(root.path(), Arc::new(disk));
-    assert_eq!(values(&open_log(&directory, LogConfig::default())), expected);
+    assert_eq!(values_at_start(root.path(), disk, LogConfig::default()), expected);
 }
 
 #[test]
@@ -130,8 +130,7 @@ fn a_kill_and_then_a_power_cut_lose_nothing() {
     drop(directory);
     drop(open_directory(root.path(), Arc::new(disk.clone())));
     disk.cut_power(root.path()).unwrap();
-    let directory = open_directory(root.path(), Arc::new(disk));
-    assert_eq!(values(&open_log(&directory, durable())), expected);
+    assert_eq!(values_at_start(root.path(), disk, durable()), expected);
 }
 
 /// Its blocks may be shared with a snapshot or a reflink copy.
@@ -157,8 +156,7 @@ fn a_journal_that_runs_out_of_space_leaves_the_logs_to_sync_their_segments() {
         expected.push(commit(&mut log));
         drop((log, directory));
         disk.cut_power(root.path()).unwrap();
-        let directory = open_directory(root.path(), Arc::new(disk));
-        assert_eq!(values(&open_log(&directory, durable())), expected);
+        assert_eq!(values_at_start(root.path(), disk, durable()), expected);
     }
 }
 
