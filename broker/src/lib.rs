@@ -22,6 +22,7 @@ mod membership;
 mod network;
 mod node;
 mod reports;
+mod request_steps;
 mod services;
 mod status;
 
@@ -43,10 +44,10 @@ pub mod server {
 /// handlers of Kafka's APIs, and in-process clients.
 pub mod api {
     pub use crate::broker::Broker;
-    pub use crate::broker::throttle::HandlingTime;
     pub use crate::handlers::{fetch, metadata, produce};
     pub use crate::in_process::{Reach, client, with_caller};
     pub use crate::network::dispatch;
+    pub use crate::request_steps::throttle::HandlingTime;
     pub use crate::services::registry::{RegistrySnapshot, SchemaRegistry};
     pub use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
     pub use milena_replication::replicas::partition::Partition;

@@ -10,7 +10,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, transactions};
+use crate::broker::Broker;
+use crate::request_steps::transactions;
 
 /// Adds the partition of `__consumer_offsets` to which the group belongs.
 pub async fn handle(

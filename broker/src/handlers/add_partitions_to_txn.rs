@@ -18,7 +18,8 @@ use milena_protocol::ids::PartitionIndex;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, resolve, transactions};
+use crate::broker::Broker;
+use crate::request_steps::{resolve, transactions};
 
 /// The first version that brokers send instead of clients.
 const FIRST_OF_BROKERS: i16 = 4;

@@ -13,7 +13,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change};
+use crate::broker::Broker;
+use crate::request_steps::client_change;
 
 /// Changes the quotas of each named entity. An error for one entity does not affect the others.
 pub async fn handle(

@@ -13,7 +13,7 @@ use milena_runtime::request::RequestContext;
 
 use super::incremental_alter_configs::{alter_authorized, may_alter, unknown_directory};
 use crate::broker::Broker;
-use crate::broker::forward;
+use crate::request_steps::forward;
 
 pub async fn handle(
     broker: Arc<Broker>,

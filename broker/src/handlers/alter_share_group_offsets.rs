@@ -20,7 +20,8 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 use milena_runtime::telemetry::names::TruncatedList;
 
-use crate::broker::{Broker, client_change, groups, resolve};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, groups, resolve};
 
 /// Sets the offsets, and responds once the partitions' states reflect them.
 pub async fn handle(

@@ -18,7 +18,8 @@ use milena_protocol::metadata_record::{
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource, Principal};
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, forward};
 
 /// Changes the credentials of each named user. An error for one user does not affect the others.
 pub async fn handle(

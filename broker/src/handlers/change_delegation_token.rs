@@ -17,7 +17,8 @@ use milena_protocol::ids::Timestamp;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change};
+use crate::broker::Broker;
+use crate::request_steps::client_change;
 
 /// Stands for the expiry of a token that was not changed.
 const NO_TIME: Timestamp = Timestamp(-1);

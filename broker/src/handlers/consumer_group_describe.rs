@@ -15,8 +15,10 @@ use milena_protocol::codec::Text;
 use milena_runtime::request::RequestContext;
 
 use crate::broker::Broker;
-use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};
-use crate::broker::groups;
+use crate::request_steps::described_groups::{
+    self, DescribedGroup, DescriptionHead, description_head,
+};
+use crate::request_steps::groups;
 
 /// Describes groups, each by its own coordinator.
 pub async fn handle(

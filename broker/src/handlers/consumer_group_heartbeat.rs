@@ -15,7 +15,8 @@ use milena_protocol::api::consumer_group_heartbeat::{
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
-use crate::broker::{Broker, groups, resolve};
+use crate::broker::Broker;
+use crate::request_steps::{groups, resolve};
 
 /// Responds with the member's assignment and heartbeat interval.
 pub async fn handle(

@@ -16,8 +16,9 @@ use milena_protocol::ids::NodeId;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change};
+use crate::broker::Broker;
 use crate::controller::DecisionContext;
+use crate::request_steps::client_change;
 
 /// A request that a node sends in its own name.
 pub trait NodeRequest {

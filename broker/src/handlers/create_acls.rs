@@ -14,7 +14,8 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource, NO_AUTHORIZER};
 use milena_runtime::system::entropy::new_uuid;
 
-use crate::broker::{Broker, client_change};
+use crate::broker::Broker;
+use crate::request_steps::client_change;
 
 pub async fn handle(
     broker: Arc<Broker>,

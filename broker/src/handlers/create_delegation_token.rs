@@ -17,7 +17,8 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource, Principal};
 use milena_runtime::system::entropy::new_uuid;
 
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, forward};
 
 /// The type of the principals that may renew tokens.
 const USER: &str = "User";

@@ -17,7 +17,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::{client_change, resolve, throttle};
+use crate::request_steps::{client_change, resolve, throttle};
 
 /// Adds partitions, or only checks whether that is possible.
 pub async fn handle(

@@ -26,7 +26,8 @@ use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::system::entropy::new_uuid;
 
 use super::execute_command;
-use crate::broker::{Broker, client_change, forward, resolve, throttle};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, forward, resolve, throttle};
 
 /// Creates topics, or only checks whether that is possible.
 pub async fn handle(

@@ -10,7 +10,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
-use crate::broker::{Broker, client_change};
+use crate::broker::Broker;
+use crate::request_steps::client_change;
 
 /// Deletes the entries of all filters, or none if there are too many.
 pub async fn handle(

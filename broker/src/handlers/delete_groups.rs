@@ -10,7 +10,8 @@ use milena_protocol::api::delete_groups::{
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
-use crate::broker::{Broker, client_change, groups};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, groups};
 
 /// Deletes groups, each by its own coordinator.
 pub async fn handle(

@@ -22,7 +22,7 @@ use milena_runtime::security::{AclOperation, AclResourceType};
 use milena_runtime::system::blocking;
 
 use crate::broker::Broker;
-use crate::broker::resolve::{self, TopicKey};
+use crate::request_steps::resolve::{self, TopicKey};
 
 pub async fn handle(
     broker: Arc<Broker>,

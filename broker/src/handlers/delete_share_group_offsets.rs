@@ -17,7 +17,8 @@ use milena_protocol::ids::Uuid;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
-use crate::broker::{Broker, client_change, groups, resolve};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, groups, resolve};
 
 pub async fn handle(
     broker: Arc<Broker>,

@@ -21,7 +21,8 @@ use milena_protocol::ids::Uuid;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change, throttle};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, throttle};
 
 pub async fn handle(
     broker: Arc<Broker>,

@@ -11,7 +11,8 @@ use milena_protocol::api::describe_groups::{
 use milena_runtime::request::{RequestContext, duplicates};
 use milena_runtime::security::AclOperation;
 
-use crate::broker::{Broker, groups};
+use crate::broker::Broker;
+use crate::request_steps::groups;
 
 /// Describes groups, each by its own coordinator.
 pub async fn handle(

@@ -15,7 +15,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::resolve::{self, TopicKey};
+use crate::request_steps::resolve::{self, TopicKey};
 
 /// Lists the active producers of each partition.
 pub async fn handle(

@@ -22,8 +22,10 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::request::duplicates::NamedOffsets;
 use milena_runtime::security::AclOperation;
 
-use crate::broker::{Broker, groups, resolve};
-use crate::status::{share_delay, share_lag};
+use crate::broker::Broker;
+use crate::handlers::share_delay;
+use crate::request_steps::{groups, resolve};
+use crate::status::share_lag;
 
 /// The first version with the lag.
 const HAS_LAG: i16 = 1;

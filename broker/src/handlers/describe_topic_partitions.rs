@@ -20,7 +20,8 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
-use crate::broker::{Broker, resolve};
+use crate::broker::Broker;
+use crate::request_steps::resolve;
 
 /// Responds with one page.
 pub async fn handle(

@@ -11,7 +11,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::{RequestContext, duplicates};
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, resolve};
+use crate::broker::Broker;
+use crate::request_steps::resolve;
 
 /// Describes each transactional id, without the topics that the client may not describe.
 pub async fn handle(

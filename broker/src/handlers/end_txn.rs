@@ -10,7 +10,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, transactions};
+use crate::broker::Broker;
+use crate::request_steps::transactions;
 
 /// Responds once the decision is committed. The markers are written afterwards.
 pub async fn handle(

@@ -10,7 +10,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::groups;
+use crate::request_steps::groups;
 
 /// Records that the member is alive. The response may require it to rejoin.
 pub async fn handle(

@@ -26,7 +26,8 @@ use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 use super::execute_command;
-use crate::broker::{Broker, client_change, forward};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, forward};
 
 /// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
 pub async fn handle(

@@ -13,7 +13,8 @@ use milena_protocol::ids::{ProducerEpoch, ProducerId};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, transactions};
+use crate::broker::Broker;
+use crate::request_steps::transactions;
 
 pub async fn handle(
     broker: Arc<Broker>,

@@ -9,7 +9,7 @@ use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 use milena_runtime::request::RequestContext;
 
 use crate::broker::Broker;
-use crate::broker::groups;
+use crate::request_steps::groups;
 
 /// The first version in which the protocol's name may be null. In older ones it is then empty.
 const FIRST_WITH_NULL_PROTOCOL: i16 = 7;

@@ -10,7 +10,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::groups;
+use crate::request_steps::groups;
 
 /// The first version with a list of members. Older ones name one member, whose error is that of the
 /// whole request.

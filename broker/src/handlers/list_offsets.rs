@@ -19,7 +19,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::broker::resolve::{self, TopicKey};
+use crate::request_steps::resolve::{self, TopicKey};
 use crate::services::tiering::{TimestampSearch, Wanted};
 
 const LATEST: i64 = -1;

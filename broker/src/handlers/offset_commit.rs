@@ -16,8 +16,8 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::groups;
-use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
+use crate::request_steps::groups;
+use crate::request_steps::resolve::{self, ResolvedTopic, TopicKey};
 
 /// The first version that has topics by id.
 const FIRST_BY_ID: i16 = 10;

@@ -18,7 +18,8 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 use milena_runtime::telemetry::names::TruncatedList;
 
-use crate::broker::{Broker, client_change, groups, resolve};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, groups, resolve};
 
 /// Deletes offsets. Topics to which the group is subscribed keep theirs.
 pub async fn handle(

@@ -21,8 +21,8 @@ use milena_runtime::request::duplicates::NamedOffsets;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::groups;
-use crate::broker::resolve::{self, TopicKey};
+use crate::request_steps::groups;
+use crate::request_steps::resolve::{self, TopicKey};
 
 /// The first version with an error for the whole group. Older ones repeat it in each partition.
 const FIRST_WITH_GROUP_ERROR: i16 = 2;

@@ -11,7 +11,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
-use crate::broker::resolve::{self, TopicKey};
+use crate::request_steps::resolve::{self, TopicKey};
 
 /// Responds with the largest epoch up to the requested one, and its end offset: the start of the
 /// next epoch, or the end of the log. Both are −1 if there is none.

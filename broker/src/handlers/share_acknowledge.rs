@@ -16,10 +16,11 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::request::RequestContext;
 
+use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
-use crate::broker::leader_hint::LeaderHints;
-use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
-use crate::broker::{Broker, throttle};
+use crate::handlers::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
+use crate::request_steps::leader_hint::LeaderHints;
+use crate::request_steps::throttle;
 use crate::services::share::sessions::{FINAL_EPOCH, FIRST_EPOCH, ShareSessionRequest};
 
 /// Applies the acknowledgements, and responds once they are stored.

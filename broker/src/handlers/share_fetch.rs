@@ -29,10 +29,11 @@ use milena_runtime::request::{RequestContext, ResponseAccounting};
 use milena_runtime::security::AclOperation;
 use tokio::time::{Instant, sleep_until};
 
+use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
-use crate::broker::leader_hint::LeaderHints;
-use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
-use crate::broker::{Broker, groups, throttle};
+use crate::handlers::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
+use crate::request_steps::leader_hint::LeaderHints;
+use crate::request_steps::{groups, throttle};
 use crate::services::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
 use crate::services::share::sessions::{
     FINAL_EPOCH, FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest,

@@ -15,7 +15,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::{groups, resolve};
+use crate::request_steps::{groups, resolve};
 
 /// Responds with the member's assignment and heartbeat interval.
 pub async fn handle(

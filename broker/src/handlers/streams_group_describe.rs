@@ -17,8 +17,10 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};
-use crate::broker::{groups, resolve};
+use crate::request_steps::described_groups::{
+    self, DescribedGroup, DescriptionHead, description_head,
+};
+use crate::request_steps::{groups, resolve};
 
 /// The status of a description that was requested but is not stored.
 const NOT_STORED: i8 = 1;

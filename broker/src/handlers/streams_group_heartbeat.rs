@@ -26,7 +26,7 @@ use milena_runtime::security::AclOperation;
 
 use super::create_topics;
 use crate::broker::Broker;
-use crate::broker::{groups, resolve};
+use crate::request_steps::{groups, resolve};
 
 /// How long a heartbeat waits for the topics that it creates, in milliseconds.
 const TIMEOUT_MS: i32 = 5_000;

@@ -11,7 +11,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
 use crate::broker::Broker;
-use crate::broker::groups;
+use crate::request_steps::groups;
 
 pub async fn handle(
     broker: Arc<Broker>,

@@ -9,7 +9,7 @@ use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_runtime::request::RequestContext;
 
 use crate::broker::Broker;
-use crate::broker::groups;
+use crate::request_steps::groups;
 
 /// Responds once the group's leader has sent the assignments.
 pub async fn handle(

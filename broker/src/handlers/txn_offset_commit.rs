@@ -21,8 +21,9 @@ use milena_protocol::ids::PartitionIndex;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
-use crate::broker::{Broker, groups, transactions};
+use crate::broker::Broker;
+use crate::request_steps::resolve::{self, ResolvedTopic, TopicKey};
+use crate::request_steps::{groups, transactions};
 
 /// The first version in which the broker adds the group's partition to the transaction.
 const FIRST_IMPLICIT: i16 = 5;

@@ -12,7 +12,8 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::security::audit::AuditedChange;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change};
+use crate::broker::Broker;
+use crate::request_steps::client_change;
 
 /// Changes all named feature levels, or none if one is rejected.
 pub async fn handle(

@@ -28,7 +28,8 @@ use milena_runtime::security::audit::AuditedChange;
 use milena_runtime::security::{AclOperation, AclResource};
 use tokio::time::{Instant, sleep};
 
-use crate::broker::{Broker, client_change};
+use crate::broker::Broker;
+use crate::request_steps::client_change;
 use crate::services::ca;
 
 /// How long a change waits for the previous one, or for the new voter to catch up. It is short

@@ -37,12 +37,12 @@ use milena_runtime::security::AclOperation::{
 use milena_runtime::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
 
 use crate::broker::Broker;
-use crate::broker::described_groups::{DescribedGroup, checked_topics};
-use crate::broker::groups::is_unconfirmed;
 use crate::handlers::{
     alter_share_group_offsets, delete_groups, delete_records, fetch, offset_delete,
 };
 use crate::reports::filter_relayed;
+use crate::request_steps::described_groups::{DescribedGroup, checked_topics};
+use crate::request_steps::groups::is_unconfirmed;
 
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;

@@ -31,11 +31,11 @@ use milena_runtime::telemetry::otlp::span::OpenSpan;
 use milena_runtime::telemetry::stages;
 
 use crate::broker::Broker;
-use crate::broker::forward::forward_to_controller;
-use crate::broker::throttle::{self, HandlingTime};
 use crate::handlers::produce::{self, ProduceOutcome};
 use crate::handlers::relay_zookeeper::start as start_zookeeper_relay;
 use crate::handlers::{api_versions, envelope, fetch, share_state};
+use crate::request_steps::forward::forward_to_controller;
+use crate::request_steps::throttle::{self, HandlingTime};
 
 /// Reads the header of a frame, and checks that the API is served in this version.
 ///

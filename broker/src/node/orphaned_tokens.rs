@@ -20,8 +20,8 @@ use milena_runtime::security::Principal;
 use milena_runtime::security::sasl::SaslMechanism;
 
 use crate::broker::Broker;
-use crate::broker::forward::forward_to_controller;
 use crate::handlers::change_delegation_token;
+use crate::request_steps::forward::forward_to_controller;
 
 /// How often the removal of a token is attempted.
 const MAX_ATTEMPTS: usize = 60;

@@ -22,7 +22,8 @@ use super::group_scrape::committed;
 use super::marker_lag::clear_marker_lags;
 use super::offset_ranges::OffsetRanges;
 use super::share_lag;
-use crate::broker::{Broker, groups};
+use crate::broker::Broker;
+use crate::request_steps::groups;
 
 /// Rows per request to a coordinator.
 const PAGE_ROWS: usize = 500;

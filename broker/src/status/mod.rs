@@ -15,7 +15,6 @@ pub mod node_state;
 pub mod offset_ranges;
 mod otlp_metrics;
 mod sampler;
-pub mod share_delay;
 pub mod share_lag;
 mod space_metrics;
 pub mod visibility;

@@ -19,9 +19,9 @@ use crate::broker::Broker;
 
 /// The special timestamps for the first offset and the end offset.
 const EARLIEST: Timestamp = Timestamp(-2);
-pub(super) const LATEST: Timestamp = Timestamp(-1);
+pub(crate) const LATEST: Timestamp = Timestamp(-1);
 /// The special timestamp for the record with the largest timestamp.
-pub(super) const LARGEST: Timestamp = Timestamp(-3);
+pub(crate) const LARGEST: Timestamp = Timestamp(-3);
 /// The newest version of ListOffsets that they need.
 const VERSION: i16 = 7;
 
@@ -92,7 +92,7 @@ async fn request_ranges(broker: &Broker, leader: NodeId, partitions: &[TopicPart
 }
 
 /// Returns the offset and the timestamp that a leader finds in each partition.
-pub(super) async fn request_offsets(
+pub(crate) async fn request_offsets(
     broker: &Broker,
     leader: NodeId,
     partitions: &[TopicPartition],

@@ -7,7 +7,7 @@
 const MOVED: &[(&str, &str)] = &[
     ("services::backup::metadata", "background::backup"),
     ("services::backup::restore", "background::backup"),
-    ("broker::forward", "handlers::forward"),
+    ("request_steps::forward", "handlers::forward"),
     ("services::ca::certificates", "background::certificates"),
     ("services::ca::identity::shared_join", "authority::shared_join"),
     ("services::ca::rotation", "background::node_identity"),

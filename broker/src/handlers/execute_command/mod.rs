@@ -15,8 +15,9 @@ use milena_reports::command::legacy::{self, LegacyRequest};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::forward::try_forward;
-use crate::broker::{Broker, client_change, resolve};
+use crate::broker::Broker;
+use crate::request_steps::forward::try_forward;
+use crate::request_steps::{client_change, resolve};
 use crate::services::backup::restore_topic;
 use crate::services::{balancer, ca, mirror};
 

@@ -14,7 +14,7 @@ use milena_runtime::security::AclResourceType;
 use milena_runtime::security::audit::{self, AuditedChange};
 
 use crate::broker::Broker;
-use crate::broker::resolve::{self, TopicKey};
+use crate::request_steps::resolve::{self, TopicKey};
 
 /// Executes an authorized command, and returns the change to audit.
 pub(super) fn execute(

@@ -10,7 +10,7 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 
 use crate::broker::Broker;
-use crate::broker::resolve::{self, TopicKey};
+use crate::request_steps::resolve::{self, TopicKey};
 
 /// Reports the logs that a request names. A follower names a rejected partition in each retry.
 /// Returns the offsets at which this broker's logs ended before they lost records, in order.

@@ -35,8 +35,9 @@ use milena_storage::{Access, FileView};
 use tokio::time::Instant;
 
 use super::quorum;
-use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
-use crate::broker::{Broker, throttle};
+use crate::broker::Broker;
+use crate::request_steps::resolve::{self, ResolvedTopic, TopicKey};
+use crate::request_steps::throttle;
 
 mod follower_logs;
 mod log_sync;

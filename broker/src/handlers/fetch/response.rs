@@ -9,7 +9,7 @@ use milena_replication::replicas::fetch_session::{FetchSession, PartitionUpdate,
 
 use super::*;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
-use crate::broker::leader_hint::LeaderHints;
+use crate::request_steps::leader_hint::LeaderHints;
 
 /// Copying fewer bytes costs less than the system call that sends them from their file.
 const MIN_FILE_VIEW_BYTES: usize = 128 * 1024;

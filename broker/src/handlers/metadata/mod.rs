@@ -25,7 +25,8 @@ use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
-use crate::broker::{Broker, resolve};
+use crate::broker::Broker;
+use crate::request_steps::resolve;
 
 /// A broken connection is noticed within this time on a busy machine.
 const CONNECTION_LOSS_DELAY: Duration = Duration::from_millis(3);

@@ -47,8 +47,8 @@ use transaction_verification::{
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
-use crate::broker::leader_hint::LeaderHints;
-use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
+use crate::request_steps::leader_hint::LeaderHints;
+use crate::request_steps::resolve::{self, ResolvedTopic, TopicKey};
 use crate::services::mirror::write_rejection;
 use crate::services::registry::{RegistryView, UNDECIDED};
 

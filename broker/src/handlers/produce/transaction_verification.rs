@@ -25,8 +25,9 @@ use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::telemetry::stages;
 
 use super::batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches};
-use crate::broker::resolve::{self, TopicKey};
-use crate::broker::{Broker, transactions};
+use crate::broker::Broker;
+use crate::request_steps::resolve::{self, TopicKey};
+use crate::request_steps::transactions;
 
 /// The first version of Produce that comes without AddPartitionsToTxn.
 const FIRST_IMPLICIT: i16 = 12;

@@ -26,7 +26,8 @@ use tokio::time::{Instant, sleep};
 
 use super::offsets::save_changed;
 use super::zookeeper::restore_tree;
-use crate::broker::{Broker, groups};
+use crate::broker::Broker;
+use crate::request_steps::groups;
 
 /// The number of records, topics or offsets in one batch.
 const BATCH_SIZE: usize = 200;

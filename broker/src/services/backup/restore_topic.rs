@@ -6,7 +6,8 @@ use milena_reports::command::RestoreTopic;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
-use crate::broker::{Broker, client_change, throttle};
+use crate::broker::Broker;
+use crate::request_steps::{client_change, throttle};
 
 /// Executes an authorized command on the active controller, and describes the topic in `response`.
 /// It is charged and audited like any other creation of a topic.

@@ -12,9 +12,9 @@ use milena_protocol::api::node_share::WaitingRecords;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp};
 use tokio::time::timeout;
 
-use super::offset_ranges::{LARGEST, LATEST, request_offsets};
 use crate::broker::Broker;
 use crate::services::tiering::{TimestampSearch, Wanted};
+use crate::status::offset_ranges::{LARGEST, LATEST, request_offsets};
 
 /// How long to wait for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);

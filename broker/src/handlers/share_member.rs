@@ -15,10 +15,10 @@ use milena_replication::replicas::partition::Partition;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
-use super::groups;
-use super::leader_hint::LeaderHints;
-use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
+use crate::request_steps::groups;
+use crate::request_steps::leader_hint::LeaderHints;
+use crate::request_steps::resolve::{self, TopicKey};
 use crate::services::share::sessions::ShareMember;
 
 /// The result for each partition that had acknowledgements.

@@ -1,0 +1,11 @@
+//! The steps that several requests share: resolving topics, calling a coordinator, throttling,
+//! and taking a change to the active controller.
+
+pub mod client_change;
+pub mod described_groups;
+pub mod forward;
+pub mod groups;
+pub mod leader_hint;
+pub mod resolve;
+pub mod throttle;
+pub mod transactions;
