@@ -30,10 +30,10 @@ use tokio::time::{sleep, timeout};
 use super::authentication::{LoginError, LoginStep, SaslLogin, SaslSession, bare_frame};
 use super::dispatch;
 use super::frame::{BadFrame, FrameBuffer};
-use super::node_gate::NodeGate;
 use crate::broker::Broker;
 use crate::client_stream::{ClientStream, TlsServerStream, is_temporary};
 use crate::services::ca::identity::protocol::MAX_MESSAGE_BYTES;
+use crate::services::ca::node_gate::NodeGate;
 
 /// The timeout for the TLS handshake and authentication together.
 const TIME_LIMIT: Duration = Duration::from_secs(10);

@@ -17,10 +17,10 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BYTES};
 use super::connection;
 use super::frame::FrameBuffer;
-use super::node_gate::NodeGate;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::client_stream::ClientStream;
+use crate::services::ca::node_gate::NodeGate;
 
 /// The pause after an error; new clients wait in the backlog.
 const FAILED_PAUSE: Duration = Duration::from_millis(100);

@@ -8,7 +8,6 @@ pub mod connection;
 pub mod dispatch;
 pub mod frame;
 pub mod listener;
-pub mod node_gate;
 pub mod outbox;
 pub mod rejected_clients;
 pub mod truststores;

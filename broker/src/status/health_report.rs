@@ -1,7 +1,7 @@
 //! This node's contribution to a health check.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
 use milena_protocol::ids::NodeId;
@@ -13,7 +13,9 @@ use milena_reports::health::{
 use milena_storage::{LogDirectory, SpaceState};
 use tokio::time::timeout;
 
+use super::blocked_consumers::BlockedConsumers;
 use crate::broker::Broker;
+use crate::services::ca::certificates::expiring_certificates;
 use crate::services::tiering::tier_problems;
 
 /// Builds this node's report, waiting at most `transactions_timeout` for its coordinators.
@@ -64,6 +66,19 @@ pub fn observations(broker: &Broker) -> NodeObservations {
         zookeeper_outage: broker.zookeeper.lasting_outage(),
         schema_registry: broker.registry.problems(&broker.resolver(&broker.metadata.image())),
         ..broker.metrics.observed.current()
+    }
+}
+
+/// Returns the part of [`observations`] that the sampler collects.
+pub(super) fn observe(broker: &Broker, blocked: &BlockedConsumers) -> NodeObservations {
+    let blocked = blocked.long(std::time::Instant::now()).into_iter();
+    NodeObservations {
+        restless_groups: broker.metrics.observed.history.rebalancing_groups(),
+        held_readers: blocked.map(|(partition, wait)| (partition, wait.as_secs())).collect(),
+        held_letters: broker.share.partitions.held_letters(),
+        slow_followers: broker.replicas.slow_followers(),
+        certificates: expiring_certificates(&broker.config, SystemTime::now()),
+        ..NodeObservations::default()
     }
 }
 

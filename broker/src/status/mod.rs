@@ -10,7 +10,6 @@ mod group_samples;
 mod group_scrape;
 mod health_report;
 pub mod marker_lag;
-mod mirror_metrics;
 pub mod node_state;
 pub mod offset_ranges;
 mod otlp_metrics;

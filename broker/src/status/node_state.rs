@@ -20,7 +20,6 @@ use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 
 use super::group_scrape;
-use super::mirror_metrics::MirrorMetrics;
 use super::space_metrics::SpaceMetrics;
 use crate::broker::Broker;
 
@@ -121,7 +120,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.zookeeper.clone(),
             broker.registry.clone(),
             broker.tiering.clone(),
-            Arc::new(MirrorMetrics(broker.mirrors.report(""))),
+            broker.mirrors.metrics(),
             Arc::new(SpaceMetrics::of(broker)),
             broker.config.otlp.logs.clone(),
         ],

@@ -1,11 +1,11 @@
 //! Samples the node at a regular interval, for its history and for its health report.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use milena_base::collections::OrdMap;
 use milena_protocol::api::ApiKey;
-use milena_reports::health::{NodeObservations, PartitionHealth};
+use milena_reports::health::PartitionHealth;
 use milena_reports::history::Metric;
 use milena_runtime::telemetry::history::{GROUP_INTERVAL, INTERVAL};
 use milena_runtime::telemetry::logging::problems_logged;
@@ -15,8 +15,8 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::blocked_consumers::BlockedConsumers;
 use super::group_samples::sample_groups;
+use super::health_report::observe;
 use crate::broker::Broker;
-use crate::services::ca::certificates::expiring_certificates;
 
 /// Takes samples until the runtime shuts down.
 pub async fn sample(broker: Arc<Broker>) {
@@ -55,18 +55,6 @@ fn ticks_every(period: Duration) -> Interval {
     let mut ticks = interval_at(Instant::now() + INTERVAL, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
-}
-
-fn observe(broker: &Broker, blocked: &BlockedConsumers) -> NodeObservations {
-    let blocked = blocked.long(std::time::Instant::now()).into_iter();
-    NodeObservations {
-        restless_groups: broker.metrics.observed.history.rebalancing_groups(),
-        held_readers: blocked.map(|(partition, wait)| (partition, wait.as_secs())).collect(),
-        held_letters: broker.share.partitions.held_letters(),
-        slow_followers: broker.replicas.slow_followers(),
-        certificates: expiring_certificates(&broker.config, SystemTime::now()),
-        ..NodeObservations::default()
-    }
 }
 
 /// A snapshot of the node's counters.

@@ -2,11 +2,12 @@
 //! may not describe. Problems keep their entries, so that health checks still fail.
 
 use milena_reports::format::names::{Name, NameKind, rewrite_names};
-use milena_reports::health::{BrokerReport, HiddenPartition, MirrorProblems, NodeObservations};
+use milena_reports::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_reports::history::Samples;
 use milena_runtime::security::{AclResource, Visibility, rename_keys};
 use milena_runtime::telemetry::client_metrics::{ClientDetails, ClientSummary};
 
+use crate::services::mirror::hide_in_mirror_problems;
 use crate::services::tiering::hide_in_tier_problems;
 
 /// Hides the names in a health report, and adds the hidden partitions that are degraded.
@@ -86,21 +87,5 @@ pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservatio
             };
             Name(kind, &name).to_string()
         });
-    }
-}
-
-/// A skipped topic may exist only at the source, where redaction does not find its name.
-fn hide_in_mirror_problems(view: &mut Visibility<'_>, mirrors: &mut MirrorProblems) {
-    for problem in &mut mirrors.problems {
-        if let Some(topic) = &mut problem.topic
-            && !view.sees(AclResource::Topic(topic))
-        {
-            *topic = view.name(AclResource::Topic(topic));
-            problem.detail.clear();
-        }
-        problem.detail = view.redact(&problem.detail);
-    }
-    for ends in mirrors.switched.values_mut() {
-        ends.topic = view.name(AclResource::Topic(&ends.topic));
     }
 }

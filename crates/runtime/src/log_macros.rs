@@ -10,6 +10,7 @@ const MOVED: &[(&str, &str)] = &[
     ("request_steps::forward", "handlers::forward"),
     ("services::ca::certificates", "background::certificates"),
     ("services::ca::identity::shared_join", "authority::shared_join"),
+    ("services::ca::node_gate", "network::node_gate"),
     ("services::ca::rotation", "background::node_identity"),
     ("controller::active_controller", "drivers::active_controller"),
     ("controller::copy_repair", "drivers::controller::lost_metadata"),

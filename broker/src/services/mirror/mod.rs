@@ -8,7 +8,7 @@
 //! | `check`, `reversal` | What can be copied from a source, and what can follow it again |
 //! | `source`, `candidate` | Requests to a source, and which of its topics can be mirrored |
 //! | `commands`, `rejection` | Commands on the controller, and the error for a write |
-//! | `state`, `view`, `report` | What the tasks share, and what operators see of it |
+//! | `state`, `view`, `report`, `metrics` | What the tasks share, and what operators see of it |
 
 mod candidate;
 mod check;
@@ -16,6 +16,7 @@ mod commands;
 mod coordinator;
 mod driver;
 mod fetcher;
+mod metrics;
 mod rejection;
 mod report;
 mod reversal;
@@ -26,5 +27,5 @@ mod view;
 pub use commands::{apply_step, deleted_topics, execute};
 pub use driver::drive_links;
 pub use rejection::write_rejection;
-pub use report::hide_in_report;
+pub use report::{hide_in_mirror_problems, hide_in_report};
 pub use state::Mirrors;

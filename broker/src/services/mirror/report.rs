@@ -5,6 +5,7 @@ use milena_cluster::mirror::ledger;
 use milena_cluster::mirror::progress::PartitionProgress;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::partition::TopicIdPartition;
+use milena_reports::health::MirrorProblems;
 use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 use milena_runtime::security::{AclResource, Visibility};
 use milena_runtime::system::clock::WallClock;
@@ -91,5 +92,21 @@ fn hide_in_coordination(view: &Visibility<'_>, report: &mut CoordinatorReport, h
     let waits = waits.into_iter().filter(|_| hides_topics);
     for text in waits.chain([&mut report.access_error]).flatten() {
         "the details need DESCRIBE on all topics and groups".clone_into(text);
+    }
+}
+
+/// A skipped topic may exist only at the source, where redaction does not find its name.
+pub fn hide_in_mirror_problems(view: &mut Visibility<'_>, mirrors: &mut MirrorProblems) {
+    for problem in &mut mirrors.problems {
+        if let Some(topic) = &mut problem.topic
+            && !view.sees(AclResource::Topic(topic))
+        {
+            *topic = view.name(AclResource::Topic(topic));
+            problem.detail.clear();
+        }
+        problem.detail = view.redact(&problem.detail);
+    }
+    for ends in mirrors.switched.values_mut() {
+        ends.topic = view.name(AclResource::Topic(&ends.topic));
     }
 }

@@ -17,10 +17,10 @@ use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::system::tasks;
 use tokio::time::timeout;
 
+use super::identity::protocol::{CA_PROTOCOL, CaResponse};
+use super::identity::{SHARED_JOIN_PROTOCOL, admitted_key};
+use super::service::{self, CaCaller};
 use crate::broker::Broker;
-use crate::services::ca::identity::protocol::{CA_PROTOCOL, CaResponse};
-use crate::services::ca::identity::{SHARED_JOIN_PROTOCOL, admitted_key};
-use crate::services::ca::{self, CaCaller};
 
 /// How long a node waits for the registration of a key that was just certified.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ impl NodeGate {
         request: &[u8],
     ) -> Vec<u8> {
         if protocol == SHARED_JOIN_PROTOCOL {
-            return ca::handle_shared_join(&self.broker, address, request);
+            return service::handle_shared_join(&self.broker, address, request);
         }
         let Ok(request) = serde_json::from_slice(request) else {
             debug!(%address, "a malformed request to the CA service");
@@ -85,7 +85,8 @@ impl NodeGate {
         };
         let (broker, caller) = (self.broker.clone(), CaCaller { address, certificate });
         // In a task of its own, so that a token's use is audited even if the connection times out.
-        let response = tasks::spawn(async move { ca::handle(&broker, &caller, request).await });
+        let response =
+            tasks::spawn(async move { service::handle(&broker, &caller, request).await });
         let response = response.await.unwrap_or_else(|error| CaResponse::Retry(error.to_string()));
         serde_json::to_vec(&response).unwrap_or_default()
     }

@@ -1,6 +1,7 @@
 //! Metrics of mirroring. They appear once the cluster has a link.
 
 use std::fmt;
+use std::sync::Arc;
 
 use milena_base::collections::OrdMap;
 use milena_cluster::mirror::ledger::MirrorPhase;
@@ -8,6 +9,8 @@ use milena_reports::health::mirror_lag_ms;
 use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 use milena_runtime::telemetry::scrape::MetricType;
 use milena_runtime::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
+
+use super::state::Mirrors;
 
 /// A metric's name, its help, and its value for one link.
 type LinkCounter = (&'static str, &'static str, fn(&NodeLink) -> u64);
@@ -20,7 +23,14 @@ const COUNTERS: [LinkCounter; 2] = [
 const STATES: [&str; 4] = ["mirroring", "paused", "promoting", "promoted"];
 
 /// Leaders report their partitions and the coordinator its link, so sums count nothing twice.
-pub struct MirrorMetrics(pub NodeMirrors);
+struct MirrorMetrics(NodeMirrors);
+
+impl Mirrors {
+    /// Returns the metrics of all links as of now.
+    pub(crate) fn metrics(&self) -> Arc<dyn FeatureMetrics> {
+        Arc::new(MirrorMetrics(self.report("")))
+    }
+}
 
 impl FeatureMetrics for MirrorMetrics {
     fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
