@@ -25,6 +25,23 @@ const UNSAFE_FILES: [&str; 7] = [
 /// The calls that `milena_base::sort` replaces.
 const STABLE_SORTS: [&str; 3] = [".sort()", ".sort_by(", ".sort_by_key("];
 
+/// The only places in `broker/src` that name a service from outside its folder.
+const SERVICE_REGISTRATIONS: [&str; 10] = [
+    // Its exports, its state, and its start.
+    "lib.rs",
+    "broker/state.rs",
+    "node/",
+    // Its requests and connections.
+    "handlers/",
+    "network/admission.rs",
+    "network/listener.rs",
+    "network/zookeeper.rs",
+    // Its reports and problems.
+    "reports.rs",
+    "status/health_report.rs",
+    "status/visibility.rs",
+];
+
 /// A source file.
 struct SourceFile {
     name: String,
@@ -52,7 +69,7 @@ pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
         let below = format!("{folder}/src/");
         for source in &sources {
             if let Some(file) = source.name.strip_prefix(&below) {
-                modules.add(file, &source.text);
+                add_module(&mut modules, file, &source.text);
             }
         }
         for (kind, cycles) in
@@ -65,6 +82,15 @@ pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
         }
     }
     Ok(faults)
+}
+
+/// Adds a file as if each service were a top-level module. Services are not one layer: `Broker`
+/// holds some, and others use it.
+fn add_module(modules: &mut ModuleGraph, file: &str, text: &str) {
+    if file != "services/mod.rs" {
+        let file = file.strip_prefix("services/").unwrap_or(file);
+        modules.add(file, &text.replace("crate::services::", "crate::"));
+    }
 }
 
 /// Returns statistics about the source tree, as text.
@@ -91,6 +117,9 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
     let is_example = source.name.contains("/examples/");
     let others = ["crates/auth", "crates/base", "benches", "xtask"];
     let uses_base = !others.iter().any(|folder| source.name.starts_with(folder));
+    let may_name_services = source.name.strip_prefix("broker/src/").is_none_or(|file| {
+        file.starts_with("services/") || SERVICE_REGISTRATIONS.iter().any(|it| file.starts_with(it))
+    });
     let mut tests = TestRegion::Outside;
     let mut is_clock_paused = false;
     for (at, line) in source.text.lines().enumerate() {
@@ -112,6 +141,9 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         }
         if !in_tests && (code.contains(".unwrap()") || code.contains("todo!(")) {
             fault("unwrap and todo are allowed only in tests");
+        }
+        if !may_name_services && code.contains("services::") {
+            fault("a service is named only where it is registered: move this to its folder");
         }
         if !in_tests && takes_read_lock_twice(code) {
             fault("a second read lock deadlocks with a waiting writer: take the lock once");
@@ -248,6 +280,21 @@ mod tests {
         assert_eq!(found("broker/tests/a.rs", "fell_asleep(log); fn sleep() {}"), 0);
         assert_eq!(found("broker/tests/a.rs", "std::thread::sleep(POLL_PAUSE);"), 0);
         assert_eq!(found("broker/src/a.rs", &"x".repeat(101)), 1);
+    }
+
+    #[test]
+    fn a_service_is_named_only_where_it_is_registered() {
+        let import = "use crate::services::mirror::Mirrors;";
+        assert_eq!(found("broker/src/status/sampler.rs", import), 1);
+        assert_eq!(found("broker/src/broker/state.rs", import), 0);
+    }
+
+    #[test]
+    fn services_may_not_import_each_other() {
+        let mut modules = ModuleGraph::default();
+        add_module(&mut modules, "services/a/one.rs", "use crate::services::b::one::B;");
+        add_module(&mut modules, "services/b/one.rs", "use crate::services::a::one::A;");
+        assert_eq!(modules.top_level_cycles(), [["a", "b"]]);
     }
 
     #[test]
