@@ -6,12 +6,12 @@ use std::sync::Arc;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::mirror::partition::SourceRequest;
 use milena_protocol::api::fetch::{
-    FetchForgottenTopic, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
-    FetchTopicResponse,
+    FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchTopicResponse,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
+use milena_replication::replicas::fetcher::{FetchSessionHandler, forget_partition};
 use tokio::time::Instant;
 
 use super::copy::{PartitionCopy, Route};
@@ -78,9 +78,7 @@ pub(super) struct LanePlan {
 
 #[derive(Default)]
 pub(super) struct LaneSession {
-    id: i32,
-    /// The epoch of the next request; 0 starts a session.
-    epoch: i32,
+    handler: FetchSessionHandler,
     assignments: OrdMap<TopicPartition, Assignment>,
     sent: OrdMap<TopicPartition, SentFetch>,
     /// The partitions whose next request may differ from the one in the session.
@@ -110,7 +108,7 @@ impl LaneSession {
 
     /// Makes the next request close this session and start another.
     pub(super) fn restart(&mut self) {
-        self.epoch = 0;
+        self.handler.replace();
         self.sent.clear();
         self.revisit_all();
     }
@@ -122,7 +120,7 @@ impl LaneSession {
 
     pub(super) fn plan(&mut self) -> LanePlan {
         let mut plan = LanePlan::default();
-        (plan.shared.session_id, plan.shared.session_epoch) = (self.id, self.epoch);
+        (plan.shared.session_id, plan.shared.session_epoch) = self.handler.id_and_epoch();
         for at in std::mem::take(&mut self.changed) {
             let wanted = self.plan_partition(&at, &mut plan);
             match (wanted, self.sent.get(&at).copied(), self.assignments.get(&at)) {
@@ -130,7 +128,8 @@ impl LaneSession {
                 // A session omits a partition that has no news, so only a new one is sure to get
                 // the response that confirms it.
                 (None | Some((_, false)), Some(sent), _) => {
-                    forget(&mut plan.shared.forgotten_topics_data, &at, sent.route.topic_id);
+                    let removed = &mut plan.shared.forgotten_topics_data;
+                    forget_partition(removed, &at.topic, sent.route.topic_id, at.partition);
                     self.sent.remove(&at);
                     plan.is_urgent |= wanted.is_some();
                     self.changed.extend(wanted.map(|_| at));
@@ -205,22 +204,9 @@ impl LaneSession {
 
     /// Prepares the next request, after the partitions of a response have been received.
     pub(super) fn advance(&mut self, response: &FetchResponse) {
-        self.id = if response.error_code.is_none() { response.session_id } else { 0 };
-        match (self.id, self.epoch) {
-            (0, _) => self.restart(),
-            (_, i32::MAX) => self.epoch = 1,
-            _ => self.epoch += 1,
+        self.handler.on_response(response);
+        if self.handler.is_new() {
+            self.restart();
         }
-    }
-}
-
-fn forget(topics: &mut Vec<FetchForgottenTopic>, at: &TopicPartition, topic_id: Uuid) {
-    match topics.last_mut().filter(|last| last.topic == at.topic && last.topic_id == topic_id) {
-        Some(last) => last.partitions.push(at.partition),
-        None => topics.push(FetchForgottenTopic {
-            topic: at.topic.clone(),
-            topic_id,
-            partitions: vec![at.partition],
-        }),
     }
 }

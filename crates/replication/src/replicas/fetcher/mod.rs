@@ -7,4 +7,5 @@ mod session;
 mod task;
 
 pub use lanes::FetcherManager;
+pub use session::{FetchSessionHandler, forget_partition};
 pub use task::{FetchRules, run};

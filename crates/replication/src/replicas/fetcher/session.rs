@@ -1,11 +1,12 @@
-//! The follower's side of an incremental fetch session (KIP-227): a request names only the
-//! partitions that changed.
+//! The client's side of an incremental fetch session (KIP-227), for followers and mirrors: a
+//! request names only the partitions that changed.
 
 use milena_cluster::replica::comparison::EpochStart;
 use milena_protocol::api::fetch::{FetchForgottenTopic, FetchResponse};
 use milena_protocol::api::node_fetch::{
     FetchEpochStart, FetchPartition, FetchReplicaLog, FetchRequest, FetchTopic,
 };
+use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::super::partition::Partition;
@@ -15,29 +16,35 @@ use super::plan::FetchPlan;
 
 /// A fetch session with a leader.
 #[derive(Debug, Default)]
-pub(super) struct FetchSessionHandler {
+pub struct FetchSessionHandler {
     id: i32,
     /// The epoch of the next request; 0 starts a session.
     epoch: i32,
 }
 
 impl FetchSessionHandler {
+    /// The session id and the epoch of the next request.
+    pub fn id_and_epoch(&self) -> (i32, i32) {
+        (self.id, self.epoch)
+    }
+
+    /// Fills in a follower's request.
     pub(super) fn fill(&self, plan: &mut FetchPlan, max_bytes: i32, request: &mut FetchRequest) {
-        request.session_id = self.id;
-        request.session_epoch = self.epoch;
+        (request.session_id, request.session_epoch) = self.id_and_epoch();
+        let removed = &mut request.forgotten_topics_data;
         plan.send(self.is_new(), |hosted, fetch| match fetch {
             Some(fetch) => add(&mut request.topics, hosted, fetch, max_bytes),
-            None => forget(&mut request.forgotten_topics_data, hosted.topic_id(), hosted.index()),
+            None => forget_partition(removed, &Text::default(), hosted.topic_id(), hosted.index()),
         });
     }
 
     /// Whether the next request starts a session.
-    pub(super) fn is_new(&self) -> bool {
+    pub fn is_new(&self) -> bool {
         self.epoch == 0
     }
 
     /// Handles the leader's response. Returns whether the session continues.
-    pub(super) fn on_response(&mut self, response: &FetchResponse) -> bool {
+    pub fn on_response(&mut self, response: &FetchResponse) -> bool {
         if !response.error_code.is_none() {
             self.end();
             return false;
@@ -57,8 +64,25 @@ impl FetchSessionHandler {
     }
 
     /// Makes the next request close this session and start another.
-    pub(super) fn replace(&mut self) {
+    pub fn replace(&mut self) {
         self.epoch = 0;
+    }
+}
+
+/// Makes a request remove a partition from its session. Versions with topic ids ignore the name.
+pub fn forget_partition(
+    topics: &mut Vec<FetchForgottenTopic>,
+    name: &Text,
+    topic_id: Uuid,
+    index: PartitionIndex,
+) {
+    match topics.last_mut().filter(|last| last.topic_id == topic_id && last.topic == *name) {
+        Some(last) => last.partitions.push(index),
+        None => topics.push(FetchForgottenTopic {
+            topic: name.clone(),
+            topic_id,
+            partitions: vec![index],
+        }),
     }
 }
 
@@ -93,17 +117,6 @@ fn add(topics: &mut Vec<FetchTopic>, hosted: &Partition, ask: &ReplicaFetch, max
         _ => {
             topics.push(FetchTopic { topic_id, partitions: vec![partition], ..Default::default() })
         }
-    }
-}
-
-fn forget(topics: &mut Vec<FetchForgottenTopic>, topic_id: Uuid, index: PartitionIndex) {
-    match topics.last_mut() {
-        Some(last) if last.topic_id == topic_id => last.partitions.push(index),
-        _ => topics.push(FetchForgottenTopic {
-            topic_id,
-            partitions: vec![index],
-            ..Default::default()
-        }),
     }
 }
 
