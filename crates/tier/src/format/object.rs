@@ -87,6 +87,9 @@ pub(crate) fn encode(
         index_bytes: index.len() as u32,
         producers_bytes: producers.as_ref().map_or(0, |bytes| bytes.len() as u32),
     };
+    let run_bytes: usize = content.records.iter().map(Bytes::len).sum();
+    assert_eq!(object.records_bytes, run_bytes as u64, "the index does not follow the records");
+    assert!(describe_same_blocks(&object, &blocks), "a reader would reject the index");
     Ok((object, content.records.into_iter().chain([index]).chain(producers).collect()))
 }
 
@@ -159,15 +162,17 @@ pub(crate) fn decode_index(
         })?;
         Some((id, ObjectIndex { blocks, aborted: fields.list(read_aborted)? }))
     })?;
-    let is_inside =
-        |it: &Block| !it.positions.is_empty() && it.positions.end <= object.records_bytes;
-    let matches = id == object.id
-        && index.blocks.len() == object.block_count as usize
-        && index.blocks.iter().all(is_inside);
-    match matches {
+    match id == object.id && describe_same_blocks(object, &index.blocks) {
         true => Ok(index),
         false => Err(TierError::damaged(key, "its index does not match the manifest")),
     }
+}
+
+/// Whether a manifest entry and the blocks of an index agree.
+fn describe_same_blocks(object: &TierObject, blocks: &[Block]) -> bool {
+    let is_inside =
+        |it: &Block| !it.positions.is_empty() && it.positions.end <= object.records_bytes;
+    blocks.len() == object.block_count as usize && blocks.iter().all(is_inside)
 }
 
 pub(crate) fn decode_producers(key: &str, bytes: &Bytes) -> Result<Bytes, TierError> {

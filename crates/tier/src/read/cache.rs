@@ -126,6 +126,10 @@ impl Cache {
     }
 
     pub(super) fn complete(&self, load: Load, result: Result<Part, TierError>) {
+        if let Ok(part) = &result {
+            let is_block = matches!(part, Part::Block(_));
+            assert_eq!(is_block, load.key.block.is_some(), "a part is cached under another's key");
+        }
         if let Some(entry) = self.entries.lock().get_mut(&load.key) {
             entry.used_at = Some(Instant::now());
             entry.load_time = load.started_at.elapsed();

@@ -280,6 +280,7 @@ impl TierReader {
         first: usize,
         window: usize,
     ) {
+        assert!(window <= MAX_WINDOW, "the read-ahead exceeds its limit");
         let blocks = objects.iter().flat_map(|object| {
             (0..object.block_count as usize).map(move |number| (*object, number))
         });
@@ -335,6 +336,7 @@ impl TierReader {
     }
 
     async fn fetch_block(&self, key: &str, block: &Block) -> Result<Bytes, TierError> {
+        assert!(!block.positions.is_empty(), "a block is read from an unchecked index");
         let bytes = self.fetch(key, block.positions.clone()).await?;
         if crc32c(&bytes) != block.crc {
             let reason =

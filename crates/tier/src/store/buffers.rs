@@ -65,6 +65,7 @@ impl AsRef<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let Some(mut free) = self.free.as_ref().map(|free| free.lock()) else { return };
+        assert_eq!(self.memory.len(), POOLED_BYTES, "a buffer of another size enters the pool");
         if free.len() < MAX_FREE {
             free.push(std::mem::take(&mut self.memory));
         }

@@ -7,6 +7,7 @@ pub(crate) mod audit;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use milena_base::collections::OrdSet;
 use milena_cluster::tier::{
     Change, Manifest, ManifestPage, ObjectId, TierObject, TierPartition, Writer,
@@ -128,9 +129,7 @@ impl TierWriter {
             let encoded = tokio::task::spawn_blocking(move || object::encode(id, content)).await;
             encoded.map_err(|error| TierError::BadRecords(error.to_string()))??
         };
-        let is_new = self.uncommitted.insert(id);
-        assert!(is_new, "an upload would overwrite another one");
-        self.store.put(&self.key(id), parts, Condition::Always).await?;
+        self.put_object(id, parts).await?;
         Ok(entry)
     }
 
@@ -227,12 +226,16 @@ impl TierWriter {
             }
         }
         let unkept = object_ids(&listing).filter(|id| !kept.ids.contains(id));
-        keys.extend(self.manifest.garbage(unkept.collect()).into_iter().map(|id| self.key(id)));
+        for id in self.manifest.garbage(unkept.collect()) {
+            assert!(id.generation < self.manifest.generation, "garbage could still be committed");
+            keys.push(self.key(id));
+        }
         let expired = kept_copies(&listing).filter(|id| !kept.ids.contains(id));
         keys.extend(expired.map(|id| self.key(id) + KEPT_COPY));
         let marks = listing.objects.iter().filter_map(|it| layout::parse_outdated_name(&it.0));
         let void = marks.filter(|sequence| *sequence < self.manifest.sequence);
         keys.extend(void.map(|sequence| layout::outdated_manifest_key(partition, sequence)));
+        assert!(!keys.contains(&layout::manifest_key(partition)), "a sweep deletes the manifest");
         // From here on, a failure must lead to another sweep.
         (self.kept, self.has_predecessor) = (Some(kept), true);
         if !keys.is_empty() {
@@ -259,6 +262,9 @@ impl TierWriter {
             if let Some(written_at) = self.written_at.filter(|_| !interval.is_zero()) {
                 tokio::time::sleep_until(written_at + interval).await;
             }
+            assert!(!matches!(self.condition, Condition::Always), "a commit is unconditional");
+            assert_eq!(next.writer_id, self.writer.id, "a commit is made without the claim");
+            assert_eq!(next.sequence.wrapping_sub(self.manifest.sequence), 1, "a sequence gap");
             self.is_in_doubt = true;
             let parts = vec![manifest::encode(&next)];
             let result = self.store.put(&key, parts, self.condition.clone()).await;
@@ -291,6 +297,8 @@ impl TierWriter {
     }
 
     fn adopt(&mut self, next: Manifest, condition: Condition) {
+        assert_eq!(next.partition, self.manifest.partition, "the manifest is another partition's");
+        assert!(matches!(condition, Condition::Unchanged(_)), "a stored manifest has no version");
         let listed: OrdSet<ObjectId> = next.listed_ids().collect();
         // What a successor has removed is the successor's to delete, or to keep.
         if next.is_claimed_by(self.writer) {
@@ -307,12 +315,17 @@ impl TierWriter {
             let entries = &self.manifest.unpaged_objects()[..PAGE_ENTRIES];
             let page = ManifestPage { id, end_offset: entries[PAGE_ENTRIES - 1].end_offset };
             let parts = vec![manifest::encode_page(entries)];
-            let is_new = self.uncommitted.insert(id);
-            assert!(is_new, "an upload would overwrite another one");
-            self.store.put(&self.key(id), parts, Condition::Always).await?;
+            self.put_object(id, parts).await?;
             self.write(&Change::AddPage { page }).await?;
         }
         Ok(())
+    }
+
+    async fn put_object(&mut self, id: ObjectId, parts: Vec<Bytes>) -> Result<(), StoreError> {
+        assert_eq!(id.generation, self.manifest.generation, "a sweep could delete the upload");
+        let is_new = self.uncommitted.insert(id);
+        assert!(is_new, "an upload would overwrite another one");
+        self.store.put(&self.key(id), parts, Condition::Always).await.map(drop)
     }
 
     fn next_id(&mut self) -> ObjectId {
