@@ -21,7 +21,7 @@ pub struct AdvertisedEndpoint {
     pub rack: Option<Text>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct AdvertisedEndpoints {
     node_id: NodeId,
     /// `advertised.listeners`, by listener name.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_cluster::configs::{ConfigResolver, RecordValidation, broker_keys};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::wire::WireContext;
+use milena_protocol::ids::NodeId;
 use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::fetch_session::FetchSessionCache;
@@ -69,7 +70,7 @@ pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> Pub
 /// Builds the broker, which does not serve clients yet.
 pub(super) fn new_broker(
     config: &Config,
-    resources: &NodeResources,
+    node_id: NodeId,
     targets: PublishTargets,
     controller: &ControllerHandle,
     link: &WireContext,
@@ -94,22 +95,20 @@ pub(super) fn new_broker(
     let authorizer = Authorizer::new(config.authorizer_rules(), &metadata, &audit);
     let sessions = config.get(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let tracer = tracer(config);
-    let zookeeper = ZooKeeperService::new(resources.node_id, config, coordinators.clone());
-    let share = ShareGroups::new(resources.node_id, config, &coordinators, tiering.clone());
+    let zookeeper = ZooKeeperService::new(node_id, config, coordinators.clone());
+    let share = ShareGroups::new(node_id, config, &coordinators, tiering.clone());
     let change_states = state_changes::changer(share.states.clone());
     let shared = coordinators.clone();
     let coordinators =
-        Coordinators::new(resources.node_id, config, coordinators, tracer.clone(), change_states);
+        Coordinators::new(node_id, config, coordinators, tracer.clone(), change_states);
     let groups = coordinators.groups.clone();
     let registry = SchemaRegistry::new(config, shared, tiering.clone(), groups, &audit);
     let peers = InterBrokerClients::new(config, &metadata);
-    let balancer =
-        Balancer::new(resources.node_id, config, &metadata, &replicas, controller, &peers);
-    let mirrors =
-        Mirrors::new(resources.node_id, &resources.cluster_id, config, &metadata, &replicas);
+    let balancer = Balancer::new(node_id, config, &metadata, &replicas, controller, &peers);
+    let mirrors = Mirrors::new(node_id, &link.cluster_id, config, &metadata, &replicas);
     Broker::new(Subsystems {
-        node_id: resources.node_id,
-        cluster_id: resources.cluster_id.as_str().into(),
+        node_id,
+        cluster_id: link.cluster_id.clone(),
         replicas,
         tiering,
         peers,
@@ -124,7 +123,7 @@ pub(super) fn new_broker(
         zookeeper,
         registry,
         fetch_sessions: FetchSessionCache::new(sessions),
-        endpoints: AdvertisedEndpoints::new(resources.node_id, config.advertised_listeners.clone()),
+        endpoints: AdvertisedEndpoints::new(node_id, config.advertised_listeners.clone()),
         security: SecurityState {
             authorizer,
             audit,

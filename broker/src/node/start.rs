@@ -181,7 +181,7 @@ impl Node {
         let lifecycle = registration.map(|registration| {
             broker_lifecycle(&config, &resources, &targets, registration, features, to_controller())
         });
-        let broker = new_broker(&config, &resources, targets, &controller, &link, tiering);
+        let broker = new_broker(&config, resources.node_id, targets, &controller, &link, tiering);
         if environment.threads == ThreadingMode::None {
             tasks::spawn(maintain_directories(
                 broker.replicas.all_directories().cloned().collect(),

@@ -9,7 +9,6 @@ use super::authorizer::Authorizer;
 use super::sessions::Sessions;
 
 /// The security state of a node.
-#[derive(Default)]
 pub struct SecurityState {
     /// Authorizes the operations of principals.
     pub authorizer: Authorizer,

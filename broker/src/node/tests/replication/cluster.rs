@@ -27,8 +27,7 @@ use milena_protocol::metadata_record::{
     TopicRecord,
 };
 use milena_protocol::record::{Batch, BatchBuilder, BatchOptions};
-use milena_replication::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
-use milena_replication::replicas::fetch_session::FetchSessionCache;
+use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_replication::replicas::fetcher::FetchRules;
 use milena_replication::replicas::fetcher::network::{
     LeaderChannel, LeaderConnector, LeaderUnreachable,
@@ -41,25 +40,18 @@ use milena_runtime::config::Config;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
-use milena_runtime::security::SecurityState;
-use milena_runtime::system::clock::WallClock;
 use milena_runtime::telemetry::metrics::Metrics;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::broker::advertised_endpoints::AdvertisedEndpoints;
-use crate::broker::readiness::Readiness;
-use crate::broker::{Broker, Subsystems};
-use crate::controller::active_controller::ActiveController;
-use crate::controller::{ControllerHandle, Controllers};
-use crate::coordinators::{CoordinatorResources, Coordinators};
-use crate::diagnostics::Diagnostics;
+use crate::broker::Broker;
+use crate::controller::ControllerHandle;
+use crate::controller::metadata_publisher::PublishTargets;
 use crate::handlers;
 use crate::network::listener;
-use crate::services::balancer::Balancer;
-use crate::services::share::{ShareGroups, state_changes};
-use crate::services::zookeeper::ZooKeeperService;
+use crate::node::broker_state::new_broker;
+use crate::services::tiering::Tiering;
 
 pub const TOPIC: &str = "t";
 pub const TOPIC_ID: Uuid = Uuid::from_u128(9 << 64);
@@ -261,58 +253,11 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         &resolver,
     ));
     let metadata = Arc::new(MetadataCache::new(Arc::new(image)));
-    let controller = ControllerHandle::disconnected(node);
-    let ground = CoordinatorResources {
-        metadata: metadata.clone(),
-        replicas: replicas.clone(),
-        controller: Arc::new(ActiveController::disconnected(node)),
-    };
-    let zookeeper = ZooKeeperService::new(node, &config, ground.clone());
-    let tiering = crate::services::tiering::Tiering::new(node, &config, replicas.clone()).unwrap();
-    let share = ShareGroups::new(node, &config, &ground, tiering.clone());
-    let change_states = state_changes::changer(share.states.clone());
-    let coordinators = Coordinators::new(node, &config, ground.clone(), None, change_states);
-    let (groups, audit) = (coordinators.groups.clone(), Default::default());
-    let registry = crate::services::registry::SchemaRegistry::new(
-        &config,
-        ground,
-        tiering.clone(),
-        groups,
-        &audit,
-    );
-    let peers = InterBrokerClients::new(&config, &metadata);
-    let balancer = Balancer::new(node, &config, &metadata, &replicas, &controller, &peers);
-    let mirrors =
-        crate::services::mirror::Mirrors::new(node, "cluster", &config, &metadata, &replicas);
-    Broker::new(Subsystems {
-        node_id: node,
-        cluster_id: "cluster".into(),
-        replicas,
-        tiering,
-        controllers: Controllers {
-            local: controller,
-            active: ActiveController::disconnected(node),
-            link: WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() },
-        },
-        peers,
-        balancer,
-        mirrors,
-        readiness: Readiness::default(),
-        metadata,
-        coordinators,
-        share,
-        zookeeper,
-        registry,
-        fetch_sessions: FetchSessionCache::new(100),
-        endpoints: AdvertisedEndpoints::default(),
-        security: SecurityState::default(),
-        limits,
-        tracer: None,
-        diagnostics: Diagnostics::default(),
-        metrics: Metrics::new(),
-        clock: WallClock,
-        config,
-    })
+    let tiering = Tiering::new(node, &config, replicas.clone()).unwrap();
+    let (users, metrics) = (Arc::default(), Metrics::new());
+    let targets = PublishTargets { replicas, metadata, limits, users, metrics };
+    let link = WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() };
+    new_broker(&config, node, targets, &ControllerHandle::disconnected(node), &link, tiering)
 }
 
 impl ReplicationCluster {
