@@ -20,7 +20,7 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use milena_runtime::config::{Config, ConfigError, ConfigSources, Secret};
+use milena_runtime::config::{Config, ConfigError};
 use milena_runtime::system::environment::NodeEnvironment;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
@@ -79,9 +79,8 @@ impl EmbeddedNode {
             "http.listeners=".to_owned(),
         ];
         let settings = settings.iter().map(|setting| (*setting).to_owned());
-        let set = defaults.into_iter().chain(settings).map(Secret::new).collect();
-        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() })
-            .map_err(EmbeddedError::Config)?;
+        let settings: Vec<_> = defaults.into_iter().chain(settings).collect();
+        let config = Config::from_settings(&settings).map_err(EmbeddedError::Config)?;
         let stop = Arc::new(Notify::new());
         let (ready, is_ready) = sync_channel(1);
         let stop_requested = stop.clone();

@@ -324,7 +324,6 @@ impl<'a> ServerSearch<'a> {
 
 #[cfg(test)]
 mod tests {
-    use milena_runtime::config::{ConfigSources, Secret};
 
     use super::*;
 
@@ -334,10 +333,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let host = |more: &[&str]| {
             let directory = format!("log.dirs={}", directory.path().display());
-            let set = more.iter().map(|it| (*it).to_owned()).chain([directory]);
-            let set = set.map(Secret::new).collect();
             let mut config =
-                Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
+                Config::from_settings(&[more, &[directory.as_str()]].concat()).unwrap();
             listen_towards(&mut config);
             config.listeners.first().unwrap().host.clone()
         };

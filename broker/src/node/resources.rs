@@ -290,14 +290,13 @@ fn previous_epoch(directories: &[Arc<LogDirectory>]) -> Option<BrokerEpoch> {
 
 #[cfg(test)]
 mod tests {
-    use milena_runtime::config::{ConfigSources, Secret};
 
     use super::*;
 
     #[test]
     fn the_write_buffers_take_at_most_a_32nd_of_the_memory() {
-        let set = vec![Secret::new(format!("milena.log.write.buffer.bytes={}", i64::MAX))];
-        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
+        let setting = format!("milena.log.write.buffer.bytes={}", i64::MAX);
+        let config = Config::from_settings(&[setting]).unwrap();
         assert_eq!(write_buffer_bytes(&config), memory::usable_bytes() / 32);
     }
 }

@@ -16,7 +16,7 @@ use milena_coordinators::share::state::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
-use milena_runtime::config::{Config, ConfigSources, Secret};
+use milena_runtime::config::Config;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -70,8 +70,7 @@ fn config(node: usize, ports: &[u16], directory: &std::path::Path) -> Config {
         "broker.session.timeout.ms=3000".to_owned(),
         "broker.heartbeat.interval.ms=500".to_owned(),
     ];
-    let set = settings.map(Secret::new).into();
-    Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap()
+    Config::from_settings(&settings).unwrap()
 }
 
 fn start(config: Config) -> RunningNode {

@@ -155,8 +155,6 @@ pub fn begin_with_valid_certificates(config: &Config) {
 #[cfg(test)]
 mod tests {
     use milena_auth::authority::Authority;
-    use milena_cluster::configs::Secret;
-    use milena_runtime::config::ConfigSources;
 
     use super::*;
 
@@ -177,8 +175,7 @@ mod tests {
             format!("ssl.keystore.location={path}"),
             format!("ssl.truststore.location={path}"),
         ];
-        let set = set.into_iter().map(Secret::new).collect();
-        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
+        let config = Config::from_settings(&set).unwrap();
         let problems = |now| {
             let unfit = unfit_certificates(&config, now).into_iter();
             unfit.map(|unfit| (unfit.place, unfit.problem)).collect::<Vec<_>>()

@@ -22,7 +22,7 @@ use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::ids::Uuid;
 use milena_protocol::message::Message;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
-use milena_runtime::config::{Config, ConfigSources, Secret};
+use milena_runtime::config::Config;
 use milena_runtime::system::entropy::new_uuid;
 use tokio::runtime::{Builder, Runtime};
 
@@ -51,9 +51,7 @@ impl RunningNode {
     pub fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let data = format!("log.dirs={}", directory.path().display());
-        let set = SETTINGS.into_iter().map(str::to_owned).chain([data]).map(Secret::new);
-        let sources = ConfigSources { set: set.collect(), ..ConfigSources::default() };
-        let config = Config::load(&sources).unwrap();
+        let config = Config::from_settings(&[&SETTINGS[..], &[data.as_str()]].concat()).unwrap();
         let runtime = Arc::new(Builder::new_multi_thread().enable_all().build().unwrap());
         // The directory may go before the node.
         let environment = NodeEnvironment { end: Arc::new(|| {}), ..NodeEnvironment::real() };

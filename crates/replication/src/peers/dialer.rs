@@ -154,8 +154,6 @@ impl NodeDialer {
 mod tests {
     use std::time::Instant;
 
-    use milena_runtime::config::{ConfigSources, Secret};
-
     use super::*;
 
     /// A node that accepts connections but never responds must not block callers for the whole
@@ -165,9 +163,7 @@ mod tests {
         // It listens but never responds.
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let set = ["socket.connection.setup.timeout.ms=20"];
-        let set = set.map(|setting| Secret::new(setting.to_owned())).to_vec();
-        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
+        let config = Config::from_settings(&["socket.connection.setup.timeout.ms=20"]).unwrap();
         let dialer = NodeDialer::new(PeerPurpose::ActiveController, &config);
         let began_at = Instant::now();
         assert!(dialer.dial(&address).await.is_err());

@@ -41,6 +41,12 @@ const REMOVED: &[&str] = &[
 ];
 
 impl Config {
+    /// As [`Self::load`], from `KEY=VALUE` settings alone: without a file or the environment.
+    pub fn from_settings(settings: &[impl AsRef<str>]) -> Result<Self, ConfigError> {
+        let set = settings.iter().map(|it| Secret::new(it.as_ref().to_owned())).collect();
+        Self::load(&ConfigSources { set, ..ConfigSources::default() })
+    }
+
     /// Reads and checks a configuration.
     ///
     /// # Errors

@@ -106,13 +106,10 @@ impl fmt::Display for ZooKeeperListener {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sources::ConfigSources;
     use super::*;
 
     fn load(settings: &[&str]) -> Result<Config, String> {
-        let secret = |setting: &&str| milena_cluster::configs::Secret::new((*setting).to_owned());
-        let set = settings.iter().map(secret).collect();
-        Config::load(&ConfigSources { set, ..Default::default() }).map_err(|it| it.to_string())
+        Config::from_settings(settings).map_err(|it| it.to_string())
     }
 
     #[test]
