@@ -17,6 +17,12 @@ use milena_storage::{
 
 use super::*;
 
+fn listen() -> TcpListener {
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    TcpListener::from_std(listener).unwrap()
+}
+
 /// Accepts a TLS client, which runs `client_work` on a thread after its handshake.
 async fn connect<T: Send + 'static>(
     client_work: impl FnOnce(&mut ClientConnection, std::net::TcpStream) -> T + Send + 'static,
@@ -31,9 +37,7 @@ async fn connect<T: Send + 'static>(
     let ca = PinnedCa::Fingerprint(authority.fingerprint());
     let client = Arc::new(pinned_client_config(ca, None).unwrap());
 
-    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    listener.set_nonblocking(true).unwrap();
-    let listener = TcpListener::from_std(listener).unwrap();
+    let listener = listen();
     let address = listener.local_addr().unwrap();
     let client = std::thread::spawn(move || {
         let mut socket = std::net::TcpStream::connect(address).unwrap();
@@ -106,10 +110,9 @@ async fn records_of_a_truncated_segment_are_not_sent_over_tls() {
 
 #[tokio::test]
 async fn a_short_read_waits_for_new_bytes_without_another_system_call() {
-    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    listener.set_nonblocking(true).unwrap();
+    let listener = listen();
     let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    let (socket, _) = TcpListener::from_std(listener).unwrap().accept().await.unwrap();
+    let (socket, _) = listener.accept().await.unwrap();
     let (mut stream, mut received) = (ClientStream::Plain(socket), BytesMut::with_capacity(100));
     for _ in 0..2 {
         client.write_all(b"request").unwrap();
@@ -125,9 +128,7 @@ async fn a_short_read_waits_for_new_bytes_without_another_system_call() {
 
 #[tokio::test]
 async fn bytes_below_the_low_water_mark_are_readable_only_after_it_is_reset() {
-    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    listener.set_nonblocking(true).unwrap();
-    let listener = TcpListener::from_std(listener).unwrap();
+    let listener = listen();
     let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let mut stream = ClientStream::Plain(listener.accept().await.unwrap().0);
     // An accepted socket counts as readable until a read finds nothing.

@@ -13,12 +13,14 @@ use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
 use milena_cluster::controller::{ControllerDecision, ControllerError};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::request_limits::MAX_CHANGES;
+use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{
     CreateTopicsConfigResult, CreateTopicsRequest, CreateTopicsResponse, CreateTopicsTopic,
     CreateTopicsTopicResult,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::message::Message;
 use milena_reports::command::legacy;
 use milena_runtime::config::ConfigWarning;
 use milena_runtime::request::RequestContext;
@@ -36,6 +38,19 @@ pub async fn handle(
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     forward::forward_to_controller(broker, context, request, decide).await
+}
+
+/// Creates the topics that a request of another API needs, as that request's principal.
+pub(super) async fn create_implicitly(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    topics: Vec<CreateTopicsTopic>,
+    timeout_ms: i32,
+) -> CreateTopicsResponse {
+    let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
+    // The request may be forwarded, encoded in the version that the context has.
+    let (api, version) = (ApiKey::CreateTopics, CreateTopicsRequest::VERSIONS.max);
+    handle(broker.clone(), RequestContext { api, version, ..context.clone() }, request).await
 }
 
 /// Executes the commands that an earlier release has sent as topics, and creates the other topics.

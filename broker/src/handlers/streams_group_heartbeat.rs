@@ -11,16 +11,14 @@ use std::sync::Arc;
 
 use milena_coordinators::group::GroupRequest;
 use milena_coordinators::group::streams::{InternalTopicSpec, StatusCode, StreamsHeartbeatResult};
-use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{
-    CreateTopicsConfig, CreateTopicsRequest, CreateTopicsTopic, CreateTopicsTopicResult,
+    CreateTopicsConfig, CreateTopicsTopic, CreateTopicsTopicResult,
 };
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, StreamsGroupHeartbeatTopology,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::message::Message;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::AclOperation;
 
@@ -96,11 +94,7 @@ async fn create(
         ..Default::default()
     };
     let topics = missing.into_iter().map(topic).collect();
-    let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
-    // The request may be forwarded, encoded in the version that the context has.
-    let (api, version) = (ApiKey::CreateTopics, CreateTopicsRequest::VERSIONS.max);
-    let context = RequestContext { api, version, ..context.clone() };
-    let response = create_topics::handle(Arc::clone(broker), context, request).await;
+    let response = create_topics::create_implicitly(broker, context, topics, TIMEOUT_MS).await;
     // Another member may have been quicker.
     let has_failed = |topic: &&CreateTopicsTopicResult| {
         !topic.error_code.is_none() && topic.error_code != ErrorCode::TOPIC_ALREADY_EXISTS

@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::{Sender, channel, error::TrySendError};
 use tokio::task::AbortHandle;
 
+use super::active_controller::listener_address;
 use crate::controller::{ControllerInbox, OutgoingRequest};
 
 /// The maximum number of queued requests per task. The quorum retries requests that get no
@@ -106,10 +107,7 @@ impl QuorumNetwork {
             let index = usize::try_from(-2 - i64::from(to.0)).ok()?;
             return self.bootstrap_servers.get(index).map(ToString::to_string);
         }
-        let listener = &self.context.link.listener;
-        let named = |endpoint: &&QuorumEndpoint| endpoint.name.eq_ignore_ascii_case(listener);
-        let endpoint = endpoints.iter().find(named).or(endpoints.first())?;
-        Some(HostPort { host: endpoint.host.clone(), port: endpoint.port }.to_string())
+        listener_address(endpoints, &self.context.link.listener)
     }
 }
 

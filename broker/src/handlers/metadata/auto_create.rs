@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use milena_base::collections::OrdSet;
 use milena_cluster::metadata::image::INTERNAL_TOPICS;
-use milena_protocol::api::ApiKey;
-use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
+use milena_protocol::api::create_topics::CreateTopicsTopic;
 use milena_protocol::codec::Text;
-use milena_protocol::message::Message;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
@@ -77,11 +75,7 @@ async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: OrdSet<
     if topics.is_empty() {
         return;
     }
-    let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
-    // The request may be forwarded, encoded in the version that the context has.
-    let (api, version) = (ApiKey::CreateTopics, CreateTopicsRequest::VERSIONS.max);
-    let context = RequestContext { api, version, ..context.clone() };
-    let response = create_topics::handle(broker.clone(), context.clone(), request).await;
+    let response = create_topics::create_implicitly(broker, context, topics, TIMEOUT_MS).await;
     for topic in &response.topics {
         if topic.error_code.is_none() {
             info!(topic = %topic.name, client = %context.client_id, "topic auto-created");
