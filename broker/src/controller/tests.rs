@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::StaticValues;
@@ -19,6 +19,7 @@ use milena_protocol::metadata_record::{MetadataRecord, TopicRecord};
 use milena_runtime::system::environment::NodeEnvironment;
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk};
 use parking_lot::Mutex;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::metadata_log::DIRECTORY;
@@ -28,6 +29,8 @@ use super::{
 
 /// The timeout of any wait in these tests.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// How far the clock advances in each turn.
+const TURN: Duration = Duration::from_millis(1);
 const NODES: i32 = 3;
 
 type SharedMailbox = Arc<Mutex<VecDeque<(NodeId, OutgoingRequest)>>>;
@@ -52,6 +55,8 @@ struct DriverCluster {
     /// Nodes whose messages are lost.
     cut_off: OrdSet<NodeId>,
     topics: u128,
+    /// Its paused clock is that of the drivers, so a slow sync causes no election.
+    clock: Runtime,
 }
 
 fn key(node: NodeId) -> ReplicaKey {
@@ -73,6 +78,7 @@ impl DriverCluster {
             calls: Vec::new(),
             cut_off: OrdSet::new(),
             topics: 0,
+            clock: Builder::new_current_thread().enable_time().start_paused(true).build().unwrap(),
         }
     }
 
@@ -85,6 +91,7 @@ impl DriverCluster {
     }
 
     fn start(&mut self, node: NodeId) {
+        let _clock = self.clock.enter();
         let path = self.path(node);
         std::fs::create_dir_all(&path).unwrap();
         let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(node) };
@@ -126,6 +133,9 @@ impl DriverCluster {
 
     /// Steps all drivers, and delivers all messages.
     fn turn(&mut self) {
+        self.clock.block_on(tokio::time::advance(TURN));
+        let clock = self.clock.handle().clone();
+        let _clock = clock.enter();
         for driver in self.drivers.values_mut() {
             driver.tick().unwrap();
             driver.commit().unwrap();
@@ -174,10 +184,11 @@ impl DriverCluster {
 
     /// Steps until the condition holds.
     fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + TIMEOUT;
+        let mut waited = Duration::ZERO;
         while !holds(self) {
-            assert!(Instant::now() < deadline, "never came: {what}");
+            assert!(waited < TIMEOUT, "never came: {what}");
             self.turn();
+            waited += TURN;
         }
     }
 
@@ -194,6 +205,7 @@ impl DriverCluster {
 
     /// Creates a topic on a node and returns its id.
     fn decide(&mut self, node: NodeId) -> Uuid {
+        let _clock = self.clock.enter();
         self.topics += 1;
         let topic_id = Uuid::from_u128(self.topics << 64);
         let record = TopicRecord { name: format!("topic-{}", self.topics).into(), topic_id };

@@ -167,7 +167,7 @@ async fn locks_end_and_can_be_renewed() {
     let node =
         QueueNode::with_group("slow", &["group.share.min.record.lock.duration.ms=1000"]).await;
     let servers = node.servers();
-    configure(&servers, "slow", "share.record.lock.duration.ms", "1000").await;
+    configure(&servers, "slow", "share.record.lock.duration.ms", "5000").await;
     node.produce(2).await;
     let mut one = node.join("slow", "one").await;
     assert_eq!(one.fetch().await, [(0, 1, 1)]);

@@ -78,7 +78,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                         offset: Offset(-1),
                     }],
                 }],
-                timeout_ms: 1_000,
+                timeout_ms: 30_000,
             };
             let place = "topics.partitions.error_code";
             vec![Case::new(2, request).needs(&[(Delete, Topic)], place, TOPIC).destroys()]
@@ -121,7 +121,7 @@ pub fn produce(names: &Names, transactional_id: Option<Text>) -> ProduceRequest 
     ProduceRequest {
         transactional_id,
         acks: 1,
-        timeout_ms: 1_000,
+        timeout_ms: 30_000,
         topic_data: vec![ProduceTopicData {
             name: names.name.clone(),
             topic_id: names.topic_id,

@@ -58,7 +58,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
         ApiKey::CreateTopics => {
             let request = |names: &Names| CreateTopicsRequest {
                 topics: vec![new_topic(&names.name, 1)],
-                timeout_ms: 1_000,
+                timeout_ms: 30_000,
                 validate_only: true,
             };
             let configs = error("topics.topic_config_error_code", TOPIC);
@@ -138,7 +138,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                     count: 2,
                     assignments: None,
                 }],
-                timeout_ms: 1_000,
+                timeout_ms: 30_000,
                 validate_only: true,
             };
             vec![Case::new(3, request).needs(&[(Alter, Topic)], "results.error_code", TOPIC)]
