@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_protocol::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::join::join_all;
 
 /// The default timeout for each broker's response.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,9 +58,12 @@ pub async fn query_each_broker<T>(
 pub async fn gather<T, F: Future<Output = Result<T, ClientError>>>(
     queries: Vec<(NodeId, Duration, F)>,
 ) -> Result<BrokerResponses<T>, ClientError> {
-    let (nodes, queries): (Vec<_>, Vec<_>) =
-        queries.into_iter().map(|(id, limit, query)| ((id, limit), timeout(limit, query))).unzip();
-    let results = join_all(queries).await;
+    let (mut nodes, mut requests) = (Vec::new(), Vec::new());
+    for (node_id, limit, query) in queries {
+        nodes.push((node_id, limit));
+        requests.push(timeout(limit, query));
+    }
+    let results = join_all(requests).await;
     let mut parts = BrokerResponses { responses: Vec::new(), failures: Vec::new() };
     for ((node_id, limit), result) in nodes.into_iter().zip(results) {
         match result {

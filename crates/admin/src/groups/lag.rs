@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedGroup, TopicPartition};
 use milena_client::client::{Client, Topics};
@@ -11,6 +10,7 @@ use milena_protocol::ids::Timestamp;
 use milena_reports::lag::PartitionLag;
 
 use super::description::SHARE;
+use crate::join::join_all;
 use crate::offsets::offset_ranges;
 
 /// The maximum number of concurrent fetches for the oldest unread records.

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
 use milena_base::collect::CollectBTree;
 use milena_client::admin::{Admin, OffsetSpec, TopicPartition};
 use milena_client::client::Topics;
@@ -17,6 +16,7 @@ use milena_reports::lag::OffsetRange;
 use tokio::time::{Instant, sleep};
 
 use crate::brokers::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
+use crate::join::join_all;
 
 /// A value for each partition, or why it is unknown.
 pub type PerPartition<T> = BTreeMap<TopicPartition, Result<T, ClientError>>;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
+use milena_admin::join::join_all;
 use milena_admin::reassignment::reassignment;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::admin::Reassignment;

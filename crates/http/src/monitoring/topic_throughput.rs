@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use milena_admin::join::join_all;
 use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_broker::access::AclResource;

@@ -1,7 +1,7 @@
 //! Charts of the last hour, for the whole cluster or broker by broker.
 
-use futures_util::future::join_all;
 use maud::{Markup, html};
+use milena_admin::join::join_all;
 use milena_base::sort::StableSort;
 use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;

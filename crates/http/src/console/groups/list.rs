@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
 use maud::{Markup, html};
 use milena_admin::groups::{GroupListing, lag};
+use milena_admin::join::join_all;
 use milena_base::collections::OrdMap;
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::OffsetRanges;
