@@ -13,6 +13,7 @@ use milena_client::connection::Transport;
 use milena_client::settings::{
     ClientSettings, Environment, NamedCluster, ProfileName, PropertiesFile, SettingsError,
 };
+use tokio::runtime::Runtime;
 
 use crate::address::bootstrap;
 use crate::local_node;
@@ -132,6 +133,18 @@ impl Connect {
         Ok(Admin::new(self.client().await?))
     }
 
+    /// Connects to the cluster, and runs a command to completion on its own runtime.
+    pub fn run<T>(&self, command: impl AsyncFnOnce(Admin) -> CliResult<T>) -> CliResult<T> {
+        let (runtime, admin) = self.connect_on_new_runtime()?;
+        run_on(&runtime, command(admin))
+    }
+
+    fn connect_on_new_runtime(&self) -> CliResult<(Runtime, Admin)> {
+        let runtime = new_runtime()?;
+        let admin = run_on(&runtime, self.admin())?;
+        Ok((runtime, admin))
+    }
+
     /// Resolves the connection settings. If nothing selects a cluster, they are those of the local
     /// secure node, if there is one.
     pub fn settings(&self) -> CliResult<ClientSettings> {
@@ -177,13 +190,21 @@ impl Connect {
 
 /// Runs a command to completion on its own runtime.
 pub fn block_on<T>(command: impl Future<Output = CliResult<T>>) -> CliResult<T> {
+    run_on(&new_runtime()?, command)
+}
+
+fn new_runtime() -> io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
+/// As [`Runtime::block_on`], with less generated code.
+pub fn run_on<T>(runtime: &Runtime, command: impl Future<Output = T>) -> T {
     let mut result = None;
-    run_to_completion(pin!(async { result = Some(command.await) }))?;
+    run_to_completion(runtime, pin!(async { result = Some(command.await) }));
     result.expect("the command has completed")
 }
 
 /// Not generic, so that the runtime's scheduler is compiled once rather than once per command.
-fn run_to_completion(command: Pin<&mut dyn Future<Output = ()>>) -> io::Result<()> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command);
-    Ok(())
+fn run_to_completion(runtime: &Runtime, command: Pin<&mut dyn Future<Output = ()>>) {
+    runtime.block_on(command);
 }

@@ -6,7 +6,7 @@ use clap::Args;
 use milena_admin::acls::{check_denials, find_mistake, parse_principal};
 
 use super::arguments::Rights;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, next_step_of, print_failure, print_stderr};
 
@@ -32,10 +32,9 @@ pub fn run(arguments: &Add, out: &mut impl Write) -> CliResult {
     if let Some(mistake) = acls.iter().find_map(find_mistake) {
         print_stderr(format_args!("warning: {mistake}"));
     }
-    let results = block_on(async {
-        let admin = arguments.connect.admin().await?;
-        await_controller(&admin, admin.create_acls(&acls)).await
-    })?;
+    let results = arguments
+        .connect
+        .run(async |admin| await_controller(&admin, admin.create_acls(&acls)).await)?;
     let mut refusals = Vec::new();
     for (acl, result) in acls.iter().zip(results) {
         match result {

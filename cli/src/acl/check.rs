@@ -13,7 +13,7 @@ use milena_cluster::authorization::StandardAuthorizer;
 use serde_json::json;
 
 use super::arguments::{Resources, acl_json, operation};
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliError, CliResult, print_stderr, write_json};
 use crate::table::Table;
 
@@ -81,8 +81,7 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> CliResult {
     for (resource_type, _) in &resources {
         check_operations(*resource_type, &arguments.operations).map_err(CliError::Usage)?;
     }
-    let (all_rules, super_users) = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let (all_rules, super_users) = arguments.connect.run(async |admin| {
         let (authorizer, super_users) = rules(&admin).await?;
         let mut all_rules = Vec::new();
         for resource in &resources {

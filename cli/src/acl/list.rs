@@ -8,7 +8,7 @@ use milena_base::sort::StableSort;
 use milena_client::admin::{Acl, AclFilter, AclPatternFilter};
 
 use super::arguments::{Resources, write_acls_json, write_table};
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::CliResult;
 
 /// The arguments of `milena acl list`.
@@ -40,8 +40,7 @@ pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
         };
         resources.into_iter().map(filter).collect()
     };
-    let mut acls: Vec<Acl> = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let mut acls: Vec<Acl> = arguments.connect.run(async |admin| {
         let mut acls = Vec::new();
         for filter in &filters {
             acls.extend(admin.describe_acls(filter).await?);

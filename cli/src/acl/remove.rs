@@ -9,7 +9,7 @@ use milena_client::admin::{AclFilter, AclOperation, AclPatternFilter};
 
 use super::arguments::Rights;
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult};
 
@@ -33,10 +33,9 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
     let which = if arguments.permissions.resources.named().is_empty() { "all" } else { "the" };
     let question = format!("Remove {which} matching ACLs of {}", arguments.principal);
     arguments.confirmation.confirm(&arguments.connect, &question)?;
-    let results = block_on(async {
-        let admin = arguments.connect.admin().await?;
-        await_controller(&admin, admin.delete_acls(&filters)).await
-    })?;
+    let results = arguments
+        .connect
+        .run(async |admin| await_controller(&admin, admin.delete_acls(&filters)).await)?;
     let mut removed = Vec::new();
     for result in results {
         removed.extend(result.map_err(|refused| refused.of("ACLs"))?);

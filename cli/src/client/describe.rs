@@ -6,7 +6,7 @@ use clap::Args;
 use milena_broker::monitoring::{ClientDetails, ClientQuery, ReportedValue, merge_details};
 
 use super::known::{format_age, query_brokers};
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliError, CliResult, ensure_complete, write_json};
 use crate::table::{Table, printable};
 
@@ -24,10 +24,8 @@ pub struct Describe {
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
     let client = &arguments.client;
-    let parts = block_on(async {
-        let admin = arguments.connect.admin().await?;
-        query_brokers(&admin, &ClientQuery(client)).await
-    })?;
+    let parts =
+        arguments.connect.run(async |admin| query_brokers(&admin, &ClientQuery(client)).await)?;
     let whole = ensure_complete(&parts.failures, "its clients are missing");
     let clients = merge_details(parts.responses.into_iter().map(|(_, clients)| clients));
     if clients.is_empty() && whole.is_ok() {

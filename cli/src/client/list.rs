@@ -6,7 +6,7 @@ use clap::Args;
 use milena_broker::monitoring::{ClientsQuery, connected_clients};
 
 use super::known::{format_age, query_brokers};
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, ensure_complete, write_json};
 use crate::table::Table;
 
@@ -21,10 +21,7 @@ pub struct List {
 }
 
 pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
-    let parts = block_on(async {
-        let admin = arguments.connect.admin().await?;
-        query_brokers(&admin, &ClientsQuery).await
-    })?;
+    let parts = arguments.connect.run(async |admin| query_brokers(&admin, &ClientsQuery).await)?;
     let whole = ensure_complete(&parts.failures, "its clients are missing");
     let clients = connected_clients(parts.responses.into_iter().map(|(_, clients)| clients));
     if arguments.json {

@@ -20,13 +20,6 @@ pub struct ClusterArguments {
     pub json: bool,
 }
 
-impl ClusterArguments {
-    /// Connects and returns an admin client.
-    pub async fn admin(&self) -> CliResult<Admin> {
-        self.connect.admin().await
-    }
-}
-
 /// The brokers that a command applies to.
 #[derive(Args, Clone, Debug)]
 pub struct SelectedBrokers {

@@ -13,7 +13,6 @@ use super::arguments::ClusterArguments;
 use super::balancer_client::{self, ReportPoller, remaining};
 use super::elected::summarize_partitions;
 use crate::confirmation::Confirmation;
-use crate::connect::block_on;
 use crate::output::{CliError, CliResult, counted, format_bytes, write_json};
 use crate::table::{Table, printable};
 
@@ -57,8 +56,7 @@ pub fn run(arguments: &Balance, out: &mut impl Write) -> CliResult {
     if arguments.dry_run && arguments.change.is_some() {
         return Err(CliError::Usage("--dry-run shows the plan; omit the subcommand".to_owned()));
     }
-    block_on(async {
-        let admin = arguments.shared.admin().await?;
+    arguments.shared.connect.run(async |admin| {
         let pin =
             |topic: &String, is_pinned| BalanceCommand::Pin { topic: topic.clone(), is_pinned };
         let (command, done) = match &arguments.change {

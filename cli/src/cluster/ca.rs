@@ -19,7 +19,6 @@ use tokio::time::{Instant, sleep};
 
 use super::arguments::ClusterArguments;
 use super::ca_client;
-use crate::connect::block_on;
 use crate::local_node;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, print_stderr, write_json};
@@ -91,8 +90,7 @@ pub fn run(arguments: &Ca, out: &mut impl Write) -> CliResult {
              command on the other voters"
         )?);
     }
-    let status = block_on(async {
-        let admin = arguments.shared.admin().await?;
+    let status = arguments.shared.connect.run(async |admin| {
         let status = ca_client::status(&admin).await?.ok_or_else(|| {
             let reason = "the cluster has no CA of its own: it does not run with --secure, or its \
                           nodes run an earlier release";

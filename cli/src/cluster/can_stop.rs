@@ -46,7 +46,7 @@ pub fn run(arguments: &CanStop, out: &mut impl Write) -> CliResult {
 
 async fn check(arguments: &CanStop) -> CliResult<StopVerdict> {
     let node = NodeId(arguments.node);
-    match check_stop(&arguments.cluster.admin().await?, node).await {
+    match check_stop(&arguments.cluster.connect.admin().await?, node).await {
         Ok(Some(verdict)) => Ok(verdict),
         // Its own exit code tells a script that waiting does not help.
         Ok(None) => Err(CliError::Usage(format!(

@@ -15,7 +15,6 @@ use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers, check_known};
 use crate::confirmation::Confirmation;
-use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, ensure_complete, write_json};
 use crate::setting::{display_value, log_setting, set_where, warn_of_unknown_keys};
@@ -78,40 +77,37 @@ Example:
 }
 
 pub fn run(arguments: &Configs, out: &mut impl Write) -> CliResult {
-    block_on(async {
-        let admin = arguments.shared.admin().await?;
-        match &arguments.command {
-            Command::List { all } => {
-                let is_told = |entry: &ConfigEntry| *all || entry.source != ConfigSource::Default;
-                arguments.show(&admin, is_told, out).await.map(drop)
+    arguments.shared.connect.run(async |admin| match &arguments.command {
+        Command::List { all } => {
+            let is_told = |entry: &ConfigEntry| *all || entry.source != ConfigSource::Default;
+            arguments.show(&admin, is_told, out).await.map(drop)
+        }
+        Command::Get { key } => {
+            let count = arguments.show(&admin, |entry| entry.name == *key, out).await?;
+            if count > 0 {
+                return Ok(());
             }
-            Command::Get { key } => {
-                let count = arguments.show(&admin, |entry| entry.name == *key, out).await?;
-                if count > 0 {
-                    return Ok(());
-                }
-                Err(CliError::Cannot(format!(
-                    "no broker has a setting {key}; `milena cluster config list --all` lists the \
+            Err(CliError::Cannot(format!(
+                "no broker has a setting {key}; `milena cluster config list --all` lists the \
                      broker settings, and `milena topic describe` the topic settings"
-                )))
-            }
-            Command::Set { settings, dry_run, confirmation } => {
-                let set =
-                    |(key, value): &(String, String)| ConfigChange::Set(key.clone(), value.clone());
-                let keys: Vec<&str> = settings.iter().map(|(key, _)| key.as_str()).collect();
-                let changes: Vec<_> = settings.iter().map(set).collect();
-                if !dry_run {
-                    arguments.confirm_record_loss(&admin, &changes, *confirmation).await?;
-                }
-                arguments.change(&admin, &keys, &changes, *dry_run, out).await
-            }
-            Command::Unset { keys, confirmation } => {
-                warn_of_unknown_keys(keys, configs::broker);
-                let changes: Vec<_> = keys.iter().cloned().map(ConfigChange::Delete).collect();
-                let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+            )))
+        }
+        Command::Set { settings, dry_run, confirmation } => {
+            let set =
+                |(key, value): &(String, String)| ConfigChange::Set(key.clone(), value.clone());
+            let keys: Vec<&str> = settings.iter().map(|(key, _)| key.as_str()).collect();
+            let changes: Vec<_> = settings.iter().map(set).collect();
+            if !dry_run {
                 arguments.confirm_record_loss(&admin, &changes, *confirmation).await?;
-                arguments.change(&admin, &keys, &changes, false, out).await
             }
+            arguments.change(&admin, &keys, &changes, *dry_run, out).await
+        }
+        Command::Unset { keys, confirmation } => {
+            warn_of_unknown_keys(keys, configs::broker);
+            let changes: Vec<_> = keys.iter().cloned().map(ConfigChange::Delete).collect();
+            let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+            arguments.confirm_record_loss(&admin, &changes, *confirmation).await?;
+            arguments.change(&admin, &keys, &changes, false, out).await
         }
     })
 }

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::balancer_client::{self, ReportPoller, remaining};
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, format_bytes, print_failure, write_json};
 
@@ -60,8 +60,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> CliResult {
     let question = format!("Reassign all replicas of broker {}", arguments.node);
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
-    let moved = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let moved = arguments.connect.run(async |admin| {
         let mut progress = ProgressReporter::new(arguments.json, out);
         drain(&admin, arguments, false, &mut progress).await.map(|drained| drained.moved)
     })?;
@@ -75,8 +74,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> CliResult {
 /// Cancels a drain or a removal that the active controller carries out.
 pub fn cancel(arguments: &Leaving, out: &mut impl Write) -> CliResult {
     let broker = arguments.node;
-    block_on(async {
-        let admin = arguments.connect.admin().await?;
+    arguments.connect.run(async |admin| {
         balancer_client::execute(&admin, &BalanceCommand::CancelDrain { broker }).await
     })?;
     if arguments.json {

@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 
 use super::arguments::ClusterArguments;
 use crate::confirmation::Confirmation;
-use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliResult, ensure_complete, write_json};
 use crate::table::Table;
@@ -83,8 +82,7 @@ fn level(text: &str) -> Result<(String, i16), String> {
 
 pub fn run(arguments: &Features, out: &mut impl Write) -> CliResult {
     let json = arguments.shared.json;
-    block_on(async {
-        let admin = arguments.shared.admin().await?;
+    arguments.shared.connect.run(async |admin| {
         let (before, whole) = supported_features(&admin).await?;
         match &arguments.change {
             None => {

@@ -17,7 +17,6 @@ use super::arguments::ClusterArguments;
 use super::balancer_client::report_pin;
 use super::elected::{SelectedTopic, report_elections, summarize_partitions, topic_partition_json};
 use super::unclean::{self, Unclean};
-use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, write_json};
 use crate::table::Table;
@@ -71,31 +70,28 @@ struct MoveLeaders {
 
 pub fn run(arguments: &Leaders, out: &mut impl Write) -> CliResult {
     let json = arguments.shared.json;
-    block_on(async {
-        let admin = arguments.shared.admin().await?;
-        match &arguments.change {
-            None => show(&admin, json, out).await,
-            Some(Change::Elect(elect)) => {
-                let partitions =
-                    PartitionSelection { topics: &elect.topics, indexes: &elect.partition };
-                if elect.unclean.is_wanted() {
-                    let topics = partitions.find(&admin).await?;
-                    return unclean::elect(&admin, &topics, &elect.unclean, json, out).await;
-                }
-                let named = match elect.topics.as_slice() {
-                    [] => None,
-                    _ => Some(places(&partitions.find(&admin).await?)),
-                };
-                let elected = admin.elect_leaders(Election::Preferred, named.as_deref());
-                report_elections(
-                    &await_controller(&admin, elected).await?,
-                    "its preferred leader",
-                    json,
-                    out,
-                )
+    arguments.shared.connect.run(async |admin| match &arguments.change {
+        None => show(&admin, json, out).await,
+        Some(Change::Elect(elect)) => {
+            let partitions =
+                PartitionSelection { topics: &elect.topics, indexes: &elect.partition };
+            if elect.unclean.is_wanted() {
+                let topics = partitions.find(&admin).await?;
+                return unclean::elect(&admin, &topics, &elect.unclean, json, out).await;
             }
-            Some(Change::Move(wanted)) => move_to(&admin, wanted, json, out).await,
+            let named = match elect.topics.as_slice() {
+                [] => None,
+                _ => Some(places(&partitions.find(&admin).await?)),
+            };
+            let elected = admin.elect_leaders(Election::Preferred, named.as_deref());
+            report_elections(
+                &await_controller(&admin, elected).await?,
+                "its preferred leader",
+                json,
+                out,
+            )
         }
+        Some(Change::Move(wanted)) => move_to(&admin, wanted, json, out).await,
     })
 }
 

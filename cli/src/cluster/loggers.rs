@@ -11,7 +11,6 @@ use milena_reports::format::node_ids::join_ids;
 use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers};
-use crate::connect::block_on;
 use crate::output::{CliError, CliResult, ensure_complete, write_json};
 use crate::table::Table;
 
@@ -83,8 +82,7 @@ impl Change {
 pub fn run(arguments: &Loggers, out: &mut impl Write) -> CliResult {
     let change = arguments.change.as_ref();
     let changes = change.map(Change::as_requested).unwrap_or_default();
-    let answers = block_on(async {
-        let admin = arguments.shared.admin().await?;
+    let answers = arguments.shared.connect.run(async |admin| {
         let change_and_list = async |node_id| {
             if !changes.is_empty() {
                 admin.alter_loggers(node_id, &changes).await?;

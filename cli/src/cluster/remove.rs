@@ -17,7 +17,6 @@ use serde_json::json;
 
 use super::ca_client;
 use super::drain::{self, Leaving, ProgressReporter};
-use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, write_json};
 
@@ -38,8 +37,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> CliResult {
     let question = format!("Permanently remove node {} from the cluster", arguments.node);
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
-    let done = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let done = arguments.connect.run(async |admin| {
         let mut progress = ProgressReporter::new(arguments.json, out);
         remove(&admin, arguments, &mut progress).await
     })?;

@@ -12,7 +12,7 @@ use milena_runtime::config::{HostPort, SecureFiles};
 
 use super::ca_client;
 use crate::address::with_port;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::local_node;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, print_stderr};
@@ -54,8 +54,7 @@ pub fn run(arguments: &InviteNode, out: &mut impl Write) -> CliResult {
     if needs_registration {
         let expires_at_ms = token.secret.expires_at.saturating_mul(1000).cast_signed();
         let command = CaCommand::AddJoinToken { hash: token.secret.hash(), expires_at_ms };
-        block_on(async {
-            let admin = Connect::with_file(files.local_client()).admin().await?;
+        Connect::with_file(files.local_client()).run(async |admin| {
             await_controller(&admin, ca_client::execute(&admin, &command)).await
         })?;
     }

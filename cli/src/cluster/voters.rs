@@ -12,7 +12,6 @@ use milena_runtime::config::HostPort;
 use super::arguments::ClusterArguments;
 use super::{ca_client, quorum};
 use crate::confirmation::Confirmation;
-use crate::connect::block_on;
 use crate::outage::{self, await_controller};
 use crate::output::{CliError, CliResult, write_json};
 
@@ -52,8 +51,7 @@ pub fn run(arguments: &Voters, out: &mut impl Write) -> CliResult {
         confirmation
             .confirm(&arguments.shared.connect, &format!("Remove node {node} from the voters"))?;
     }
-    let (status, already) = block_on(async {
-        let admin = arguments.shared.admin().await?;
+    let (status, already) = arguments.shared.connect.run(async |admin| {
         let before = await_controller(&admin, admin.describe_quorum()).await?;
         let Some(change) = &arguments.change else { return Ok((before, None)) };
         let Some(change) = change.plan(&admin, &before).await? else {

@@ -8,7 +8,7 @@ use milena_client::admin::{ConfigSource, Resource};
 use milena_protocol::ids::NodeId;
 use serde::Serialize;
 
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, ensure_complete};
 use crate::setting::{display_value, set_where};
 use crate::table::Table;
@@ -33,8 +33,7 @@ struct OfBrokers {
 impl ClusterValues {
     /// Requests the values from the brokers, and those of topics if it is a topic key.
     pub fn fetch(connect: &Connect, key: &str, is_of_topics: bool) -> CliResult<Self> {
-        block_on(async {
-            let admin = connect.admin().await?;
+        connect.run(async |admin| {
             let of_broker = async |node_id: NodeId| {
                 admin.describe_configs(&Resource::Broker(node_id), false).await
             };

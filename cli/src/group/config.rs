@@ -8,7 +8,7 @@ use milena_client::admin::{ConfigChange, ConfigEntry};
 use milena_cluster::configs;
 use serde_json::json;
 
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliResult, counted, write_json};
 use crate::setting::{display_value, setting_with_unit, warn_of_unknown_keys};
@@ -37,8 +37,7 @@ pub fn run(arguments: &Config, out: &mut impl Write) -> CliResult {
     warn_of_unknown_keys(unset, configs::group);
     let set = set.iter().cloned().map(|(key, value)| ConfigChange::Set(key, value));
     let changes: Vec<_> = set.chain(unset.iter().cloned().map(ConfigChange::Delete)).collect();
-    block_on(async {
-        let admin = connect.admin().await?;
+    connect.run(async |admin| {
         if changes.is_empty() {
             return show(admin.describe_group_configs(group).await?, *json, out);
         }

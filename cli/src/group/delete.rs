@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliError, CliResult, print_failure};
 
 /// The arguments of `milena group delete`.
@@ -24,8 +24,7 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
     let question = format!("Delete group {} with all offsets", arguments.groups.join(", "));
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let mut failed = false;
-    block_on(async {
-        let admin = arguments.connect.admin().await?;
+    arguments.connect.run(async |admin| {
         for group in &arguments.groups {
             match admin.delete_group(group).await {
                 Ok(()) => writeln!(out, "{group} deleted")?,

@@ -16,7 +16,7 @@ use milena_runtime::system::clock::WallClock;
 use serde_json::json;
 
 use super::tasks;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, counted, format_count, write_json};
 use crate::table::Table;
 
@@ -39,8 +39,7 @@ pub struct Describe {
 type Readers<'a> = OrdMap<&'a TopicPartition, String>;
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
-    let (group, progress, held, application) = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let (group, progress, held, application) = arguments.connect.run(async |admin| {
         let group = groups::describe(&admin, &arguments.group).await?.group;
         let isolation = match arguments.read_committed {
             true => Isolation::ReadCommitted,

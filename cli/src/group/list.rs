@@ -14,7 +14,7 @@ use milena_runtime::system::clock::WallClock;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, ensure_complete, format_count, write_json};
 use crate::table::Table;
 
@@ -34,8 +34,7 @@ pub struct List {
 }
 
 pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
-    let (GroupListing { groups, missing }, lags) = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let (GroupListing { groups, missing }, lags) = arguments.connect.run(async |admin| {
         let listing = list_all(&admin).await?;
         let lags = total_lags(&admin, &listing.groups).await;
         Ok((listing, lags))

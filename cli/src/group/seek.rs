@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::place::Place;
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, print_stderr, write_json};
 use crate::table::Table;
 use crate::time::now;
@@ -50,8 +50,7 @@ pub fn run(arguments: &Seek, out: &mut impl Write) -> CliResult {
         let question = format!("Overwrite the offsets of group {group} in topic {topic}");
         arguments.confirmation.confirm(&arguments.connect, &question)?;
     }
-    let plan = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let plan = arguments.connect.run(async |admin| {
         let found = groups::find(&admin, group).await?;
         let partition = arguments.partition.map(PartitionIndex);
         let request = ResetRequest {

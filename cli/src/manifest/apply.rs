@@ -16,7 +16,7 @@ use super::plan::{Plan, Prune};
 use super::problem::Problem;
 use super::subjects::plan::SchemaPlan;
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliError, CliResult, counted, print_stderr, write_json};
 use crate::schema::registry::Registry;
 use crate::schema::transport::RegistryOption;
@@ -71,8 +71,7 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> CliResult {
         writeln!(out, "the file declares no topics, schemas, ACLs or quotas; nothing was changed")?;
         return Ok(());
     }
-    block_on(async {
-        let admin = arguments.connect.admin().await?;
+    arguments.connect.run(async |admin| {
         let plan = Plan::new(&admin, &manifest, &arguments.prune);
         let mut plan = await_step("waiting for the cluster's current state", plan).await?;
         if !manifest.schemas.is_empty() {

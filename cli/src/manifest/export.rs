@@ -17,7 +17,7 @@ use milena_schemas::topic::TOPIC;
 use super::quote::quote;
 use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, needs};
 use super::subjects::export::write_subjects;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, print_stderr};
 use crate::schema::registry::Registry;
 use crate::schema::transport::RegistryOption;
@@ -47,8 +47,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
     let includes = |kind| arguments.only.is_empty() || arguments.only.contains(&kind);
     let mut text = Vec::new();
     writeln!(text, "# Apply this file with `milena apply -f FILE`.")?;
-    block_on(async {
-        let admin = arguments.connect.admin().await?;
+    arguments.connect.run(async |admin| {
         let (mut subjects, mut is_built_in) = (Vec::new(), false);
         if includes(Kind::Schemas) {
             let step = "to export the rest, use --only topics,acls,quotas";

@@ -81,8 +81,7 @@ struct Resumption {
 
 pub fn pause(arguments: &Pause, out: &mut impl Write) -> CliResult {
     let Pause { selection, link, yes: _ } = arguments;
-    let update = block_on(async {
-        let admin = link.connect.admin().await?;
+    let update = link.connect.run(async |admin| {
         await_controller(&admin, control::pause(&admin, &link.name, &selection.topics)).await
     })?;
     let subject = selection.describe(&link.name);
@@ -147,8 +146,7 @@ pub fn delete(arguments: &Delete, out: &mut impl Write) -> CliResult {
     let name = &link.name;
     let also = if *delete_mirrors { " and its mirrors with all records" } else { "" };
     confirmation.confirm(&link.connect, &format!("Delete link {name}{also}"))?;
-    let update = block_on(async {
-        let admin = link.connect.admin().await?;
+    let update = link.connect.run(async |admin| {
         await_controller(&admin, control::delete(&admin, name, *delete_mirrors)).await
     })?;
     Ok(match (link.json, update.is_changed, update.topics.len()) {
@@ -169,10 +167,8 @@ pub fn release(arguments: &Release, out: &mut impl Write) -> CliResult {
     let subject = if topics.is_empty() { "all topics".to_owned() } else { some_names(topics) };
     let question = format!("Let both clusters take writes, and diverge: release {subject}");
     confirmation.confirm(connect, &question)?;
-    let update = block_on(async {
-        let admin = connect.admin().await?;
-        await_controller(&admin, control::release(&admin, topics)).await
-    })?;
+    let update = connect
+        .run(async |admin| await_controller(&admin, control::release(&admin, topics)).await)?;
     Ok(match (json, update.is_changed) {
         (true, _) => write_json(&update, out),
         (false, true) => writeln!(out, "writable again: {}", some_names(&update.topics)),

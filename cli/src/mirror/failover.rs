@@ -13,7 +13,6 @@ use milena_reports::format::duration::format_duration;
 use super::arguments::{LinkTarget, TopicSelection};
 use super::display::{failover_loss, losses, some_names, warn, write_section};
 use crate::confirmation::Confirmation;
-use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliResult, counted, write_json};
 use crate::wait_notice::await_step;
@@ -31,8 +30,7 @@ pub struct Failover {
 
 pub fn run(arguments: &Failover, out: &mut impl Write) -> CliResult {
     let Failover { selection, link, confirmation } = arguments;
-    let report = block_on(async {
-        let admin = link.connect.admin().await?;
+    let report = link.connect.run(async |admin| {
         if confirmation.is_needed() {
             match read::link_status(&admin, &link.name, &selection.topics).await {
                 Ok(status) => warn_of_loss(&status),

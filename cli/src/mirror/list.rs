@@ -7,7 +7,7 @@ use milena_admin::mirror::read;
 use milena_admin::mirror::status::{FencedTopic, LinkStatus, MirrorOverview};
 
 use super::display::{lag_cells, require_all_brokers, write_section};
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, write_json};
 use crate::table::Table;
 
@@ -22,8 +22,7 @@ pub struct List {
 }
 
 pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
-    let mut overview =
-        block_on(async { Ok(read::overview(&arguments.connect.admin().await?).await?) })?;
+    let mut overview = arguments.connect.run(async |admin| Ok(read::overview(&admin).await?))?;
     overview.links.iter_mut().for_each(LinkStatus::summarize);
     match arguments.json {
         true => write_json(&overview, out)?,

@@ -17,7 +17,6 @@ use tokio::time::sleep;
 use super::arguments::{LinkTarget, TopicSelection};
 use super::display::{ProgressNotice, losses, some_names, warn, write_section};
 use crate::confirmation::Confirmation;
-use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, print_stderr, write_json};
 
@@ -79,8 +78,7 @@ impl Interrupts {
 pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
     let Promote { selection, fence, link, confirmation } = arguments;
     let name = &link.name;
-    let (promotion, before) = block_on(async {
-        let admin = link.connect.admin().await?;
+    let (promotion, before) = link.connect.run(async |admin| {
         let before = read::link_status(&admin, name, &selection.topics).await?;
         if before.topics.iter().any(|topic| topic.switch.is_none()) {
             warn_of_omissions(&before, selection);

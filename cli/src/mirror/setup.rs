@@ -9,7 +9,6 @@ use milena_admin::mirror::setup::{self, LinkSetup};
 use super::arguments::{LinkArguments, LinkTarget, source_address};
 use super::display::{ProgressNotice, reasons, some_names, warn, write_section};
 use crate::confirmation::Confirmation;
-use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliResult, counted, write_json};
 use crate::table::printable;
@@ -70,10 +69,9 @@ pub fn alter(arguments: &Alter, out: &mut impl Write) -> CliResult {
     let Alter { from, settings, link, confirmation } = arguments;
     let ends_history = settings.options(None).keeps_history == Some(false);
     if ends_history && !settings.dry_run && confirmation.is_needed() {
-        let status = block_on(async {
-            let admin = link.connect.admin().await?;
-            Ok(read::link_status(&admin, &link.name, &[]).await?)
-        })?;
+        let status = link
+            .connect
+            .run(async |admin| Ok(read::link_status(&admin, &link.name, &[]).await?))?;
         if status.settings.keeps_history == Some(true) {
             let question = format!(
                 "Delete the records that the source has deleted from the mirrors of link {}",
@@ -107,8 +105,7 @@ fn run(
     out: &mut impl Write,
 ) -> CliResult {
     let (name, options, is_dry_run) = (&link.name, settings.options(from), settings.dry_run);
-    let setup = block_on(async {
-        let admin = link.connect.admin().await?;
+    let setup = link.connect.run(async |admin| {
         let mut notice = ProgressNotice::new();
         let progress = &mut |text: &str| notice.update(text);
         let operation = async {

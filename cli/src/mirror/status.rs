@@ -16,7 +16,6 @@ use super::display::{
     ProgressNotice, failover_loss, lag_cells, losses, offset_cell, reasons, records,
     require_all_brokers, seconds, some_names, time, write_section, write_stops,
 };
-use crate::connect::block_on;
 use crate::output::{CliError, CliResult, counted, format_bytes, write_json};
 use crate::table::{Table, printable};
 
@@ -41,12 +40,9 @@ pub struct Status {
 
 pub fn run(arguments: &Status, out: &mut impl Write) -> CliResult {
     let Status { selection, partitions, wait, link } = arguments;
-    let mut status = block_on(async {
-        let admin = link.connect.admin().await?;
-        match wait {
-            true => await_caught_up(&admin, link, &selection.topics).await,
-            false => Ok(read::link_status(&admin, &link.name, &selection.topics).await?),
-        }
+    let mut status = link.connect.run(async |admin| match wait {
+        true => await_caught_up(&admin, link, &selection.topics).await,
+        false => Ok(read::link_status(&admin, &link.name, &selection.topics).await?),
     })?;
     if !partitions {
         status.summarize();

@@ -12,7 +12,6 @@ use milena_client::settings::{BOOTSTRAP_SERVERS, ClientSettings, PropertiesFile}
 
 use super::arguments::{LinkTarget, TopicSelection, source_address};
 use super::display::{ProgressNotice, reasons, records, write_section};
-use crate::connect::block_on;
 use crate::output::{CliError, CliResult, counted, format_bytes, format_count, write_json};
 use crate::table::Table;
 
@@ -40,8 +39,7 @@ pub struct Verify {
 
 pub fn run(arguments: &Verify, out: &mut impl Write) -> CliResult {
     let Verify { selection, link, .. } = arguments;
-    let verification = block_on(async {
-        let admin = link.connect.admin().await?;
+    let verification = link.connect.run(async |admin| {
         let status = read::link_status(&admin, &link.name, &selection.topics).await?;
         let source = link.connect.client_with(source_settings(arguments, &status.settings)?).await;
         let source = Admin::new(source.map_err(explain_source_failure)?);

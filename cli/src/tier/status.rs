@@ -9,7 +9,7 @@ use milena_reports::status;
 use milena_reports::tier::{StoreRequests, TierQuery, TierReport};
 
 use super::restorable::describe_restorable;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{
     CliError, CliResult, ensure_complete, format_bytes, print_failure, write_json,
 };
@@ -26,8 +26,7 @@ pub struct Status {
 }
 
 pub fn run(arguments: &Status, out: &mut impl Write) -> CliResult {
-    let parts = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let parts = arguments.connect.run(async |admin| {
         Ok(query_all_brokers(&admin, async |node| status::query(&admin, node, &TierQuery).await)
             .await?)
     })?;

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::cluster::drain::ProgressReporter;
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, print_failure, write_json};
 use crate::setting::{log_setting, setting, warn_of_unknown_keys};
@@ -53,8 +53,7 @@ pub struct Alter {
 pub fn run(arguments: &Alter, out: &mut impl Write) -> CliResult {
     warn_of_unknown_keys(&arguments.unset, configs::topic);
     let changes = arguments.config_changes();
-    block_on(async {
-        let admin = arguments.connect.admin().await?;
+    arguments.connect.run(async |admin| {
         arguments.confirm_record_loss(&admin, &changes).await?;
         let mut failed = false;
         for name in &arguments.names {

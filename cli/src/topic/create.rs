@@ -8,7 +8,7 @@ use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::failure::print_topic_failure;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, write_json};
 use crate::setting::log_setting;
@@ -51,8 +51,7 @@ pub fn run(arguments: &Create, out: &mut impl Write) -> CliResult {
         ..NewTopic::new(name)
     };
     let topics: Vec<NewTopic> = arguments.names.iter().map(topic).collect();
-    let each = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let each = arguments.connect.run(async |admin| {
         await_controller(&admin, admin.create_topics(&topics, arguments.dry_run)).await
     })?;
     let mut failed = false;

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::failure::print_topic_failure;
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, print_stderr, write_json};
 
@@ -39,10 +39,9 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> CliResult {
     let question = format!("Delete topic {} with all records", arguments.names.join(", "));
     arguments.confirmation.confirm(&arguments.connect, &question)?;
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
-    let each = block_on(async {
-        let admin = arguments.connect.admin().await?;
-        await_controller(&admin, admin.delete_topics(&names)).await
-    })?;
+    let each = arguments
+        .connect
+        .run(async |admin| await_controller(&admin, admin.delete_topics(&names)).await)?;
     let mut failed = false;
     let mut told = Vec::new();
     for (name, result) in each {

@@ -15,7 +15,7 @@ use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_reports::lag::OffsetRange;
 use serde_json::{Value, json};
 
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, format_bytes, format_count, write_json};
 use crate::setting::display_value;
 use crate::table::Table;
@@ -37,8 +37,7 @@ pub struct Describe {
 }
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
-    let described = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let described = arguments.connect.run(async |admin| {
         let mut described = Vec::new();
         for name in &arguments.names {
             described.push(TopicDescription::fetch(&admin, name, arguments.all).await?);

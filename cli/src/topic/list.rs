@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use serde_json::json;
 
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, write_json};
 use crate::table::Table;
 
@@ -23,7 +23,7 @@ pub struct List {
 }
 
 pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
-    let mut topics = block_on(async { Ok(arguments.connect.admin().await?.list_topics().await?) })?;
+    let mut topics = arguments.connect.run(async |admin| Ok(admin.list_topics().await?))?;
     topics.retain(|topic| arguments.internal || !topic.is_internal);
     let replicas = |topic: &milena_client::metadata::Topic| {
         topic.partitions.first().map_or(0, |partition| partition.replicas.len())

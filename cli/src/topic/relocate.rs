@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::cluster::balancer_client::report_pin;
 use crate::cluster::drain::ProgressReporter;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, write_json};
 
@@ -41,8 +41,7 @@ pub struct Relocate {
 
 pub fn run(arguments: &Relocate, out: &mut impl Write) -> CliResult {
     let Relocate { name, json, .. } = arguments;
-    let moved = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let moved = arguments.connect.run(async |admin| {
         let seen = build_snapshot(
             &admin.describe_cluster().await?.brokers,
             &[admin.describe_topic(name).await?],

@@ -9,7 +9,7 @@ use milena_reports::command::{self, Command, RestoreTopic};
 use serde_json::json;
 
 use super::failure::print_topic_failure;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, write_json};
 
@@ -31,8 +31,7 @@ pub struct Restore {
 pub fn run(arguments: &Restore, out: &mut impl Write) -> CliResult {
     let (name, id) = (&arguments.name, arguments.id.clone().unwrap_or_default());
     let restore = Command::RestoreTopic(RestoreTopic { name: name.clone(), id });
-    let restored = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let restored = arguments.connect.run(async |admin| {
         match await_controller(&admin, command::execute(&admin, &restore)).await {
             Err(CliError::Client(ClientError::Refused { refused, .. })) => {
                 if refused.code == ErrorCode::TOPIC_ALREADY_EXISTS {

@@ -9,7 +9,7 @@ use milena_client::admin::{Admin, HangingTransaction};
 use milena_protocol::ids::{Offset, PartitionIndex};
 
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliError, CliResult};
 
 /// The arguments of `milena txn abort`.
@@ -36,16 +36,13 @@ pub struct Abort {
 pub fn run(arguments: &Abort, out: &mut impl Write) -> CliResult {
     arguments.confirmation.confirm(&arguments.connect, "Abort the transaction")?;
     let place = arguments.topic.clone().zip(arguments.partition).zip(arguments.start_offset);
-    let said = block_on(async {
-        let admin = arguments.connect.admin().await?;
-        match (&arguments.id, place) {
-            (Some(id), _) => abort_of_id(&admin, id).await,
-            (None, Some(((topic, partition), offset))) => {
-                abort_in_partition(&admin, topic, PartitionIndex(partition), Offset(offset)).await
-            }
-            (None, None) => {
-                Err(CliError::Usage("specify a transactional id or a partition".to_owned()))
-            }
+    let said = arguments.connect.run(async |admin| match (&arguments.id, place) {
+        (Some(id), _) => abort_of_id(&admin, id).await,
+        (None, Some(((topic, partition), offset))) => {
+            abort_in_partition(&admin, topic, PartitionIndex(partition), Offset(offset)).await
+        }
+        (None, None) => {
+            Err(CliError::Usage("specify a transactional id or a partition".to_owned()))
         }
     })?;
     Ok(writeln!(out, "{said}")?)

@@ -8,7 +8,7 @@ use milena_client::admin::DescribedTransaction;
 use milena_reports::format::duration::{format_age, format_duration};
 use serde_json::json;
 
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, write_json};
 use crate::time::now;
 
@@ -26,8 +26,7 @@ pub struct Describe {
 }
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
-    let described = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let described = arguments.connect.run(async |admin| {
         let mut described = Vec::new();
         for id in &arguments.ids {
             described.push(admin.describe_transaction(id).await?);

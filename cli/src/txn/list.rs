@@ -14,7 +14,7 @@ use milena_client::metadata::Topic;
 use milena_reports::format::duration::format_age;
 use serde_json::json;
 
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliError, CliResult, counted, ensure_complete, print_failure, write_json};
 use crate::table::Table;
 use crate::time::{now, seconds};
@@ -57,8 +57,7 @@ fn list_ids(arguments: &List, out: &mut impl Write) -> CliResult {
         open_for: arguments.open_for.map(Duration::from_secs),
         ..Default::default()
     };
-    let parts = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let parts = arguments.connect.run(async |admin| {
         let query = async |node_id| admin.transactions_of(node_id, &filter).await;
         Ok(query_all_brokers(&admin, query).await?)
     })?;
@@ -101,8 +100,7 @@ fn list_ids(arguments: &List, out: &mut impl Write) -> CliResult {
 fn list_hanging(arguments: &List, out: &mut impl Write) -> CliResult {
     let open_for = Duration::from_secs(arguments.open_for.unwrap_or(LONGEST));
     let now = now();
-    let (hanging, whole) = block_on(async {
-        let admin = arguments.connect.admin().await?;
+    let (hanging, whole) = arguments.connect.run(async |admin| {
         let mut topics = Vec::new();
         for name in &arguments.topic {
             topics.push(admin.describe_topic(name).await?);

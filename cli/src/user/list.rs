@@ -7,7 +7,7 @@ use milena_admin::users;
 use milena_client::admin::UserCredential;
 use serde_json::json;
 
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::output::{CliResult, write_json};
 use crate::table::Table;
 
@@ -22,10 +22,8 @@ pub struct List {
 }
 
 pub fn run(arguments: &List, out: &mut impl Write) -> CliResult {
-    let users: Vec<(String, Vec<UserCredential>)> = block_on(async {
-        let admin = arguments.connect.admin().await?;
-        Ok(users::list(&admin).await?)
-    })?;
+    let users: Vec<(String, Vec<UserCredential>)> =
+        arguments.connect.run(async |admin| Ok(users::list(&admin).await?))?;
     if arguments.json {
         let credential =
             |it: &UserCredential| json!({ "mechanism": it.mechanism, "iterations": it.iterations });

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::client_config::{self, NewLogin};
 use super::new_password::{NewPassword, PasswordSource};
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, write_json};
 
@@ -60,8 +60,7 @@ struct PasswordSetting {
 
 pub fn add(arguments: &Add, out: &mut impl Write) -> CliResult {
     let Add { name, mechanism, setting } = arguments;
-    block_on(async {
-        let admin = setting.connect.admin().await?;
+    setting.connect.run(async |admin| {
         let step = format!("`milena user password {name}` changes the password");
         let mechanisms = users::new_mechanisms(&admin, name, *mechanism).await;
         let mechanisms = mechanisms.map_err(|error| CliError::from(error).with_next_step(&step))?;
@@ -71,8 +70,7 @@ pub fn add(arguments: &Add, out: &mut impl Write) -> CliResult {
 
 pub fn change(arguments: &Change, out: &mut impl Write) -> CliResult {
     let Change { name, setting } = arguments;
-    block_on(async {
-        let admin = setting.connect.admin().await?;
+    setting.connect.run(async |admin| {
         let step =
             format!("`milena user list` shows the users, `milena user add {name}` adds this one");
         let mechanisms = users::existing_mechanisms(&admin, name, None).await;

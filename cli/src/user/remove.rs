@@ -8,7 +8,7 @@ use milena_client::admin::{Admin, ScramMechanism};
 use serde_json::json;
 
 use crate::confirmation::Confirmation;
-use crate::connect::{Connect, block_on};
+use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, print_failure, write_json};
 
@@ -34,8 +34,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> CliResult {
     let what = if arguments.mechanism.is_some() { "a password of user" } else { "user" };
     let question = format!("Remove {what} {}", arguments.names.join(", "));
     arguments.confirmation.confirm(&arguments.connect, &question)?;
-    block_on(async {
-        let admin = arguments.connect.admin().await?;
+    arguments.connect.run(async |admin| {
         let mut told = Vec::new();
         let mut failed = false;
         for user in &arguments.names {

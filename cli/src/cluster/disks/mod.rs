@@ -10,7 +10,6 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 
 use super::arguments::{ClusterArguments, SelectedBrokers};
-use crate::connect::block_on;
 use crate::output::CliResult;
 
 /// The arguments of `milena cluster disks`.
@@ -43,12 +42,9 @@ Examples:
 
 pub fn run(arguments: &Disks, out: &mut impl Write) -> CliResult {
     let (brokers, json) = (&arguments.brokers, arguments.shared.json);
-    block_on(async {
-        let admin = arguments.shared.admin().await?;
-        match &arguments.change {
-            None => show::show(&admin, brokers, json, out).await,
-            Some(Change::Move(wanted)) => wanted.run(&admin, brokers, json, out).await,
-            Some(Change::Balance(wanted)) => wanted.run(&admin, brokers, json, out).await,
-        }
+    arguments.shared.connect.run(async |admin| match &arguments.change {
+        None => show::show(&admin, brokers, json, out).await,
+        Some(Change::Move(wanted)) => wanted.run(&admin, brokers, json, out).await,
+        Some(Change::Balance(wanted)) => wanted.run(&admin, brokers, json, out).await,
     })
 }
