@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use milena_runtime::system::tasks::spawn;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
@@ -26,7 +27,7 @@ impl StopSignals {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let signals = Arc::new(Self::default());
         let shared = Arc::clone(&signals);
-        tokio::spawn(async move {
+        spawn(async move {
             loop {
                 tokio::select! {
                     Some(()) = terminate.recv() => {}

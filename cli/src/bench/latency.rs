@@ -9,6 +9,7 @@ use clap::Args;
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::PartitionIndex;
+use milena_runtime::system::tasks::spawn;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -60,8 +61,8 @@ pub async fn run(arguments: &Latency) -> CliResult<(BenchReport, bool)> {
         ProducerOptions { linger: Duration::from_millis(arguments.linger), ..Default::default() },
     );
     let (sent, deliveries) = mpsc::channel(MAX_PENDING);
-    let acknowledged = tokio::spawn(await_acknowledgements(deliveries));
-    let sender = tokio::spawn(on_own_thread(send(
+    let acknowledged = spawn(await_acknowledgements(deliveries));
+    let sender = spawn(on_own_thread(send(
         (producer, sent),
         Arc::clone(&topic.name),
         topic.partitions.len() as u64,

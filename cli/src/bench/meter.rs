@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use milena_runtime::system::tasks::spawn;
 use tokio::task::AbortHandle;
 
 use crate::output::{format_bytes, format_count};
@@ -126,7 +127,7 @@ impl ProgressLine {
             return Self(None);
         }
         let meter = Arc::clone(meter);
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let began = Instant::now();
             let mut second = tokio::time::interval(Duration::from_secs(1));
             second.tick().await;

@@ -23,6 +23,7 @@ use std::mem::ManuallyDrop;
 use clap::Subcommand;
 
 use super::output::{CliResult, print_stderr};
+use crate::connect::run_on;
 
 /// The benchmark subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -57,9 +58,9 @@ pub fn run(command: BenchCommand, out: &mut impl Write) -> CliResult {
     // After an error, a shutdown would wait for threads whose tasks it has cancelled.
     let runtime = ManuallyDrop::new(runtime);
     let (report, json) = match &command {
-        BenchCommand::Produce(arguments) => runtime.block_on(produce::run(arguments))?,
-        BenchCommand::Consume(arguments) => runtime.block_on(consume::run(arguments))?,
-        BenchCommand::Latency(arguments) => runtime.block_on(latency::run(arguments))?,
+        BenchCommand::Produce(arguments) => run_on(&runtime, produce::run(arguments))?,
+        BenchCommand::Consume(arguments) => run_on(&runtime, consume::run(arguments))?,
+        BenchCommand::Latency(arguments) => run_on(&runtime, latency::run(arguments))?,
         BenchCommand::Compare(arguments) => return compare::run(arguments, out),
         BenchCommand::Plan(arguments) => return plan::run(arguments, out),
     };

@@ -10,6 +10,7 @@ use milena_client::client::Client;
 use milena_client::producer::{Acks, Delivery, NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::Compression;
+use milena_runtime::system::tasks::spawn;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -118,7 +119,7 @@ async fn produce(
         },
     );
     let (sender, deliveries) = mpsc::channel(MAX_PENDING);
-    let collector = tokio::spawn(collect(deliveries, meter, arguments.size as u64));
+    let collector = spawn(collect(deliveries, meter, arguments.size as u64));
     let mut template = NewRecord::new(arguments.target.topic.as_str());
     template.value = Some(Bytes::from(vec![b'x'; arguments.size]));
     let rate = arguments.rate.map(|rate| rate / arguments.producers.max(1) as f64);

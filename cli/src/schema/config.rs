@@ -80,7 +80,8 @@ pub fn parse_setting(key: &str, text: &str) -> Result<Value, String> {
     } else if FLAGS.contains(&key) {
         (text.to_ascii_lowercase().parse().ok().map(Value::Bool), "true or false".to_owned())
     } else if DOCUMENTS.contains(&key) {
-        (serde_json::from_str(text).ok().filter(Value::is_object), "a JSON object".to_owned())
+        let object = serde_json::from_slice(text.as_bytes()).ok().filter(Value::is_object);
+        (object, "a JSON object".to_owned())
     } else if NAMES.contains(&key) {
         return Ok(text.into());
     } else {

@@ -121,7 +121,7 @@ fn infer(path: &Path, text: &str) -> Result<SchemaType, String> {
             return Ok(kind);
         }
     }
-    match serde_json::from_str::<Value>(text) {
+    match serde_json::from_slice::<Value>(text.as_bytes()) {
         Ok(Value::Object(members)) => type_of_object(&members)
             .ok_or_else(|| "the schema could be Avro or JSON Schema".to_owned()),
         Ok(Value::Bool(_)) => Ok(SchemaType::Json),

@@ -92,7 +92,7 @@ impl ExportedData<'_> {
             return Err(format!("{part} is decoded and lacks its stored bytes; export it again"));
         }
         let text = || {
-            serde_json::from_str::<String>(json)
+            serde_json::from_slice::<String>(json.as_bytes())
                 .map_err(|_| format!("the data of {part} must be a string"))
         };
         match self.format.as_str() {

@@ -30,7 +30,7 @@ use self::stage::Stage;
 use self::tool::ToolPrograms;
 use super::target::seconds;
 use crate::address::bootstrap;
-use crate::connect::Connect;
+use crate::connect::{Connect, run_on};
 use crate::output::{CliError, CliResult, print_failure};
 
 /// The arguments of `milena bench compare`.
@@ -202,7 +202,7 @@ fn connect<'a>(arguments: &'a Compare, names: &'a [String]) -> CliResult<Runner<
         }
         Ok::<_, CliError>(stages)
     };
-    let mut stages = runtime.block_on(connecting)?;
+    let mut stages = run_on(&runtime, connecting)?;
     let processes: Vec<u32> = stages.iter().flat_map(|stage| stage.processes.clone()).collect();
     for stage in &mut stages {
         stage.other_processes.extend(processes.iter().filter(|pid| !stage.processes.contains(pid)));

@@ -18,7 +18,7 @@ use super::tool::{ToolProcess, ToolPrograms};
 use super::worker::{LoadWorker, StartingLine, WorkerResult};
 use super::{local_process, worker};
 use crate::bench::usage::ProcessUsage;
-use crate::connect::Connect;
+use crate::connect::{Connect, run_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult};
 
@@ -138,7 +138,7 @@ impl Stage {
             }
             LoadSource::Tool(kind) => {
                 let topic = self.topic_for(runtime, load)?;
-                runtime.block_on(self.run_tool(&topic, kind, programs, run))?
+                run_on(runtime, self.run_tool(&topic, kind, programs, run))?
             }
             LoadSource::Pipeline => self.run_pipeline(runtime, load, run)?,
         };
@@ -153,8 +153,8 @@ impl Stage {
             return Ok(topic.clone());
         }
         let topic = self.new_topic(load);
-        runtime.block_on(self.create(&topic))?;
-        runtime.block_on(self.client.topic(&topic.name, true))?;
+        run_on(runtime, self.create(&topic))?;
+        run_on(runtime, self.client.topic(&topic.name, true))?;
         Ok(self.topic.insert(topic.name).clone())
     }
 
@@ -256,11 +256,10 @@ impl Stage {
         (outcome.traffic, outcome.produce_latencies) = (received, Some(produce_latencies));
         // Only the files of local brokers can be evicted from the page cache.
         if is_measured && !self.processes.is_empty() {
-            runtime.block_on(backlog.fill(&self.client, span))?;
+            run_on(runtime, backlog.fill(&self.client, span))?;
             let read_bytes = || disk_read_bytes(&self.processes).map(|bytes| bytes as f64);
             let (began_at, read_before) = (Instant::now(), read_bytes());
-            let traffic =
-                pipeline.run(span, || runtime.block_on(backlog.catch_up(&self.client)))?;
+            let traffic = pipeline.run(span, || run_on(runtime, backlog.catch_up(&self.client)))?;
             let read = difference(read_bytes(), read_before);
             outcome.catch_up = Some(CatchUpOutcome {
                 produce_latencies: traffic.produce_latencies,
@@ -294,7 +293,7 @@ impl Stage {
             }
             Ok::<_, CliError>(())
         };
-        let created = runtime.block_on(async { tokio::time::timeout_at(deadline, creating).await });
+        let created = run_on(runtime, async { tokio::time::timeout_at(deadline, creating).await });
         created.map_err(|_| {
             let (partitions, cause) = (load.partitions, last_error.unwrap_or_default());
             CliError::Cannot(format!(
@@ -340,7 +339,7 @@ impl Stage {
     /// Stops the current workload's clients and deletes all topics of comparisons.
     pub fn clear(&mut self, runtime: &Runtime) -> CliResult {
         (self.tool, self.pipeline, self.topic) = (None, None, None);
-        runtime.block_on(async {
+        run_on(runtime, async {
             self.client.refresh(Topics::All, false).await?;
             let metadata = self.client.metadata();
             let ours = metadata.topics.keys().filter(|name| name.starts_with(TOPIC_PREFIX));

@@ -23,6 +23,7 @@ use super::queue::{PreparedQueue, QUEUED_RECORD_BYTES};
 use super::timeline::Timeline;
 use crate::bench::meter::{latency_histogram, wait_until};
 use crate::bench::prepared::{BatchShape, PreparedProduce, check_partition, check_produced};
+use crate::connect::run_on;
 use crate::output::{CliError, CliResult};
 
 const PARTITION: PartitionIndex = PartitionIndex(0);
@@ -122,15 +123,14 @@ impl WorkerResult {
 pub fn run(worker: &LoadWorker, start: &StartingLine) -> CliResult<WorkerResult> {
     let prepare = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let load = runtime.block_on(within(STALL_TIMEOUT, PreparedLoad::new(worker)))?;
+        let load = run_on(&runtime, within(STALL_TIMEOUT, PreparedLoad::new(worker)))?;
         Ok::<_, CliError>((runtime, load))
     };
     let prepared = prepare();
     let mut result = WorkerResult::new(worker.span);
     let began_at = start.wait();
     let (runtime, load) = prepared?;
-    runtime
-        .block_on(within(worker.span + STALL_TIMEOUT, load.run(worker, began_at, &mut result)))?;
+    run_on(&runtime, within(worker.span + STALL_TIMEOUT, load.run(worker, began_at, &mut result)))?;
     Ok(result)
 }
 

@@ -182,6 +182,6 @@ impl VersionEntry {
 }
 
 fn document(key: &str, json: &str) -> Result<Document, String> {
-    let object = serde_json::from_str(json).ok().filter(serde_json::Value::is_object);
+    let object = serde_json::from_slice(json.as_bytes()).ok().filter(serde_json::Value::is_object);
     object.map(Document::new).ok_or_else(|| format!("{key} must be a string with a JSON object"))
 }

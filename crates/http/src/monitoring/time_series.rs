@@ -12,6 +12,7 @@ use milena_protocol::ids::NodeId;
 use milena_reports::history::{
     GroupHistoryQuery, Metric, NodeHistoryQuery, Samples, TimeSeries, TopicHistoryQuery,
 };
+use milena_runtime::system::tasks::spawn;
 
 use crate::context::request_context::HttpRequestContext;
 
@@ -65,8 +66,7 @@ impl HttpRequestContext {
         for &broker in &brokers {
             let (context, subject) = (self.clone(), subject.clone());
             // In a task, so that a connection that is too slow for this page serves the next one.
-            let request =
-                tokio::spawn(async move { context.request_samples(broker, &subject).await });
+            let request = spawn(async move { context.request_samples(broker, &subject).await });
             requests.push(tokio::time::timeout(timeout, request));
         }
         let responses = join_all(requests).await;

@@ -11,6 +11,7 @@ use milena_client::consumer::Key;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::PartitionIndex;
 use milena_runtime::system::entropy::new_uuid;
+use milena_runtime::system::tasks::spawn;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
@@ -193,7 +194,7 @@ async fn send(producer: &Producer, (topic, partition): &Key, tally: &Arc<Tally>)
     let record = NewRecord::new(Arc::clone(topic)).partition(*partition);
     let queued = producer.send(record.value(tally.stamp_value(sent_at))).await;
     let tally = Arc::clone(tally);
-    tokio::spawn(async move {
+    spawn(async move {
         match async move { queued?.wait().await }.await {
             Ok(_) => tally.count_acknowledged(sent_at),
             Err(error) => tally.fail(error),
