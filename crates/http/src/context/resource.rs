@@ -76,7 +76,8 @@ impl<T: Serialize + 'static> List<T> {
             }
             text
         });
-        let pieces = once(ready(head)).chain(parts).chain(once(ready("]}".to_owned())));
+        // Boxed, so that the body is compiled once for all lists.
+        let pieces = once(ready(head)).chain(parts.boxed()).chain(once(ready("]}".to_owned())));
         let body = Body::from_stream(pieces.map(Ok::<_, Infallible>));
         ([(CONTENT_TYPE, "application/json")], body).into_response()
     }

@@ -104,29 +104,13 @@ impl<R> Table<R> {
     /// Creates a table without columns. `label` names it for screen readers, and must be unique on
     /// the page.
     pub fn new(label: &'static str, query: &TableQuery, rows: Vec<R>) -> Self {
-        let view = TableView {
-            label,
-            query: query.clone(),
-            columns: Vec::new(),
-            order: (0..rows.len()).collect(),
-            sorted: None,
-            default_sort: "",
-            search_label: None,
-            filters: Vec::new(),
-            empty: None,
-        };
-        Self { rows, view }
+        Self { view: TableView::new(label, query, rows.len()), rows }
     }
 
     /// Adds a search box that keeps the rows in which one of `texts` contains the search, ignoring
     /// case.
     pub fn search(mut self, label: &'static str, texts: impl Fn(&R) -> Vec<&str>) -> Self {
-        self.view.search_label = Some(label);
-        let search = self.view.query.text("search").to_lowercase();
-        if !search.is_empty() {
-            let matches = |text: &&str| text.to_lowercase().contains(&search);
-            self.view.order.retain(|index| texts(&self.rows[*index]).iter().any(matches));
-        }
+        self.view.search(label, &|index| texts(&self.rows[index]));
         self
     }
 
@@ -139,7 +123,7 @@ impl<R> Table<R> {
         keep: impl Fn(&R, &str) -> bool,
     ) -> Self {
         let chosen = self.view.add_filter(name, options);
-        self.view.order.retain(|index| keep(&self.rows[*index], chosen));
+        self.view.retain(&|index| keep(&self.rows[index], chosen));
         self
     }
 
@@ -203,12 +187,44 @@ impl<R> Table<R> {
     }
 
     /// Renders the table. `cells` returns a row's cells, one for each column.
-    pub fn render(&self, cells: impl FnMut(&R) -> Vec<Markup>) -> Markup {
-        self.view.render(self.rows.len(), &self.visible().map(cells).collect::<Vec<_>>())
+    pub fn render(&self, mut cells: impl FnMut(&R) -> Vec<Markup>) -> Markup {
+        let cells = self.view.page_cells(&mut |index| cells(&self.rows[index]));
+        self.view.render(self.rows.len(), &cells)
     }
 }
 
 impl TableView {
+    fn new(label: &'static str, query: &TableQuery, row_count: usize) -> Self {
+        Self {
+            label,
+            query: query.clone(),
+            columns: Vec::new(),
+            order: (0..row_count).collect(),
+            sorted: None,
+            default_sort: "",
+            search_label: None,
+            filters: Vec::new(),
+            empty: None,
+        }
+    }
+
+    fn search<'a>(&mut self, label: &'static str, texts: &dyn Fn(usize) -> Vec<&'a str>) {
+        self.search_label = Some(label);
+        let search = self.query.text("search").to_lowercase();
+        if !search.is_empty() {
+            let matches = |text: &&str| text.to_lowercase().contains(&search);
+            self.retain(&|index| texts(index).iter().any(matches));
+        }
+    }
+
+    fn retain(&mut self, keep: &dyn Fn(usize) -> bool) {
+        self.order.retain(|index| keep(*index));
+    }
+
+    fn page_cells(&self, cells: &mut dyn FnMut(usize) -> Vec<Markup>) -> Vec<Vec<Markup>> {
+        self.page_indexes().iter().copied().map(cells).collect()
+    }
+
     /// Returns the chosen option's value.
     fn add_filter<'a>(&mut self, name: &str, options: &[(&'a str, &str)]) -> &'a str {
         let mut values = options.iter().map(|(value, _)| *value);
