@@ -2,11 +2,10 @@
 //! that its ACLs grant.
 
 use milena_programs::check::{CheckReporter, TaskResult};
-use milena_programs::environment::TestEnvironment;
 
 use super::classes::ACLS;
 use super::java;
-use super::server::{TestServer, TestedBroker};
+use super::server::TestTarget;
 use super::tools::{KafkaToolSession, collapse_whitespace};
 
 /// The tools do not authenticate, so the anonymous user is the super user.
@@ -15,14 +14,10 @@ const GUARDED: [&str; 2] = [
     "super.users=User:ANONYMOUS",
 ];
 
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let tools = java::tools(place)?;
-    let server = TestServer::start_with(place, subject, "acls", &GUARDED)?;
-    let scratch = place.scratch("acls-files")?;
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let tools = java::tools(target.place)?;
+    let server = target.start_with("acls", &GUARDED)?;
+    let scratch = target.place.scratch("acls-files")?;
     let mut session = KafkaToolSession::new(tools, &server, scratch.path(), checks);
     session.add_acls()?;
     session.list_acls()?;

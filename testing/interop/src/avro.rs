@@ -8,13 +8,11 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
-use super::server::TestedBroker;
-
 /// How long the build and the comparison may each take.
 const LIMIT: Duration = Duration::from_secs(1800);
 
 /// Suite `avro`.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let jars = place.installed.join("avro");
     let pom = place.sources("avro").join("pom.xml");
     packages::install_if_changed(place, &jars, &packages::read(&pom)?, || {

@@ -9,7 +9,7 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::program::{ExternalProgram, ProgramOutput};
 
 use super::records::CODECS;
-use super::server::{TestServer, TestedBroker};
+use super::server::TestTarget;
 
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -18,13 +18,9 @@ const GROUPS_LIMIT: Duration = Duration::from_secs(400);
 /// How long its build may take.
 const BUILD_LIMIT: Duration = Duration::from_secs(600);
 
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let server = TestServer::start(place, subject, "client")?;
-    let mut session = CliSession { place, address: server.address(), checks };
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let server = target.start("client")?;
+    let mut session = CliSession { place: target.place, address: server.address(), checks };
     session.topics()?;
     session.records()?;
     session.positions()?;
@@ -37,16 +33,12 @@ pub fn run(
 }
 
 /// Runs groups and transactions of the client through a program, since no command covers them.
-pub fn groups(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let cargo = || ExternalProgram::new("cargo", BUILD_LIMIT).current_dir(&place.root);
+pub fn groups(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let cargo = || ExternalProgram::new("cargo", BUILD_LIMIT).current_dir(&target.place.root);
     let example = ["--quiet", "--package=milena-client", "--example", "groups_and_transactions"];
     cargo().arg("build").args(example).run_for_stdout()?;
-    let server = TestServer::start(place, subject, "client-groups")?;
-    let program = place.root.join("target/debug/examples/groups_and_transactions");
+    let server = target.start("client-groups")?;
+    let program = target.place.root.join("target/debug/examples/groups_and_transactions");
     ExternalProgram::new(program, GROUPS_LIMIT).arg(server.address()).run_checks(checks)
 }
 

@@ -10,7 +10,7 @@ use milena_programs::program::ExternalProgram;
 
 use super::cluster::MilenaCluster;
 use super::java;
-use super::server::{TestServer, TestedBroker};
+use super::server::{TestTarget, TestedBroker};
 
 /// How long a suite may take.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -20,7 +20,7 @@ const LONG_LIMIT: Duration = Duration::from_secs(400);
 const EAGER_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=500"];
 
 /// Suite `kcat`. The script starts its own broker, because it also kills it.
-pub fn kcat(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn kcat(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     packages::kcat(place)?;
     ExternalProgram::new("bash", LIMIT)
         .arg(place.root.join("testing/interop/kcat.sh"))
@@ -31,13 +31,9 @@ pub fn kcat(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter
 }
 
 /// Suite `java`: the Java producer, consumer and Admin.
-pub fn java(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let programs = java::programs(place, "java")?;
-    let server = TestServer::start(place, subject, "java")?;
+pub fn java(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let programs = java::programs(target.place, "java")?;
+    let server = target.start("java")?;
     for class in ["Producers", "Consumers", "Topics", "Clusters"] {
         programs.program(class, LIMIT).arg(server.address()).run_checks(checks)?;
     }
@@ -45,72 +41,47 @@ pub fn java(
 }
 
 /// Suite `java-groups`: groups of the Java consumer, and the Admin's view of them.
-pub fn java_groups(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    java_program(place, subject, checks, "Groups")
+pub fn java_groups(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    java_program(target, checks, "Groups")
 }
 
 /// Suite `java-queues`: the Java consumer of share groups, and the Admin's view of them.
-pub fn java_queues(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    java_program(place, subject, checks, "Queues")
+pub fn java_queues(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    java_program(target, checks, "Queues")
 }
 
 /// Suite `java-transactions`: the transactional Java producer, and the Admin's view of it.
-pub fn java_transactions(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    java_program(place, subject, checks, "Transactions")
+pub fn java_transactions(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    java_program(target, checks, "Transactions")
 }
 
-fn java_program(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-    class: &str,
-) -> TaskResult {
-    let programs = java::programs(place, "java")?;
-    let server = TestServer::start(place, subject, class)?;
+fn java_program(target: TestTarget<'_>, checks: &mut CheckReporter, class: &str) -> TaskResult {
+    let programs = java::programs(target.place, "java")?;
+    let server = target.start(class)?;
     programs.program(class, LONG_LIMIT).arg(server.address()).run_checks(checks)
 }
 
 /// Suite `schemas`: the requests of a schema registry.
-pub fn schemas(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let programs = java::programs(place, "java")?;
-    let server = TestServer::start_with(place, subject, "schemas", &EAGER_CLEANER)?;
+pub fn schemas(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let programs = java::programs(target.place, "java")?;
+    let server = target.start_with("schemas", &EAGER_CLEANER)?;
     programs.program("Schemas", LIMIT).arg(server.address()).run_checks(checks)
 }
 
 /// Suite `formats`: `milena topic consume --decode` against the official Avro and Protobuf
 /// libraries.
-pub fn formats(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let python = packages::python(place)?;
+pub fn formats(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let python = packages::python(target.place)?;
     // The nodes of a cluster cannot share a port.
     let http = format!("http://127.0.0.1:{}", free_port()?);
-    let http = matches!(subject, TestedBroker::Milena).then_some(http);
+    let http = matches!(target.broker, TestedBroker::Milena).then_some(http);
     let listener = http.as_ref().map(|url| format!("http.listeners={url}"));
     let settings: Vec<&str> = listener.iter().map(String::as_str).collect();
-    let server = TestServer::start_with(place, subject, "formats", &settings)?;
+    let server = target.start_with("formats", &settings)?;
     ExternalProgram::new(&python, LIMIT)
-        .arg(place.sources("python").join("formats.py"))
+        .arg(target.place.sources("python").join("formats.py"))
         .arg(server.address())
-        .arg(&place.binary)
+        .arg(&target.place.binary)
         .env("MILENA_CONSOLE", http.unwrap_or_default())
         .display_name("formats.py")
         .run_checks(checks)
@@ -118,14 +89,10 @@ pub fn formats(
 
 /// Suite `streams`: Kafka Streams with both protocols, with its state stores in a separate
 /// directory.
-pub fn streams(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let programs = java::programs(place, "java")?;
-    let server = TestServer::start_with(place, subject, "streams", &EAGER_CLEANER)?;
-    let stores = place.scratch("streams-stores")?;
+pub fn streams(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let programs = java::programs(target.place, "java")?;
+    let server = target.start_with("streams", &EAGER_CLEANER)?;
+    let stores = target.place.scratch("streams-stores")?;
     for protocol in ["classic", "streams"] {
         programs
             .program("Streams", LONG_LIMIT)
@@ -138,20 +105,12 @@ pub fn streams(
 }
 
 /// Suite `python`: kafka-python and confluent-kafka.
-pub fn python(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    python_scripts(place, subject, checks, &["kafka_python.py", "confluent.py"])
+pub fn python(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    python_scripts(target, checks, &["kafka_python.py", "confluent.py"])
 }
 
 /// Suite `coordinator-kill9`: transactions of confluent-kafka after kill -9 of a group coordinator.
-pub fn coordinator_kill9(
-    place: &TestEnvironment,
-    _: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
+pub fn coordinator_kill9(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let python = packages::python(place)?;
     let scratch = place.scratch("coordinator-kill9")?;
     let cluster = MilenaCluster::start(place, scratch.path(), &[])?;
@@ -165,26 +124,21 @@ pub fn coordinator_kill9(
 }
 
 /// Suite `aiokafka`.
-pub fn aiokafka(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    python_scripts(place, subject, checks, &["aio.py"])
+pub fn aiokafka(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    python_scripts(target, checks, &["aio.py"])
 }
 
 fn python_scripts(
-    place: &TestEnvironment,
-    subject: TestedBroker,
+    target: TestTarget<'_>,
     checks: &mut CheckReporter,
     scripts: &[&str],
 ) -> TaskResult {
-    let python = packages::python(place)?;
-    let server = TestServer::start(place, subject, "python")?;
+    let python = packages::python(target.place)?;
+    let server = target.start("python")?;
     for script in scripts {
         ExternalProgram::new(&python, LIMIT)
             .args(["-W", "ignore::DeprecationWarning"])
-            .arg(place.sources("python").join(script))
+            .arg(target.place.sources("python").join(script))
             .arg(server.address())
             .display_name(script)
             .run_checks(checks)?;
@@ -193,20 +147,16 @@ fn python_scripts(
 }
 
 /// Suite `go`: franz-go, and Prometheus' parsers for `/metrics`.
-pub fn go(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let program = packages::go_program(place, "franz")?;
+pub fn go(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let program = packages::go_program(target.place, "franz")?;
     // Apache Kafka has no `/metrics`, and the nodes of a cluster cannot share a port.
-    let http = match subject {
+    let http = match target.broker {
         TestedBroker::Milena => Some(format!("127.0.0.1:{}", free_port()?)),
         TestedBroker::Cluster | TestedBroker::Kafka => None,
     };
     let listener = http.iter().map(|address| format!("http.listeners=http://{address}"));
     let settings: Vec<String> = listener.collect();
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-    let server = TestServer::start_with(place, subject, "go", &settings)?;
+    let server = target.start_with("go", &settings)?;
     ExternalProgram::new(program, LIMIT).arg(server.address()).args(http).run_checks(checks)
 }

@@ -11,7 +11,6 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
-use milena_programs::environment::TestEnvironment;
 use milena_programs::ports::free_port;
 use milena_programs::process::BackgroundProcess;
 use milena_programs::program::ExternalProgram;
@@ -19,7 +18,7 @@ use milena_programs::program::ExternalProgram;
 use super::classes::{CONSUMER, TOPICS};
 use super::java;
 use super::kafka::KafkaTools;
-use super::server::{TestServer, TestedBroker};
+use super::server::TestTarget;
 
 /// How long a worker may take to start. It scans every jar for plug-ins.
 const START_LIMIT: Duration = Duration::from_secs(300);
@@ -51,14 +50,10 @@ scheduled.rebalance.max.delay.ms=500
 ";
 
 /// Suite `connect`: a standalone worker.
-pub fn standalone(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let tools = java::programs(place, "connect")?;
-    let server = TestServer::start(place, subject, "connect")?;
-    let scratch = place.scratch("connect-files")?;
+pub fn standalone(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let tools = java::programs(target.place, "connect")?;
+    let server = target.start("connect")?;
+    let scratch = target.place.scratch("connect-files")?;
     let mut files = ConnectorFiles::at(scratch.path());
     let offsets = files.named("offsets");
     let own = format!("{WORKER}offset.storage.file.filename={}\n", offsets.display());
@@ -79,14 +74,10 @@ pub fn standalone(
 }
 
 /// Suite `connect-group`: distributed workers.
-pub fn distributed(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let tools = java::programs(place, "connect")?;
-    let server = TestServer::start(place, subject, "connect")?;
-    let scratch = place.scratch("connect-files")?;
+pub fn distributed(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let tools = java::programs(target.place, "connect")?;
+    let server = target.start("connect")?;
+    let scratch = target.place.scratch("connect-files")?;
     let mut files = ConnectorFiles::at(scratch.path());
     // The workers create their topics themselves, with a replica on every broker.
     let copies = server.default_replication_factor();

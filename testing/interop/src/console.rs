@@ -8,27 +8,21 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
-use super::server::TestedBroker;
-
 const LIMIT: Duration = Duration::from_secs(1800);
 
 /// Does each job with and without permissions, and checks the accessibility of every page.
-pub fn jobs(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn jobs(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     packages::ensure_program("chromium", "chromium")?;
     run(place, "jobs.js", None, checks)
 }
 
 /// Measures every page of a cluster with 40,000 partitions.
-pub fn scale(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn scale(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     run(place, "scale.js", None, checks)
 }
 
 /// Replaces the screenshots in the manual.
-pub fn screenshots(
-    place: &TestEnvironment,
-    _: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
+pub fn screenshots(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     packages::ensure_program("chromium", "chromium")?;
     run(place, "manual.js", Some(place.root.join("docs/images")), checks)
 }

@@ -8,38 +8,24 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
-use super::server::TestedBroker;
-
 /// Curator's tests take the longest, most of it asleep.
 const LIMIT: Duration = Duration::from_secs(3600);
 const FOLDER: &str = "coordination";
 
 /// Suite `racing-writers`.
-pub fn racing_writers(
-    place: &TestEnvironment,
-    _: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
+pub fn racing_writers(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     script(place, "racing_writers.py", &packages::java_classes(place, "java")?)?.run_checks(checks)
 }
 
 /// Suite `zookeeper`.
-pub fn zookeeper(
-    place: &TestEnvironment,
-    _: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
+pub fn zookeeper(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     on_one_and_three_nodes(place, checks, "differential.py", &[])?;
     on_one_and_three_nodes(place, checks, "foreign.py", &["zkcli"])?;
     script(place, "faults.py", &class_path(place)?)?.run_checks(checks)
 }
 
 /// Suite `zookeeper-own`.
-pub fn foreign_tests(
-    place: &TestEnvironment,
-    _: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
+pub fn foreign_tests(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     packages::ensure_program("pg_lsclusters", "postgresql")?;
     for suite in ["kazoo", "go", "patroni", "curator"] {
         on_one_and_three_nodes(place, checks, "foreign.py", &[suite])?;

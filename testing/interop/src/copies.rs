@@ -11,7 +11,7 @@ use milena_programs::ports::free_port;
 
 use super::java;
 use super::milena::MilenaNode;
-use super::server::{TestServer, TestedBroker};
+use super::server::TestTarget;
 
 /// How long the copies may take.
 const LIMIT: Duration = Duration::from_secs(600);
@@ -37,13 +37,9 @@ const SHORT_WAITS: [&str; 6] = [
 ];
 
 /// Suite `java-copies`.
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let programs = java::programs(place, "java")?;
-    let server = TestServer::start(place, subject, "copies")?;
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let programs = java::programs(target.place, "java")?;
+    let server = target.start("copies")?;
     programs
         .program("Copies", LIMIT)
         .args([server.address(), RECORDS, SESSION, "classic", "consumer"])
@@ -51,11 +47,7 @@ pub fn run(
 }
 
 /// Suite `java-copies-kill9`.
-pub fn run_with_kills(
-    place: &TestEnvironment,
-    _: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
+pub fn run_with_kills(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let programs = java::programs(place, "java")?;
     let scratch = place.scratch("copies-kill9")?;
     let data = scratch.path().join("data");

@@ -12,17 +12,13 @@ use serde_json::json;
 
 use super::classes::{CONFIGS, DELEGATION_TOKENS, TOPICS};
 use super::java;
-use super::server::{TestServer, TestedBroker};
+use super::server::{TestTarget, TestedBroker};
 use super::tools::KafkaToolSession;
 
 /// How long franz-go may take.
 const LIMIT: Duration = Duration::from_secs(60);
 
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(place)?;
     let go = packages::go_program(place, "logins")?;
     let port = free_port()?;
@@ -35,7 +31,8 @@ pub fn run(
         "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512",
         "delegation.token.secret.key=shared by all nodes",
     ];
-    let server = TestServer::start_with(place, subject, "tokens", &settings)?;
+    let target = TestTarget { place, broker: TestedBroker::Milena };
+    let server = target.start_with("tokens", &settings)?;
     let scratch = place.scratch("tokens-files")?;
     let add = "SCRAM-SHA-256=[password=secret]";
     let user = ["--entity-type", "users", "--entity-name", "alice", "--alter", "--add-config", add];

@@ -3,28 +3,26 @@
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskResult, poll_until};
-use milena_programs::environment::TestEnvironment;
 
 use super::classes::{LOG_DIRS, OFFSETS, PERFORMANCE, REASSIGNMENT, TOPICS};
 use super::java;
-use super::server::{TestServer, TestedBroker};
+use super::server::{TestTarget, TestedBroker};
 use super::tools::KafkaToolSession;
 
 /// How long a move may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let tools = java::tools(place)?;
-    let scratch = place.scratch("disks-directories")?;
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let tools = java::tools(target.place)?;
+    let scratch = target.place.scratch("disks-directories")?;
     let paths = ["first", "second"].map(|name| scratch.path().join(name).display().to_string());
     let directories = format!("log.dirs={}", paths.join(","));
     // The nodes of a cluster cannot share directories.
-    let subject = if subject == TestedBroker::Cluster { TestedBroker::Milena } else { subject };
-    let server = TestServer::start_with(place, subject, "disks", &[&directories])?;
+    let broker = match target.broker {
+        TestedBroker::Cluster => TestedBroker::Milena,
+        single => single,
+    };
+    let server = TestTarget { broker, ..target }.start_with("disks", &[&directories])?;
     let session = KafkaToolSession::new(tools, &server, scratch.path(), checks);
 
     session.run(TOPICS, &["--create", "--topic", "moved", "--partitions", "1"])?;

@@ -20,7 +20,6 @@ use super::records::{
     FILLING, create, digest, fill, fill_without_idempotence, first_filling, first_timestamp,
     offset_for_timestamp, read,
 };
-use super::server::TestedBroker;
 
 /// The file that marks a clean shutdown, after which Apache Kafka needs no recovery.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -29,7 +28,7 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 ///
 /// # Errors
 /// When a broker does not find the records of the other.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     packages::kcat(place)?;
     let tools = java::tools(place)?;
     // Its indexes and producers are saved once the log is idle for a while.

@@ -7,10 +7,9 @@
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
-use milena_programs::environment::TestEnvironment;
 use milena_programs::program::ExternalProgram;
 
-use super::server::{TestServer, TestedBroker};
+use super::server::TestTarget;
 
 /// How long the tests may take, with their compilation and with three replicas.
 const LIMIT: Duration = Duration::from_secs(700);
@@ -68,12 +67,8 @@ const PROGRESS: [&str; 4] = ["=== ", PASSED, "PASS", "ok "];
 ///
 /// # Errors
 /// When one fails, is skipped, or does not exist.
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let server = TestServer::start_with(place, subject, "go-own", &[DELIVERY_LIMIT])?;
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let server = target.start_with("go-own", &[DELIVERY_LIMIT])?;
     let words = ExternalProgram::new("go", LIMIT)
         .args(["test", "-mod=readonly", "-count=1", "-v", "-timeout", GO_LIMIT, "-run"])
         .arg(format!("^({})$", TESTS.join("|")))
@@ -82,7 +77,7 @@ pub fn run(
         .env("KGO_TEST_RF", server.default_replication_factor().to_string())
         .env("KGO_TEST_RECORDS", RECORDS)
         .env("KGO_LOG_LEVEL", "none")
-        .current_dir(&place.sources("go"))
+        .current_dir(&target.place.sources("go"))
         .display_name("franz-go's tests")
         .output()?;
     let passed: Vec<&str> = words.stdout.lines().filter_map(passed_test_name).collect();

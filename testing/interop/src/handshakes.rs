@@ -13,7 +13,6 @@ use milena_programs::ports::free_ports;
 
 use super::java;
 use super::milena::MilenaNode;
-use super::server::TestedBroker;
 
 /// How long the clients may take.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -21,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 const BALANCED: usize = 2;
 
 /// Runs the clients against one node, and against several behind one address.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let programs = java::programs(place, "java")?;
     let scratch = place.scratch("handshakes")?;
     for node_count in [1, BALANCED] {

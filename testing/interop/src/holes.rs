@@ -10,12 +10,11 @@ use std::thread;
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
-use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
 use super::java;
-use super::server::{TestServer, TestedBroker};
+use super::server::TestTarget;
 
 /// How long the creation of the logs may take, and how long all clients may read.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -23,24 +22,20 @@ const LIMIT: Duration = Duration::from_secs(120);
 const SETTINGS: [&str; 2] = ["log.cleaner.backoff.ms=200", "group.initial.rebalance.delay.ms=0"];
 
 /// Creates the logs and lets every client read them.
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let programs = java::programs(place, "java")?;
-    let python = packages::python(place)?;
-    let go = packages::go_program(place, "holes")?;
-    let node = packages::node(place, "node")?;
-    let server = TestServer::start_with(place, subject, "holes", &SETTINGS)?;
-    let scratch = place.scratch("holes-readings")?;
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let programs = java::programs(target.place, "java")?;
+    let python = packages::python(target.place)?;
+    let go = packages::go_program(target.place, "holes")?;
+    let node = packages::node(target.place, "node")?;
+    let server = target.start_with("holes", &SETTINGS)?;
+    let scratch = target.place.scratch("holes-readings")?;
     let readings = scratch.path().join("readings");
     programs.program("Holes", LIMIT).arg(server.address()).arg(&readings).run_checks(checks)?;
 
     let clients = [
         programs.program("Readings", LIMIT),
         ExternalProgram::new(python, LIMIT)
-            .arg(place.sources("python").join("holes.py"))
+            .arg(target.place.sources("python").join("holes.py"))
             .display_name("holes.py"),
         ExternalProgram::new(go, LIMIT),
         ExternalProgram::new("node", LIMIT).arg(node.join("holes.js")).display_name("holes.js"),

@@ -8,7 +8,6 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::program::ExternalProgram;
 
 use super::java;
-use super::server::TestedBroker;
 
 /// How long generating the files and running the cases may each take.
 const LIMIT: Duration = Duration::from_secs(1200);
@@ -17,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(1200);
 ///
 /// # Errors
 /// When Kafka or Milena has another verdict on a case than the table.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let programs = java::programs(place, "keystores")?;
     let (sources, scratch) = (place.sources("keystores"), place.scratch("keystores")?);
     ExternalProgram::new(sources.join("generate.sh"), LIMIT)

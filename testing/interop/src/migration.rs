@@ -16,7 +16,6 @@ use super::java;
 use super::kafka::{CLUSTER_ID, KafkaNode, KafkaTools};
 use super::milena::MilenaNode;
 use super::records::{create, digest, read};
-use super::server::TestedBroker;
 use super::tools::collapse_whitespace;
 
 /// The number of records that each broker gets.
@@ -34,7 +33,7 @@ const READERS: [&str; 2] = ["billing", "payments"];
 ///
 /// # Errors
 /// When a broker does not resume where the other one stopped.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     packages::kcat(place)?;
     let tools = java::tools(place)?;
     let scratch = place.scratch("migration")?;

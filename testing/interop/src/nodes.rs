@@ -13,7 +13,6 @@ use milena_programs::environment::TestEnvironment;
 use super::classes::QUORUM;
 use super::java;
 use super::milena::MilenaNode;
-use super::server::TestedBroker;
 use super::tools::{KafkaToolSession, collapse_whitespace, find_row};
 
 /// The nodes that stay. The first one starts before the others.
@@ -33,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Runs the tools, and then the Admin.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(place)?;
     let programs = java::programs(place, "java")?;
     let scratch = place.scratch("nodes")?;

@@ -5,7 +5,6 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
-use milena_programs::environment::TestEnvironment;
 use milena_programs::process::BackgroundProcess;
 
 use super::classes::{
@@ -13,7 +12,7 @@ use super::classes::{
     TRANSACTIONS, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
 };
 use super::java;
-use super::server::{TestServer, TestedBroker};
+use super::server::TestTarget;
 use super::tools::{KafkaToolSession, collapse_whitespace, find_row};
 
 /// How long a change may take.
@@ -27,15 +26,11 @@ const ALL_COMMITTED: &str = "before behind";
 /// The number of records for the groups.
 const RECORDS: usize = 500;
 
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let tools = java::tools(place)?;
-    let programs = java::programs(place, "java")?;
-    let server = TestServer::start_with(place, subject, "operator", &UNVERIFIED)?;
-    let scratch = place.scratch("operator-files")?;
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let tools = java::tools(target.place)?;
+    let programs = java::programs(target.place, "java")?;
+    let server = target.start_with("operator", &UNVERIFIED)?;
+    let scratch = target.place.scratch("operator-files")?;
     programs
         .program("Open", LIMIT)
         .args([server.address(), "left", "hanging"])

@@ -18,7 +18,7 @@ use milena_programs::packages;
 use milena_programs::program::{ExternalProgram, ProgramOutput};
 use serde_json::Value;
 
-use super::server::{TestServer, TestedBroker};
+use super::server::{TestTarget, TestedBroker};
 
 /// How long one run may take.
 const LIMIT: Duration = Duration::from_secs(2400);
@@ -168,7 +168,7 @@ const ROUNDS: [LibrdkafkaTestRun; 3] = [
 ///
 /// # Errors
 /// When one fails, is skipped without a known reason, or does not exist.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let tests = build_tests(place)?;
     let scratch = place.scratch("librdkafka-own-tools")?;
     link_tools(place, scratch.path())?;
@@ -193,8 +193,8 @@ impl LibrdkafkaTestRun {
         if self.scenario == WITHOUT_CREATION.0 {
             settings.push(WITHOUT_CREATION.1);
         }
-        let server =
-            TestServer::start_with(place, TestedBroker::Cluster, "librdkafka-own", &settings)?;
+        let target = TestTarget { place, broker: TestedBroker::Cluster };
+        let server = target.start_with("librdkafka-own", &settings)?;
         let configuration = tools.join("test.conf");
         let address = server.address();
         write(&configuration, &format!("bootstrap.servers={address}\n{CONFIGURATION}"))?;

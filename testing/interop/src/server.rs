@@ -30,21 +30,24 @@ enum ServerProcess {
     Kafka(KafkaNode),
 }
 
-impl TestServer {
-    pub fn start(place: &TestEnvironment, subject: TestedBroker, suite: &str) -> TaskResult<Self> {
-        Self::start_with(place, subject, suite, &[])
+/// The broker that a suite runs against, and where.
+#[derive(Clone, Copy)]
+pub struct TestTarget<'a> {
+    pub place: &'a TestEnvironment,
+    pub broker: TestedBroker,
+}
+
+impl TestTarget<'_> {
+    pub fn start(self, suite: &str) -> TaskResult<TestServer> {
+        self.start_with(suite, &[])
     }
 
     /// Starts a server with settings that both brokers know.
-    pub fn start_with(
-        place: &TestEnvironment,
-        subject: TestedBroker,
-        suite: &str,
-        settings: &[&str],
-    ) -> TaskResult<Self> {
+    pub fn start_with(self, suite: &str, settings: &[&str]) -> TaskResult<TestServer> {
+        let Self { place, broker } = self;
         let scratch = place.scratch(suite)?;
         let data = scratch.path().join("data");
-        let process = match subject {
+        let process = match broker {
             TestedBroker::Milena => {
                 ServerProcess::Milena(MilenaNode::start(place, &data, 0, settings)?)
             }
@@ -56,9 +59,11 @@ impl TestServer {
                 ServerProcess::Kafka(KafkaNode::start(&tools, &data, settings)?)
             }
         };
-        Ok(Self { process, _scratch: scratch })
+        Ok(TestServer { process, _scratch: scratch })
     }
+}
 
+impl TestServer {
     pub fn default_replication_factor(&self) -> usize {
         match &self.process {
             ServerProcess::Cluster(cluster) => cluster.node_count(),

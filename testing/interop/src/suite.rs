@@ -8,7 +8,7 @@ use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::parallel;
 
-use super::server::TestedBroker;
+use super::server::{TestTarget, TestedBroker};
 use super::{
     acls, avro, client, clients, configurations, connect, console, coordination, copies,
     delegation_tokens, disks, files, franz, handshakes, holes, keystores, logins, migration, mixed,
@@ -23,24 +23,30 @@ pub struct InteropSuite {
     pub name: &'static str,
     /// What it tests.
     pub about: &'static str,
-    /// Whether it can also run against Apache Kafka.
-    pub runs_on_kafka: bool,
     /// Whether it runs only if it is named, because it takes as long as all others, needs an idle
     /// machine, or changes the source tree.
     pub is_on_request: bool,
     run: SuiteRunner,
 }
 
-type SuiteRunner = fn(&TestEnvironment, TestedBroker, &mut CheckReporter) -> TaskResult;
+#[derive(Clone, Copy)]
+enum SuiteRunner {
+    /// It can also run against Apache Kafka.
+    AnyBroker(TargetRunner),
+    OwnNodes(NodesRunner),
+}
+
+type TargetRunner = fn(TestTarget<'_>, &mut CheckReporter) -> TaskResult;
+type NodesRunner = fn(&TestEnvironment, &mut CheckReporter) -> TaskResult;
 
 /// A suite that runs against the broker that `--on` selects.
-const fn on_any_broker(name: &'static str, run: SuiteRunner, about: &'static str) -> InteropSuite {
-    InteropSuite { name, about, runs_on_kafka: true, is_on_request: false, run }
+const fn on_any_broker(name: &'static str, run: TargetRunner, about: &'static str) -> InteropSuite {
+    InteropSuite { name, about, is_on_request: false, run: SuiteRunner::AnyBroker(run) }
 }
 
 /// A suite that starts its own nodes.
-const fn on_own_nodes(name: &'static str, run: SuiteRunner, about: &'static str) -> InteropSuite {
-    InteropSuite { runs_on_kafka: false, ..on_any_broker(name, run, about) }
+const fn on_own_nodes(name: &'static str, run: NodesRunner, about: &'static str) -> InteropSuite {
+    InteropSuite { name, about, is_on_request: false, run: SuiteRunner::OwnNodes(run) }
 }
 
 impl InteropSuite {
@@ -283,7 +289,11 @@ fn run(suite: &InteropSuite, place: &TestEnvironment, request: &InteropRequest) 
     } else {
         CheckReporter::default()
     };
-    let outcome = (suite.run)(place, request.tested_broker, &mut checks);
+    let target = TestTarget { place, broker: request.tested_broker };
+    let outcome = match suite.run {
+        SuiteRunner::AnyBroker(run) => run(target, &mut checks),
+        SuiteRunner::OwnNodes(run) => run(place, &mut checks),
+    };
     let seconds = started_at.elapsed().as_secs_f32();
     println!("{}: {} checks passed in {seconds:.1} s", suite.name, checks.passed());
     if let Err(failure) = &outcome {
@@ -339,7 +349,8 @@ impl InteropRequest {
         };
         // The other suites start their own nodes, to kill them or to read their files.
         let can_run = |suite: &&InteropSuite| {
-            self.tested_broker == TestedBroker::Milena || suite.runs_on_kafka
+            self.tested_broker == TestedBroker::Milena
+                || matches!(suite.run, SuiteRunner::AnyBroker(_))
         };
         let cannot = self.names.iter().filter_map(known).find(|suite| !can_run(suite));
         if let Some(suite) = cannot {

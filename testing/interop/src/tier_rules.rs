@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskResult};
-use milena_programs::environment::TestEnvironment;
 
 use super::java;
-use super::server::{TestServer, TestedBroker};
+use super::server::{TestTarget, TestedBroker};
 
 const LIMIT: Duration = Duration::from_secs(300);
 /// Makes uploads and retention run often, and groups start immediately.
@@ -29,15 +28,11 @@ const KAFKA_SETTINGS: [&str; 7] = [
     "log.initial.task.delay.ms=500",
 ];
 
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let programs = java::programs(place, "java")?;
-    let bucket = place.scratch("tier-rules-bucket")?;
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let programs = java::programs(target.place, "java")?;
+    let bucket = target.place.scratch("tier-rules-bucket")?;
     let directory = bucket.path().display();
-    let (name, store, more) = match subject {
+    let (name, store, more) = match target.broker {
         TestedBroker::Kafka => {
             ("kafka", format!("rsm.config.dir={directory}"), &KAFKA_SETTINGS[..])
         }
@@ -46,6 +41,6 @@ pub fn run(
         }
     };
     let settings = [&SETTINGS[..], more, &[store.as_str()]].concat();
-    let server = TestServer::start_with(place, subject, "tier-rules", &settings)?;
+    let server = target.start_with("tier-rules", &settings)?;
     programs.program("Tiers", LIMIT).arg(server.address()).arg(name).run_checks(checks)
 }

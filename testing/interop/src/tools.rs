@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
-use milena_programs::environment::TestEnvironment;
 
 use super::classes::{
     API_VERSIONS, CLUSTER, CONFIGS, CONSUMER, DELETE_RECORDS, ELECTION, FEATURES, GROUPS, LOG_DIRS,
@@ -13,19 +12,15 @@ use super::classes::{
 };
 use super::java;
 use super::kafka::KafkaTools;
-use super::server::{TestServer, TestedBroker};
+use super::server::{TestServer, TestTarget};
 
 /// How long replicas may take to move.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub fn run(
-    place: &TestEnvironment,
-    subject: TestedBroker,
-    checks: &mut CheckReporter,
-) -> TaskResult {
-    let tools = java::tools(place)?;
-    let server = TestServer::start(place, subject, "tools")?;
-    let scratch = place.scratch("tools-files")?;
+pub fn run(target: TestTarget<'_>, checks: &mut CheckReporter) -> TaskResult {
+    let tools = java::tools(target.place)?;
+    let server = target.start("tools")?;
+    let scratch = target.place.scratch("tools-files")?;
     let mut session = KafkaToolSession::new(tools, &server, scratch.path(), checks);
     session.topics()?;
     session.configs()?;

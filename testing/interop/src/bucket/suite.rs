@@ -14,7 +14,6 @@ use serde_json::Value;
 use super::minio::{BUCKET, KEY_ID, Minio, SECRET};
 use super::relay::{Relay, StoreFault};
 use crate::milena::MilenaNode;
-use crate::server::TestedBroker;
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// The records that each step produces: about 2 MB, which fill several blocks.
@@ -28,7 +27,7 @@ struct Site<'a> {
     relay: Relay,
 }
 
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let scratch = place.scratch("tier")?;
     let minio = Minio::start(place, scratch.path())?;
     let relay =

@@ -12,7 +12,6 @@ use milena_programs::program::ExternalProgram;
 use super::node::{ResolvedSettings, ServingNode, StartedNode};
 use super::template::{KafkaConfiguration, SettingsTemplate};
 use super::{files, images, strimzi};
-use crate::server::TestedBroker;
 
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -28,7 +27,7 @@ const SECURITY: [&str; 5] = ["ssl.", "sasl.", "listener.name.", "KAFKA_SSL_", "K
 const IGNORED_KEYS: [&str; 6] =
     ["kraft.cluster.id", "enable.kraft", "jmx.", "opts", "rest.", "zookeeper."];
 
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let cargo = ExternalProgram::new("cargo", BUILD_LIMIT).current_dir(&place.root);
     cargo
         .args(["build", "--quiet", "--workspace", "--example", "broker_settings"])

@@ -14,7 +14,6 @@ use milena_programs::program::ExternalProgram;
 use super::server::SecureServer;
 use super::table::{CLIENTS, LOGINS, Login};
 use crate::java;
-use crate::server::TestedBroker;
 
 /// How long a client may take for all cases.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -23,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 ///
 /// # Errors
 /// When a client cannot authenticate, is not rejected when it should be, or does not report why.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let programs = java::programs(place, "java")?;
     let python = packages::python(place)?;
     let go = packages::go_program(place, "logins")?;

@@ -7,11 +7,10 @@ use super::cluster::MixedCluster;
 use super::node::BrokerKind;
 use super::{elections, groups, logs, partitions, transactions, workers};
 use crate::java;
-use crate::server::TestedBroker;
 
 /// Runs the suite. Elections are tested on both clusters; the other tests would be the same on
 /// each, and run once.
-pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+pub fn run(place: &TestEnvironment, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(place)?;
     with_two_of_kafka(MixedCluster::new(place, &tools, BrokerKind::Milena, checks)?)?;
     with_two_of_ours(MixedCluster::new(place, &tools, BrokerKind::Kafka, checks)?, place)
