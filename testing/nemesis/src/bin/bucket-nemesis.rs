@@ -2,11 +2,10 @@
 //! needs no librdkafka.
 #![forbid(unsafe_code)]
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::Parser;
 use milena_nemesis::bucket;
 use milena_nemesis::cluster::{milena, process, store};
 use milena_nemesis::operator::{Failure, Plan};
@@ -31,26 +30,13 @@ struct Line {
     #[arg(long)]
     minio: Option<PathBuf>,
     #[command(subcommand)]
-    command: Option<Command>,
-}
-
-#[derive(Debug, Subcommand)]
-enum Command {
-    /// Exec a program that is killed when its parent exits.
-    #[command(hide = true)]
-    Under {
-        parent: u32,
-        #[arg(last = true, required = true)]
-        program: Vec<OsString>,
-    },
+    command: Option<process::ExecCommand>,
 }
 
 fn main() -> ExitCode {
     let line = Line::parse();
     let outcome = match &line.command {
-        Some(Command::Under { parent, program }) => {
-            Err(process::exec_with_parent_death_signal(*parent, program).into())
-        }
+        Some(command) => Err(command.exec().into()),
         None => run(&line),
     };
     match outcome {

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use clap::Subcommand;
 use milena_programs::process::BackgroundProcess;
 use rustix::process::{Pid, Signal};
 
@@ -79,11 +80,6 @@ impl ChildProcess {
         Ok(())
     }
 
-    /// Interrupts the process with SIGINT.
-    pub fn interrupt(&mut self) -> io::Result<()> {
-        self.signal(Signal::INT)
-    }
-
     /// Sends a signal. The process id cannot have been reused, because the child has not been
     /// reaped.
     fn signal(&mut self, signal: Signal) -> io::Result<()> {
@@ -102,6 +98,24 @@ pub fn with_parent_death_signal(program: &Command) -> io::Result<Command> {
     command.arg("under").arg(std::process::id().to_string()).arg("--");
     command.arg(program.get_program()).args(program.get_args());
     Ok(command)
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ExecCommand {
+    /// Exec a program that is killed when its parent exits.
+    #[command(hide = true)]
+    Under {
+        parent: u32,
+        #[arg(last = true, required = true)]
+        program: Vec<OsString>,
+    },
+}
+
+impl ExecCommand {
+    pub fn exec(&self) -> io::Error {
+        let Self::Under { parent, program } = self;
+        exec_with_parent_death_signal(*parent, program)
+    }
 }
 
 /// Execs a program that is killed when `parent` exits. Returns only on failure.

@@ -14,12 +14,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use bytes::Bytes;
 use milena_base::collect::CollectBTree;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::ids::{self, LeaderEpoch};
 use milena_protocol::record::Batch;
-use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 
 use crate::history::check::verdict::HistoryVerdict;
@@ -28,7 +26,7 @@ use crate::history::operation::{
     PolledRecord, RecordValue, SentRecord,
 };
 use crate::history::recorder::HistoryRecorder;
-use crate::operator::Failure;
+use crate::operator::{Failure, visible_records};
 
 /// The partitions of a lane's topic.
 pub(super) const INPUT: usize = 0;
@@ -70,27 +68,17 @@ impl PartitionLog {
 
     /// Adds the response to a fetch at its end.
     pub(super) fn add(&mut self, response: &FetchPartitionResponse) -> Result<(), Failure> {
-        let mut aborted: Vec<_> = response.aborted_transactions.iter().flatten().collect();
-        let bytes = response.records.as_ref().map_or(Bytes::new(), |it| it.0.clone());
         let number = |bytes: Option<&[u8]>| Some(u64::from_be_bytes(bytes?.try_into().ok()?));
-        for batch in Batches::new(&bytes) {
-            batch.verify_crc()?;
-            let position = aborted.iter().position(|it| {
-                it.producer_id == batch.producer_id() && it.first_offset <= batch.last_offset()
-            });
-            if batch.attributes().is_control() {
-                position.map(|position| aborted.remove(position));
-            } else if position.is_none() || !batch.attributes().is_transactional() {
-                for record in Records::new(batch.records_bytes(), batch.record_count()) {
-                    let record = record?;
-                    let read = ReadRecord {
-                        offset: batch.base_offset().0 + i64::from(record.offset_delta),
-                        epoch: batch.leader_epoch(),
-                        value: number(record.value).ok_or("a record has a foreign value")?,
-                        input: number(record.key),
-                    };
-                    self.records.extend((read.offset >= self.end).then_some(read));
-                }
+        for (batch, records) in visible_records(response)? {
+            for record in records {
+                let record = record?;
+                let read = ReadRecord {
+                    offset: batch.base_offset().0 + i64::from(record.offset_delta),
+                    epoch: batch.leader_epoch(),
+                    value: number(record.value).ok_or("a record has a foreign value")?,
+                    input: number(record.key),
+                };
+                self.records.extend((read.offset >= self.end).then_some(read));
             }
             self.bytes.extend_from_slice(batch.bytes());
             self.end = batch.next_offset().0;

@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | `plan` | the cluster and the actions of a seed |
 //! | `site` | what the operator needs from machines and a store |
-//! | `session` | requests |
+//! | `session`, `responses` | requests, and what they return |
 //! | `model` | the checker: what a topic must still contain |
 //! | `workload` | writes records and transactions |
 //! | `actions` | carries out a plan |
@@ -14,6 +14,7 @@
 mod actions;
 mod model;
 mod plan;
+mod responses;
 mod session;
 mod site;
 mod workload;
@@ -21,5 +22,8 @@ mod workload;
 pub use actions::operate;
 pub use plan::Plan;
 #[cfg(feature = "long")]
-pub(crate) use session::{retry, succeeded};
+pub(crate) use responses::visible_records;
+pub use responses::{batches_of, succeeded};
+#[cfg(feature = "long")]
+pub(crate) use session::retry;
 pub use site::{CopyKind, Failure, Site, StoreFault, Transcript};

@@ -15,13 +15,12 @@ use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, Produc
 use milena_protocol::codec::Records as RecordBytes;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId};
-use milena_protocol::record::record::Records;
-use milena_protocol::record::run::Batches;
 use milena_reports::status;
 use milena_reports::tier::FlushQuery;
 use tokio::time::{Instant, sleep};
 
 use super::model::{Reading, Record};
+use super::responses::{batches_of, succeeded, visible_records};
 use super::site::Failure;
 
 pub(super) const PARTITION: PartitionIndex = PartitionIndex(0);
@@ -43,10 +42,6 @@ pub(crate) async fn retry<T>(
         }
         pause = (pause * 2).min(Duration::from_millis(500));
     }
-}
-
-pub(crate) fn succeeded(request: &str, code: ErrorCode) -> Result<(), Failure> {
-    if code.is_none() { Ok(()) } else { Err(format!("{request} returns {code}").into()) }
 }
 
 pub(super) struct Session {
@@ -230,32 +225,19 @@ impl Session {
     }
 }
 
-fn batches_of(response: &FetchPartitionResponse) -> Batches<'_> {
-    Batches::new(response.records.as_ref().map_or(&[][..], |records| &records.0[..]))
-}
-
 /// Skips markers and aborted transactions, as a consumer does.
 fn add_committed(reading: &mut Reading, response: &FetchPartitionResponse) -> Result<(), Failure> {
-    let mut aborted: Vec<_> = response.aborted_transactions.iter().flatten().collect();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    for batch in batches_of(response) {
-        batch.verify_crc()?;
-        let position = aborted.iter().position(|it| {
-            it.producer_id == batch.producer_id() && it.first_offset <= batch.last_offset()
-        });
-        if batch.attributes().is_control() {
-            position.map(|position| aborted.remove(position));
-        } else if position.is_none() || !batch.attributes().is_transactional() {
-            for record in Records::new(batch.records_bytes(), batch.record_count()) {
-                let record = record?;
-                let offset = batch.base_offset().0 + i64::from(record.offset_delta);
-                let read = Record {
-                    key: text(record.key.unwrap_or_default()),
-                    value: record.value.map(text),
-                    timestamp: batch.base_timestamp().0 + record.timestamp_delta,
-                };
-                reading.records.extend((offset >= reading.end).then_some((offset, read)));
-            }
+    for (batch, records) in visible_records(response)? {
+        for record in records {
+            let record = record?;
+            let offset = batch.base_offset().0 + i64::from(record.offset_delta);
+            let read = Record {
+                key: text(record.key.unwrap_or_default()),
+                value: record.value.map(text),
+                timestamp: batch.base_timestamp().0 + record.timestamp_delta,
+            };
+            reading.records.extend((offset >= reading.end).then_some((offset, read)));
         }
         reading.end = reading.end.max(batch.next_offset().0);
     }

@@ -9,7 +9,8 @@ use milena_seeds::Rng;
 
 use super::model::{Outcome, Record, TopicModel};
 use super::plan::{COMPACTED, PLAIN, TOPICS, TRANSACTIONAL};
-use super::session::{ATTEMPT_TIMEOUT, Session, TIMEOUT, retry, succeeded};
+use super::responses::succeeded;
+use super::session::{ATTEMPT_TIMEOUT, Session, TIMEOUT, retry};
 use super::site::{Failure, Transcript};
 
 const TRANSACTIONAL_IDS: [&str; 2] = ["first", "second"];

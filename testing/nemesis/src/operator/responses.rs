@@ -1,0 +1,43 @@
+//! Reads the responses to requests that bypass the client library's producer and consumer.
+
+use milena_protocol::api::fetch::FetchPartitionResponse;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::record::Batch;
+use milena_protocol::record::record::Records;
+use milena_protocol::record::run::Batches;
+
+use super::site::Failure;
+
+pub fn succeeded(request: &str, code: ErrorCode) -> Result<(), Failure> {
+    if code.is_none() { Ok(()) } else { Err(format!("{request} returns {code}").into()) }
+}
+
+pub fn batches_of(response: &FetchPartitionResponse) -> Batches<'_> {
+    Batches::new(response.records.as_ref().map_or(&[][..], |records| &records.0[..]))
+}
+
+/// Verifies the batches, and returns each with the records that a consumer gets from it: none of a
+/// marker or of an aborted transaction.
+pub(crate) fn visible_records(
+    response: &FetchPartitionResponse,
+) -> Result<Vec<(Batch<'_>, Records<'_>)>, Failure> {
+    let mut aborted: Vec<_> = response.aborted_transactions.iter().flatten().collect();
+    let mut visible = Vec::new();
+    for batch in batches_of(response) {
+        batch.verify_crc()?;
+        let position = aborted.iter().position(|it| {
+            it.producer_id == batch.producer_id() && it.first_offset <= batch.last_offset()
+        });
+        let attributes = batch.attributes();
+        if attributes.is_control() {
+            position.map(|position| aborted.remove(position));
+        }
+        let is_aborted = position.is_some() && attributes.is_transactional();
+        let records = match attributes.is_control() || is_aborted {
+            true => Records::new(&[], 0),
+            false => Records::new(batch.records_bytes(), batch.record_count()),
+        };
+        visible.push((batch, records));
+    }
+    Ok(visible)
+}
