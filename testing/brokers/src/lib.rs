@@ -10,6 +10,7 @@
 //! | [`clients`] | writers, readers and the health watcher |
 //! | `registry_workload` | calls to the schema registry within each node |
 //! | [`layout`], [`progress`] | the topics and clients, and the phase of a run |
+//! | `fetched` | the records of a fetch response |
 //! | [`history`] | what clients observed |
 //! | [`check`] | invariants between the history and the logs |
 //! | [`planted`] | bugs that must be found |
@@ -30,6 +31,7 @@ pub mod clients;
 mod disk;
 pub mod enumeration;
 mod faults;
+mod fetched;
 pub mod history;
 pub mod host;
 pub mod layout;

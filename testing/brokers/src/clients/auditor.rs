@@ -1,23 +1,18 @@
 //! Auditors consume the committed copies: one from the leaders through the client library, the
 //! other from each replica in turn (KIP-392).
 
-use std::collections::BTreeSet;
-
 use milena_client::client::Client;
 use milena_client::consumer::Isolation;
 use milena_client::error::ClientError;
 use milena_protocol::api::fetch::{
-    FetchAbortedTransaction, FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
+    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
 };
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId, Uuid};
-use milena_protocol::record::Batch;
-use milena_protocol::record::control::ControlType;
-use milena_protocol::record::record::Records;
-use milena_protocol::record::run::Batches;
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use tokio::time::sleep;
 
 use super::bootstrap::connect;
 use super::records::{MAX_EMPTY_POLLS, read_topic};
+use crate::fetched::{next_offset, visible_records};
 use crate::history::RunHistory;
 use crate::layout::{COPIES, PARTITIONS};
 use crate::plan::NODES;
@@ -81,15 +76,18 @@ pub async fn audit_replicas(
             continue;
         };
         let mut is_silent = was_over;
-        for response in responses {
+        for mut response in responses {
             let partition = response.partition_index.0;
             let Some(next) = next.get_mut(partition as usize) else { continue };
-            let displayed = visible_records(&response, *next, isolation)?;
-            is_silent &= response.error_code.is_none() && displayed.next == *next;
-            *next = displayed.next;
-            for (offset, value) in displayed.records {
-                history.audited(AT_REPLICAS, partition, offset, value);
+            if isolation == Isolation::ReadUncommitted {
+                response.aborted_transactions = None;
             }
+            for record in visible_records(&response)?.into_iter().filter(|it| it.offset >= *next) {
+                history.audited(AT_REPLICAS, partition, record.offset, record.value);
+            }
+            let end = next_offset(&response, *next);
+            is_silent &= response.error_code.is_none() && end == *next;
+            *next = end;
             progress.mark_audited(AT_REPLICAS, partition, *next);
         }
         silences = if is_silent { silences + 1 } else { 0 };
@@ -120,55 +118,4 @@ async fn fetch(
     };
     let response = client.broker(node).await?.ask(&request).await?;
     Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())
-}
-
-/// The records of one partition in a fetch response that are visible to a consumer.
-struct VisibleRecords {
-    /// Offsets and values.
-    records: Vec<(i64, Vec<u8>)>,
-    /// The next offset to fetch.
-    next: i64,
-}
-
-/// Filters out the transactions that the response lists as aborted, as any consumer does.
-fn visible_records(
-    response: &FetchPartitionResponse,
-    from: i64,
-    isolation: Isolation,
-) -> Result<VisibleRecords, Box<dyn std::error::Error>> {
-    let mut displayed = VisibleRecords { records: Vec::new(), next: from };
-    let Some(bytes) = &response.records else { return Ok(displayed) };
-    let mut ahead = response.aborted_transactions.clone().unwrap_or_default();
-    if isolation == Isolation::ReadUncommitted {
-        ahead.clear();
-    }
-    let mut aborted = BTreeSet::new();
-    for batch in Batches::new(&bytes.0) {
-        let has_begun = |one: &mut FetchAbortedTransaction| one.first_offset <= batch.last_offset();
-        aborted.extend(ahead.extract_if(.., has_begun).map(|one| one.producer_id));
-        displayed.next = batch.next_offset().0;
-        if !is_left_out(&batch, &mut aborted) {
-            for record in Records::new(batch.records_bytes(), batch.record_count()) {
-                let record = record?;
-                let offset = batch.base_offset().0 + i64::from(record.offset_delta);
-                if offset >= from {
-                    displayed.records.push((offset, record.value.unwrap_or_default().to_vec()));
-                }
-            }
-        }
-    }
-    Ok(displayed)
-}
-
-fn is_left_out(batch: &Batch<'_>, aborted: &mut BTreeSet<ProducerId>) -> bool {
-    let attributes = batch.attributes();
-    if !attributes.is_control() {
-        return attributes.is_transactional() && aborted.contains(&batch.producer_id());
-    }
-    let marker = Records::new(batch.records_bytes(), batch.record_count()).next();
-    let key = marker.and_then(Result::ok).and_then(|record| record.key);
-    if key.and_then(ControlType::from_key) == Some(ControlType::Abort) {
-        aborted.remove(&batch.producer_id());
-    }
-    true
 }

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::consumer::Isolation;
+use milena_nemesis::operator::batches_of;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
 
-use super::records::{Record, SentBatch, batches_of, records_of};
+use super::records::SentBatch;
 use super::requests::{Partition, Source};
 use crate::check::RecordKind;
+use crate::fetched::{Record, records_of};
 
 /// The result of one attempt at a step of the verification.
 pub(super) enum Verdict {

@@ -14,7 +14,7 @@
 //! | `journal` | what a background journal holds |
 //! | `cluster` | starts and stops nodes |
 //! | `requests` | requests for many partitions at once |
-//! | `records` | batches and records |
+//! | `records` | the batches that are produced |
 //! | `script` | writes the logs |
 //! | `expectation` | what a partition must return |
 //! | `verify` | compares the restarted cluster with that |
@@ -34,6 +34,5 @@ mod verify;
 
 pub use case::{Scenario, Selection};
 pub(crate) use cluster::{DAY_MS, RunError};
-pub(crate) use records::{batches_of, records_of};
 pub(crate) use requests::{Partition, Session, Source, node_id};
 pub use runs::{Tally, run};

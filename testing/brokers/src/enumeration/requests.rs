@@ -8,6 +8,7 @@ use bytes::Bytes;
 use milena_client::admin::{Admin, Election, Move};
 use milena_client::client::Client;
 use milena_client::consumer::Isolation;
+use milena_nemesis::operator::succeeded;
 use milena_protocol::api::end_txn::EndTxnRequest;
 use milena_protocol::api::fetch::{
     FetchPartition, FetchPartitionResponse, FetchReplicaState, FetchRequest, FetchTopic,
@@ -283,8 +284,4 @@ impl Session {
         let _ = self.admin.elect_leaders(Election::Preferred, None).await;
         self.refresh().await;
     }
-}
-
-fn succeeded(request: &str, code: ErrorCode) -> Result<(), RunError> {
-    if code.is_none() { Ok(()) } else { Err(format!("{request} returns {code}").into()) }
 }

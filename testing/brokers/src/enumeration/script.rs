@@ -20,9 +20,10 @@ use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use super::case::{LogKind, Stop, WritePath};
 use super::cluster::{Cluster, RunError};
 use super::files::FileCopies;
-use super::records::{Record, SentBatch, records_of};
+use super::records::SentBatch;
 use super::requests::{Partition, Producer, Session, Source, node_id, retry};
 use crate::clients::allow_fast_writes;
+use crate::fetched::{Record, records_of};
 use crate::host::CHUNK_BYTES;
 use crate::plan::Mount;
 

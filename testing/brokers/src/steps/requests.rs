@@ -1,6 +1,6 @@
 //! Creates topics, and writes and reads one partition at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,10 +9,8 @@ use milena_protocol::ids::Timestamp;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use tokio::time::{Instant, sleep};
 
-use crate::check::RecordKind;
-use crate::enumeration::{
-    DAY_MS, Partition, RunError, Session, Source, batches_of, node_id, records_of,
-};
+use crate::enumeration::{DAY_MS, Partition, RunError, Session, Source, node_id};
+use crate::fetched::{next_offset, visible_records};
 
 /// The time within which the cluster must reach each expected state.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -118,20 +116,10 @@ pub(super) async fn read(
                 return Err(format!("{partition} returns {code} at offset {next}").into());
             }
         };
-        let mut aborts = response.aborted_transactions.clone().unwrap_or_default();
-        let mut aborting = BTreeSet::new();
-        for record in records_of(&response)? {
-            let begun = aborts.extract_if(.., |abort| abort.first_offset.0 <= record.offset);
-            aborting.extend(begun.map(|abort| abort.producer_id));
-            match record.kind {
-                RecordKind::Marker { producer, is_commit: false } => _ = aborting.remove(&producer),
-                RecordKind::Marker { .. } => {}
-                RecordKind::InTransaction(producer) if aborting.contains(&producer) => {}
-                _ if record.key.is_empty() => {}
-                _ => _ = keys.insert(record.offset, String::from_utf8(record.key)?),
-            }
+        for record in visible_records(&response)?.into_iter().filter(|it| !it.key.is_empty()) {
+            keys.insert(record.offset, String::from_utf8(record.key)?);
         }
-        let end = batches_of(&response).last().map_or(next, |batch| batch.next_offset().0);
+        let end = next_offset(&response, next);
         let (last_stable_offset, high_watermark) =
             (response.last_stable_offset.0, response.high_watermark.0);
         if end <= next || end >= high_watermark {
