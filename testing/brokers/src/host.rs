@@ -20,7 +20,7 @@ use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, OpenMode};
 use milena_storage::{Disk, LogDirectory, WriteOptions};
 use tokio::sync::watch;
-use turmoil::Sim;
+use turmoil::{Builder, Sim};
 
 use crate::disk::SimulatedDisk;
 use crate::history::RunHistory;
@@ -42,6 +42,29 @@ pub(crate) const CHUNK_BYTES: usize = 4096;
 /// The number of syncs that a drive loses with its cache: those of about a second.
 const CACHED_SYNCS: usize = 40;
 
+/// A write buffer and a sync journal so small that both fill up, and reuse their space.
+pub(crate) const SMALL_WRITES: WriteOptions = WriteOptions {
+    buffer_bytes: 16 * CHUNK_BYTES,
+    chunk_bytes: CHUNK_BYTES,
+    chunk_time: Duration::from_secs(5),
+    journal_bytes: 128 << 10,
+    journal_from_syncs: 1,
+    journal_from_logs: 2,
+};
+
+/// Begins a simulation whose network delivers messages at the next tick.
+pub(crate) fn simulation(seed: u64, tick: Duration, longest: Duration) -> Builder {
+    let mut builder = Builder::new();
+    builder
+        .rng_seed(seed)
+        .tick_duration(tick)
+        .simulation_duration(longest)
+        .min_message_latency(Duration::ZERO)
+        .max_message_latency(Duration::ZERO)
+        .tcp_capacity(1 << 14);
+    builder
+}
+
 /// What the nodes of a cluster have in common.
 #[derive(Clone, Debug)]
 pub struct ClusterSetup {
@@ -57,6 +80,13 @@ pub struct ClusterSetup {
     pub registry_progress: Option<RunProgress>,
 }
 
+impl ClusterSetup {
+    /// A cluster on the first hosts, without a bug or the schema registry.
+    pub(crate) fn new(nodes: usize, writes: WriteOptions, settings: Vec<String>) -> Self {
+        Self { first_host: 0, nodes, seed: 0, bug: None, writes, settings, registry_progress: None }
+    }
+}
+
 /// The state of a node's current or last process.
 #[derive(Debug, Default)]
 pub struct ProcessStatus {
@@ -70,6 +100,11 @@ pub struct ProcessStatus {
 }
 
 impl ProcessStatus {
+    pub(crate) fn time_to_next_sync(&self) -> Duration {
+        let uptime = turmoil::sim_elapsed().unwrap_or_default() - self.started_at;
+        Duration::from_secs(uptime.as_secs() + 1) - uptime
+    }
+
     /// Returns why its data directory is offline, if it is.
     pub fn offline_reason(&self) -> Option<String> {
         self.directory.upgrade()?.usage().offline_reason

@@ -37,7 +37,9 @@ const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]]
                      bucket|mirror SEED [BUG]";
 const STACK_BYTES: usize = 16 << 20;
 
-fn main() -> Result<ExitCode, Box<dyn Error>> {
+type CommandResult = Result<ExitCode, Box<dyn Error>>;
+
+fn main() -> CommandResult {
     if let Ok(filter) = std::env::var("BROKERS_LOG") {
         print_logs(&filter);
     }
@@ -59,10 +61,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     }
 }
 
-fn enumerate(
-    mut arguments: impl Iterator<Item = String>,
-    directory: &Path,
-) -> Result<ExitCode, Box<dyn Error>> {
+fn enumerate(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
     let selection = parse_selection(&mut arguments)?;
     let tally = with_seed(0, || enumeration::run(&selection, directory))?;
     println!("{tally}");
@@ -82,31 +81,25 @@ fn parse_step_bug(name: Option<String>) -> Result<Option<StepBug>, &'static str>
     name.map(|name| find_bug(name).ok_or("no such bug")).transpose()
 }
 
-fn run_steps(mut arguments: impl Iterator<Item = String>) -> Result<ExitCode, Box<dyn Error>> {
+fn run_steps(mut arguments: impl Iterator<Item = String>) -> CommandResult {
     let selection = parse_selection(&mut arguments)?;
     let has_passed = steps::run_cases(&selection, parse_step_bug(arguments.next())?)?;
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn run_step(
-    mut arguments: impl Iterator<Item = String>,
-    directory: &Path,
-) -> Result<ExitCode, Box<dyn Error>> {
+fn run_step(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
     let case = steps::Case::parse(&arguments.next().ok_or(USAGE)?).ok_or("no such case")?;
     let bug = parse_step_bug(arguments.next())?;
     Ok(print_outcome(with_seed(0, || steps::simulate(&case, bug, directory))?))
 }
 
-fn run_seed(seed: u64, bug: Option<String>, directory: &Path) -> Result<ExitCode, Box<dyn Error>> {
+fn run_seed(seed: u64, bug: Option<String>, directory: &Path) -> CommandResult {
     let find_bug = |name: String| PlantedBug::ALL.into_iter().find(|bug| bug.name() == name);
     let bug = bug.map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
     Ok(print_outcome(with_seed(seed, || run::simulate(seed, bug, directory))?))
 }
 
-fn run_bucket(
-    mut arguments: impl Iterator<Item = String>,
-    directory: &Path,
-) -> Result<ExitCode, Box<dyn Error>> {
+fn run_bucket(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
     let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
     let find_bug = |name: String| BucketBug::ALL.into_iter().find(|bug| bug.name() == name);
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
@@ -114,10 +107,7 @@ fn run_bucket(
     Ok(print_outcome(with_seed(seed, || bucket::simulate(plan, bug, directory))?))
 }
 
-fn run_mirror(
-    mut arguments: impl Iterator<Item = String>,
-    directory: &Path,
-) -> Result<ExitCode, Box<dyn Error>> {
+fn run_mirror(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
     let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
     let find_bug = |name: String| mirror::BUGS.into_iter().find(|bug| bug.name == name);
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;

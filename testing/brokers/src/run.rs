@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use milena_client::group::GroupProtocol;
-use milena_storage::WriteOptions;
 use milena_storage::disk::FaultDisk;
-use turmoil::{Builder, Sim};
+use turmoil::Sim;
 
 use crate::check::{self, InvariantViolation};
 use crate::clients;
 use crate::faults::FaultInjector;
 use crate::history::{ClientObservations, RunHistory};
-use crate::host::{CHUNK_BYTES, ClusterSetup, ProcessExit, SimulatedHost, ZOOKEEPER_PORT, name};
+use crate::host::{
+    ClusterSetup, ProcessExit, SMALL_WRITES, SimulatedHost, ZOOKEEPER_PORT, name, simulation,
+};
 use crate::layout::{COPIERS, READERS, WRITERS, ZNODE_WRITERS};
 use crate::panics;
 use crate::plan::{self, FAULT_PERIOD, Fault, Mount, NODES, PowerCut, ScheduledFault};
@@ -46,16 +47,10 @@ pub fn simulate(
     milena_client::simulation::seed(seed);
     let plan = plan::faults_for_seed(seed);
     let history = RunHistory::default();
-    let mut builder = Builder::new();
-    builder
-        .rng_seed(seed)
+    let mut sim = simulation(seed, TICK, LONGEST)
         .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
-        .tick_duration(TICK)
-        .simulation_duration(LONGEST)
-        .min_message_latency(Duration::from_millis(0))
         .max_message_latency(Duration::from_millis(plan::FAST_MILLIS))
-        .tcp_capacity(1 << 14);
-    let mut sim = builder.build();
+        .build();
     let mut world = ClusterSimulation::new(&mut sim, directory, (seed, plan), bug, &history)?;
     let ended = world.run(&mut sim)?;
     let elapsed = sim.elapsed();
@@ -112,15 +107,6 @@ pub(crate) fn note_segments(
 }
 
 fn setup(seed: u64, bug: Option<PlantedBug>, progress: &RunProgress) -> ClusterSetup {
-    // So small that both fill up, and reuse their space.
-    let writes = WriteOptions {
-        buffer_bytes: 16 * CHUNK_BYTES,
-        chunk_bytes: CHUNK_BYTES,
-        chunk_time: Duration::from_secs(5),
-        journal_bytes: 128 << 10,
-        journal_from_syncs: 1,
-        journal_from_logs: 2,
-    };
     let flush = plan::syncs_every_record(seed).then(|| "log.flush.interval.messages=1".to_owned());
     let mut settings: Vec<String> = flush.into_iter().collect();
     if plan::has_services(seed) {
@@ -133,7 +119,12 @@ fn setup(seed: u64, bug: Option<PlantedBug>, progress: &RunProgress) -> ClusterS
         ]);
     }
     let registry_progress = plan::has_registry(seed).then(|| progress.clone());
-    ClusterSetup { first_host: 0, nodes: NODES, seed, bug, writes, settings, registry_progress }
+    ClusterSetup {
+        seed,
+        bug,
+        registry_progress,
+        ..ClusterSetup::new(NODES, SMALL_WRITES, settings)
+    }
 }
 
 /// Starts each client on its own host and returns the host names.
@@ -259,18 +250,15 @@ impl ClusterSimulation {
                 Some(ProcessExit::Itself) => {
                     self.history.note(Some(sim.elapsed()), format_args!("{} ended", name(node)));
                     host.kill(sim);
-                    if self.progress.phase() >= RunPhase::Healing {
-                        host.start(sim, Mount::Same)?;
-                    }
                 }
                 Some(ProcessExit::Disk) => {
                     self.history.note(Some(sim.elapsed()), format_args!("{} is torn", name(node)));
                     host.cut_power(sim, PowerCut::Tears)?;
-                    if self.progress.phase() >= RunPhase::Healing {
-                        host.start(sim, Mount::Same)?;
-                    }
                 }
-                None => {}
+                None => continue,
+            }
+            if self.progress.phase() >= RunPhase::Healing {
+                host.start(sim, Mount::Same)?;
             }
         }
         Ok(())

@@ -7,13 +7,13 @@ use std::time::{Duration, SystemTime};
 
 use milena_nemesis::operator::{Plan, Transcript, operate};
 use milena_seeds::Rng;
-use turmoil::Builder;
 
 use super::bugs::BucketBug;
 use super::site::SimulatedSite;
 use super::store::Bucket;
 use crate::check::InvariantViolation;
 use crate::history::RunHistory;
+use crate::host::simulation;
 use crate::panics;
 use crate::processes::limit_cpu_time;
 use crate::run::SimulationOutcome;
@@ -41,14 +41,8 @@ pub fn simulate(
     if let Some(switch) = bug.and_then(BucketBug::switch) {
         switch.plant();
     }
-    let mut sim = Builder::new()
-        .rng_seed(plan.seed)
+    let mut sim = simulation(plan.seed, TICK, LONGEST)
         .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
-        .tick_duration(TICK)
-        .simulation_duration(LONGEST)
-        .min_message_latency(Duration::ZERO)
-        .max_message_latency(Duration::ZERO)
-        .tcp_capacity(1 << 14)
         .build();
     let history = RunHistory::default();
     let bucket = Bucket::new(Rng::new(plan.seed << 32), bug != Some(BucketBug::PutsLackChecksums));

@@ -9,11 +9,11 @@ use std::time::Duration;
 use milena_storage::{Disk, WriteOptions};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
-use turmoil::{Builder, Sim};
+use turmoil::Sim;
 
 use super::case::{LogKind, Scenario, Stop, VICTIM};
 use crate::history::RunHistory;
-use crate::host::{CHUNK_BYTES, ClusterSetup, SimulatedHost, name};
+use crate::host::{CHUNK_BYTES, ClusterSetup, SimulatedHost, name, simulation};
 use crate::panics;
 use crate::plan::{Mount, PowerCut};
 
@@ -52,14 +52,7 @@ impl Cluster {
         client: impl FnOnce(Self) -> F,
     ) -> io::Result<Result<T, RunError>> {
         panics::watch();
-        let mut sim = Builder::new()
-            .rng_seed(0)
-            .tick_duration(TICK)
-            .simulation_duration(Duration::from_millis(DAY_MS as u64))
-            .min_message_latency(Duration::ZERO)
-            .max_message_latency(Duration::ZERO)
-            .tcp_capacity(1 << 14)
-            .build();
+        let mut sim = simulation(0, TICK, Duration::from_millis(DAY_MS as u64)).build();
         let (setup, history) = (setup(scenario, partitions), RunHistory::default());
         let hosts = (0..scenario.nodes).map(|node| {
             let root = below.join(name(node));
@@ -209,9 +202,8 @@ impl Cluster {
 
     /// Waits until the nodes have just synced their logs. They do that again a second later.
     pub(super) async fn wait_for_sync(&self) {
-        let started_at = self.hosts.borrow()[VICTIM].status().started_at;
-        let uptime = turmoil::sim_elapsed().unwrap_or_default() - started_at;
-        sleep(Duration::from_secs(uptime.as_secs() + 1) + POLL - uptime).await;
+        let wait = self.hosts.borrow()[VICTIM].status().time_to_next_sync();
+        sleep(wait + POLL).await;
     }
 }
 
@@ -250,13 +242,5 @@ fn setup(scenario: Scenario, partitions: usize) -> ClusterSetup {
         format!("transaction.state.log.min.isr={}", nodes.min(2)),
         format!("transaction.max.timeout.ms={DAY_MS}"),
     ];
-    ClusterSetup {
-        first_host: 0,
-        nodes,
-        seed: 0,
-        bug: None,
-        writes,
-        settings: settings.into(),
-        registry_progress: None,
-    }
+    ClusterSetup::new(nodes, writes, settings.into())
 }

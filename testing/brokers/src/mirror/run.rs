@@ -5,8 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
-use milena_storage::WriteOptions;
-use turmoil::{Builder, Sim};
+use turmoil::Sim;
 
 use super::bugs::PlantedMirrorBug;
 use super::ending::check_quarantine;
@@ -16,7 +15,7 @@ use super::site::Site;
 use crate::check::InvariantViolation;
 use crate::faults::FaultInjector;
 use crate::history::RunHistory;
-use crate::host::{CHUNK_BYTES, ClusterSetup, SimulatedHost};
+use crate::host::{ClusterSetup, SMALL_WRITES, SimulatedHost, simulation};
 use crate::panics;
 use crate::plan::{Fault, Mount};
 use crate::processes::limit_cpu_time;
@@ -44,14 +43,10 @@ pub fn simulate(
     panics::watch();
     milena_client::simulation::seed(plan.seed);
     bug.inspect(|bug| bug.switch.plant());
-    let mut sim = Builder::new()
-        .rng_seed(plan.seed)
+    let mut sim = simulation(plan.seed, TICK, LONGEST)
         .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
-        .tick_duration(TICK)
-        .simulation_duration(LONGEST)
         .min_message_latency(TICK)
         .max_message_latency(TICK * 2)
-        .tcp_capacity(1 << 14)
         .build();
     let history = RunHistory::default();
     history.note(Some(Duration::ZERO), &plan);
@@ -87,14 +82,6 @@ pub fn simulate(
 
 fn setup(site: &Site, cluster: usize) -> ClusterSetup {
     let (first_host, nodes) = (site.hosts(cluster).start, site.hosts(cluster).len());
-    let writes = WriteOptions {
-        buffer_bytes: 16 * CHUNK_BYTES,
-        chunk_bytes: CHUNK_BYTES,
-        chunk_time: Duration::from_secs(5),
-        journal_bytes: 128 << 10,
-        journal_from_syncs: 1,
-        journal_from_logs: 2,
-    };
     let settings = vec![
         "offsets.topic.num.partitions=1".to_owned(),
         format!("offsets.topic.replication.factor={nodes}"),
@@ -107,7 +94,7 @@ fn setup(site: &Site, cluster: usize) -> ClusterSetup {
         "group.consumer.heartbeat.interval.ms=500".to_owned(),
     ];
     let seed = site.plan.seed * 2 + cluster as u64;
-    ClusterSetup { first_host, nodes, seed, bug: None, writes, settings, registry_progress: None }
+    ClusterSetup { first_host, seed, ..ClusterSetup::new(nodes, SMALL_WRITES, settings) }
 }
 
 fn observe(site: &Site, faults: &FaultInjector) -> Result<(), String> {

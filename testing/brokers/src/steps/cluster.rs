@@ -144,9 +144,8 @@ impl Cluster {
 
     /// Waits until a node has just synced its logs. It does that again a second later.
     pub(super) async fn wait_for_sync(&self, node: usize) {
-        let started_at = self.hosts.borrow()[node].status().started_at;
-        let uptime = turmoil::sim_elapsed().unwrap_or_default() - started_at;
-        sleep(Duration::from_secs(uptime.as_secs() + 1) + MOMENT - uptime).await;
+        let wait = self.hosts.borrow()[node].status().time_to_next_sync();
+        sleep(wait + MOMENT).await;
     }
 }
 
@@ -172,14 +171,5 @@ fn setup(case: &Case) -> ClusterSetup {
         format!("transaction.state.log.min.isr={}", nodes.min(2)),
         format!("transaction.max.timeout.ms={MAX_TRANSACTION_MS}"),
     ];
-    let settings = settings.into();
-    ClusterSetup {
-        first_host: 0,
-        nodes,
-        seed: 0,
-        bug: None,
-        writes,
-        settings,
-        registry_progress: None,
-    }
+    ClusterSetup::new(nodes, writes, settings.into())
 }

@@ -5,8 +5,6 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use turmoil::Builder;
-
 use super::bugs::StepBug;
 use super::case::Case;
 use super::cluster::Cluster;
@@ -16,6 +14,7 @@ use super::{catch_up, deletion, reassignment, repair, transactions};
 use crate::check::InvariantViolation;
 use crate::enumeration::RunError;
 use crate::history::RunHistory;
+use crate::host::simulation;
 use crate::panics;
 use crate::processes::limit_cpu_time;
 use crate::run::SimulationOutcome;
@@ -43,14 +42,7 @@ pub fn simulate(
     if let Some(bug) = bug {
         bug.plant();
     }
-    let mut sim = Builder::new()
-        .rng_seed(0)
-        .tick_duration(TICK)
-        .simulation_duration(LONGEST)
-        .min_message_latency(Duration::ZERO)
-        .max_message_latency(Duration::ZERO)
-        .tcp_capacity(1 << 14)
-        .build();
+    let mut sim = simulation(0, TICK, LONGEST).build();
     let history = RunHistory::default();
     let cluster = Cluster::new(&mut sim, directory, case, &history)?;
     sim.client("client", operate(Rc::clone(&cluster)));
