@@ -18,3 +18,4 @@ pub mod untested;
 pub mod zookeeper_client;
 
 pub use binary::milena;
+pub use poll::{LOAD_PAUSE, TIMEOUT};

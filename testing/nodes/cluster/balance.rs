@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::LOAD_PAUSE;
 use milena_harness::client::{block_on, connect, write_each};
 use milena_harness::command::{CommandLine, assert_contains, assert_exit, milena_at, outcome};
-use milena_harness::process::broker::{POLL_PAUSE, until};
+use milena_harness::process::broker::{until, until_ok};
 use milena_harness::process::cluster::Cluster;
 use milena_protocol::ids::PartitionIndex;
 use serde_json::Value;
@@ -64,15 +65,10 @@ impl Nodes {
 
     /// Waits until the balancer's report meets a condition, and returns it.
     fn until_report(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + Duration::from_secs(90);
-        loop {
+        until_ok(|| {
             let text = outcome(self.output("cluster balance --dry-run --json")).1;
-            match serde_json::from_str(&text) {
-                Ok(report) if holds(&report) => return report,
-                _ => assert!(Instant::now() < deadline, "never came: {what}: {text}"),
-            }
-            std::thread::sleep(POLL_PAUSE);
-        }
+            serde_json::from_str(&text).ok().filter(&holds).ok_or(format!("{what}: {text}"))
+        })
     }
 }
 
@@ -99,6 +95,7 @@ fn produce(addresses: String, is_stopped: Arc<AtomicBool>) -> JoinHandle<u64> {
             let record = NewRecord::new(TOPIC).partition(partition).value(count.to_string());
             producer.send(record).await.unwrap().wait().await.unwrap();
             count += 1;
+            tokio::time::sleep(LOAD_PAUSE).await;
         }
         count
     };

@@ -5,10 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use milena_harness::process::broker::{
-    POLL_PAUSE, batch, create_replicated, in_parallel, software, until,
-};
+use milena_harness::process::broker::{batch, create_replicated, in_parallel, software, until};
 use milena_harness::process::cluster::{Cluster, describe, quorum, sorted_ids};
+use milena_harness::process::moment;
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
 use milena_protocol::api::metadata::MetadataRequest;
@@ -129,15 +128,14 @@ fn a_pause_of_all_nodes_causes_no_failover() {
     let before = state(&cluster);
     cluster.up().for_each(|node| node.process().pause());
     // The fault itself: longer than the timeouts of the detector and of the quorum.
-    let paused_at = Instant::now();
-    until("the pause is over", || paused_at.elapsed() > Duration::from_secs(4));
+    moment(Duration::from_secs(4));
     cluster.up().for_each(|node| node.process().resume());
     cluster.write(TOPIC, batch(&[1]));
     let resumed_at = Instant::now();
-    while resumed_at.elapsed() < Duration::from_secs(2) {
+    until("the time for a failover has passed", || {
         assert_eq!(state(&cluster), before);
-        std::thread::sleep(POLL_PAUSE);
-    }
+        resumed_at.elapsed() > Duration::from_secs(2)
+    });
 }
 
 /// Returns the brokers in a Metadata response for a client with this library.

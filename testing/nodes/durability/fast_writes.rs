@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use milena_harness::process::broker::{
     create, delete_topic, fetch_partition, fetch_request, now_ms, produce_request, records_of,
-    unkeyed, until,
+    unkeyed, until, work_until,
 };
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::http_get;
@@ -128,7 +128,7 @@ impl Node {
             self.assert_whole(connection);
             let [holder, _] = self.holder_and_other();
             let holder = format!("{}{{path=\"{}\"}} ", self.load.metric, holder.display());
-            until("fast writes are in use", || {
+            work_until("fast writes are in use", || {
                 (0..10).for_each(|_| self.produce(connection));
                 let metrics = http_get(&process, "/metrics").body;
                 let value = metrics.lines().find_map(|line| line.strip_prefix(&holder));

@@ -8,7 +8,7 @@ use milena_client::connection::{self as client, ConnectionOptions};
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{
     Broker, batch, create_request, fetch_request, large, new_topic, produce_request, records_of,
-    until,
+    until, work_until,
 };
 use milena_harness::rest_client::Rest;
 use milena_protocol::api::alter_client_quotas::{
@@ -247,7 +247,7 @@ fn handling_time_counts() {
 fn an_address_connects_at_its_rate() {
     let mut broker = Broker::start(&[]);
     set(&mut broker.connection, ("ip", "127.0.0.1"), "connection_creation_rate", 1.0);
-    until("a rejection", || !broker.process.connect().is_served());
+    work_until("a rejection", || !broker.process.connect().is_served());
     // Open connections are unaffected.
     assert!(broker.connection.is_served());
 }

@@ -1,8 +1,6 @@
 //! Health, history and storage of a cluster, requested from any node.
 
-use std::time::{Duration, Instant};
-
-use milena_harness::process::broker::{large, produce, until};
+use milena_harness::process::broker::{large, produce, until, until_ok};
 use milena_harness::process::cluster::{Cluster, FindBy, Node};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_protocol::api::write_txn_markers::{
@@ -13,10 +11,6 @@ use milena_protocol::ids::{PartitionIndex, ProducerId};
 use serde_json::{Value, json};
 
 use crate::rest::fixture::{HTTP, create_topic, get, leader, run_command, three_nodes};
-
-/// Longer than two samples of a group take.
-const SAMPLE_TIMEOUT: Duration = Duration::from_secs(90);
-const POLL_PAUSE: Duration = Duration::from_millis(500);
 
 /// Starts three nodes with the topic `orders`, which has one batch in its one partition.
 fn cluster_with_topic(replicas: i16) -> Cluster {
@@ -34,19 +28,15 @@ fn await_value(node: &Node, path: &str, name: &str, least: f64) -> f64 {
 
 /// Waits until a series has a value that matches, and returns that value.
 fn await_matching(node: &Node, path: &str, name: &str, matches: impl Fn(f64) -> bool) -> f64 {
-    let deadline = Instant::now() + SAMPLE_TIMEOUT;
-    loop {
+    until_ok(|| {
         let history = get(node, path);
         let mut all = history["series"].as_array().expect("a list").iter();
         let values = &all.find(|series| series["name"] == name).expect("a series")["values"];
         let values = values.as_array().expect("a list");
         assert_eq!(Some(values.len()), history["timestamps_ms"].as_array().map(Vec::len));
-        if let Some(value) = values.iter().filter_map(Value::as_f64).find(|it| matches(*it)) {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "no {name} on node {}: {history}", node.id);
-        std::thread::sleep(POLL_PAUSE);
-    }
+        let found = values.iter().filter_map(Value::as_f64).find(|it| matches(*it));
+        found.ok_or_else(|| format!("{name} on node {}: {history}", node.id))
+    })
 }
 
 #[test]

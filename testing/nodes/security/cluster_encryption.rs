@@ -10,6 +10,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::Authority;
+use milena_harness::LOAD_PAUSE;
 use milena_harness::background::Background;
 use milena_harness::command::milena_at;
 use milena_harness::process::Process;
@@ -160,7 +161,7 @@ impl Traffic {
         let (end, ended) = channel();
         let writer = std::thread::spawn(move || {
             let mut count = 0;
-            while ended.recv_timeout(Duration::from_millis(10)).is_err() {
+            while ended.recv_timeout(LOAD_PAUSE).is_err() {
                 writeln!(input, "{count}").unwrap();
                 count += 1;
             }

@@ -12,7 +12,7 @@ use milena_auth::rustls::ClientConfig;
 use milena_auth::tls::{CertificateStore, ClientTls, Identity, client_config};
 use milena_harness::command::CommandLine;
 use milena_harness::milena;
-use milena_harness::process::broker::{POLL_PAUSE, until};
+use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::{Reply, Rest, call_as};
 use milena_harness::settings::{AUTHORIZER, HTTP, SASL_LISTENERS};
@@ -299,11 +299,7 @@ fn history_omits_what_the_protocol_would_deny() {
     let has_size =
         |rest: &Rest| get(rest, &rest.at("/topics/orders/history")).body.contains("\"size\"");
     // Groups are sampled every 30 seconds.
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !has_lag(&rest, "mixed") {
-        assert!(Instant::now() < deadline, "the lag was never sampled");
-        std::thread::sleep(POLL_PAUSE);
-    }
+    until("a sample of the lag", || has_lag(&rest, "mixed"));
     assert!(has_size(&rest));
 
     log_in(&mut rest, "alice", "canary2");

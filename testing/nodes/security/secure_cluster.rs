@@ -4,10 +4,11 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_harness::command::{CommandLine, assert_contains, failed, feed, milena_at, succeeded};
-use milena_harness::process::broker::{in_parallel, until};
+use milena_harness::process::broker::in_parallel;
+use milena_harness::process::moment;
 use milena_harness::process::secure_node::SecureNode;
 
 fn produce(node: &SecureNode, properties: &str, topic: &str, text: &str) {
@@ -119,8 +120,7 @@ fn certificates_are_renewed_while_a_node_runs() {
     let lifetime = format!("milena.certificate.lifetime.ms={}", LIFETIME.as_millis());
     let node = SecureNode::founder(&["--set", &lifetime]);
     let first = std::fs::read(node.file("node.pem")).unwrap();
-    let began = Instant::now();
-    until("the first certificate ends", || began.elapsed() > LIFETIME);
+    moment(LIFETIME);
     assert_ne!(std::fs::read(node.file("node.pem")).unwrap(), first);
     succeeded(node.output_as("admin.properties", "topic list"));
 }

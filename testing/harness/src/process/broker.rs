@@ -40,7 +40,7 @@ use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 use super::{Connection, Process};
 use crate::command::CommandLine;
 
-pub use crate::poll::{POLL_PAUSE, in_parallel, until, until_some};
+pub use crate::poll::{POLL_PAUSE, in_parallel, until, until_ok, until_some, work_until};
 
 /// The resource type of a topic.
 pub const TOPIC: i8 = 2;

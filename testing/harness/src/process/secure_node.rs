@@ -11,11 +11,12 @@ use milena_client::client::{Client, ClientOptions};
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::settings::{ClientSettings, PropertiesFile};
 
-use super::broker::{POLL_PAUSE, until};
+use super::broker::until;
 use super::cluster::free_ports;
 use super::serve;
 use crate::background::Background;
 use crate::command::{CommandLine, milena_line, succeeded};
+use crate::poll::LOAD_PAUSE;
 
 /// A node whose ports stay the same when it restarts. Commands use its certificate.
 pub struct SecureNode {
@@ -229,7 +230,7 @@ impl SteadyProducer {
             let mut sent = 0;
             while !flag.load(Ordering::Relaxed) && writeln!(input, "{sent}").is_ok() {
                 sent += 1;
-                std::thread::sleep(POLL_PAUSE);
+                std::thread::sleep(LOAD_PAUSE);
             }
             sent
         });

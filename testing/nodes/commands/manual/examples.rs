@@ -57,7 +57,7 @@ fn the_operations_examples_work_on_the_three_node_cluster() {
         "docs/operate/disk-failures.md",
         "docs/operate/reassignment.md",
     ] {
-        session.run_successfully("until milena cluster health; do sleep 0.1; done");
+        session.run_successfully("until milena cluster health; do sleep 0.5; done");
         session.follow(&Page::read(page));
     }
 }
@@ -66,6 +66,6 @@ fn the_operations_examples_work_on_the_three_node_cluster() {
 fn the_decommission_example_works() {
     let mut session = Session::three_nodes();
     session.add_node();
-    session.run_successfully("until milena cluster health --brokers 4; do sleep 0.1; done");
+    session.run_successfully("until milena cluster health --brokers 4; do sleep 0.5; done");
     session.follow(&Page::read("docs/operate/decommission.md"));
 }

@@ -1,13 +1,10 @@
 //! Limits on the memory of unread responses, and on the work of console requests.
 
 use std::io::Read as _;
-use std::time::{Duration, Instant};
 
 use milena_harness::command::assert_contains;
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{
-    POLL_PAUSE, compressed, create, fetch_request, large, produce, until,
-};
+use milena_harness::process::broker::{compressed, create, fetch_request, large, produce, until};
 use milena_harness::process::cluster::metadata_request;
 use milena_protocol::api::Request;
 use milena_protocol::api::fetch::FetchRequest;
@@ -28,12 +25,7 @@ fn with_unread_response(node: &AuditedNode) -> Connection {
 fn with_unread(node: &AuditedNode, request: &impl Request) -> Connection {
     let mut connection = node.process.connect();
     connection.send(request, 12);
-    // A debug build on a busy machine needs longer than `until` waits.
-    let deadline = Instant::now() + Duration::from_secs(180);
-    while connection.is_silent() {
-        assert!(Instant::now() < deadline, "the response does not begin");
-        std::thread::sleep(POLL_PAUSE);
-    }
+    until("the response begins", || !connection.is_silent());
     connection
 }
 

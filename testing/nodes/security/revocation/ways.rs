@@ -4,12 +4,11 @@
 //! the groups `app-classic` and `app-share`. The share group reads the topic `queue`, which
 //! everyone may read, so that only the group's ACL protects it.
 
-use std::thread::sleep;
 use std::time::Instant;
 
 use milena_harness::process::Process;
 use milena_harness::process::broker::{
-    POLL_PAUSE, TOPIC, alter_request, fetch_request, records_of,
+    TOPIC, alter_request, fetch_request, records_of, until, until_ok,
 };
 use milena_harness::process::cluster::{describe, topic};
 use milena_protocol::api::Request;
@@ -137,13 +136,7 @@ impl Way {
 /// A session that repeats a request; `None` if the first has no access.
 fn repeat(mut has_access: impl FnMut() -> bool + Send + 'static) -> Option<UntilEnded> {
     has_access().then_some(())?;
-    Some(Box::new(move || {
-        let deadline = Instant::now() + TIMEOUT;
-        while has_access() {
-            assert!(Instant::now() < deadline, "the session still has access");
-            sleep(POLL_PAUSE);
-        }
-    }))
+    Some(Box::new(move || until("the session loses its access", || !has_access())))
 }
 
 /// A server error is no denial: leaders may change on a busy machine.
@@ -167,32 +160,23 @@ fn wait_in<R: Request + Send + 'static>(
 ) -> Option<UntilEnded> {
     connection.send(&request, version)?;
     Some(Box::new(move || {
-        let deadline = Instant::now() + TIMEOUT;
-        while connection.receive::<R>(version).is_some_and(|response| !is_denial(&response)) {
-            assert!(Instant::now() < deadline, "the session still has access");
-            sleep(POLL_PAUSE);
-            let Some(()) = connection.send(&request, version) else { return };
-        }
+        until("the session loses its access", || {
+            connection.receive::<R>(version).is_none_or(|response| is_denial(&response))
+                || connection.send(&request, version).is_none()
+        });
     }))
 }
 
 fn may_alter_topic(connection: &mut Kafka) -> bool {
     let mut request = alter_request(TOPIC, "app", &[]);
     request.validate_only = true;
-    let deadline = Instant::now() + TIMEOUT;
-    while let Some(response) = connection.call(&request, 1) {
-        match response.responses[0].error_code {
-            ErrorCode::NONE => return true,
-            ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
-                break;
-            }
-            // The quorum may be electing a leader.
-            code => println!("retrying after {code}"),
-        }
-        assert!(Instant::now() < deadline, "{response:?}");
-        sleep(POLL_PAUSE);
-    }
-    false
+    until_ok(|| match connection.call(&request, 1).map(|it| it.responses[0].error_code) {
+        Some(ErrorCode::NONE) => Ok(true),
+        Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+        | None => Ok(false),
+        // The quorum may be electing a leader.
+        Some(code) => Err(format!("a decision instead of {code}")),
+    })
 }
 
 fn wait_in_fetch(connection: Kafka) -> Option<UntilEnded> {
