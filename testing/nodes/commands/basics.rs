@@ -2,9 +2,7 @@
 
 use std::path::Path;
 
-use milena_harness::command::{
-    CommandLine, assert_contains, milena_line, stderr, stdout, succeeded,
-};
+use milena_harness::command::{CommandLine, assert_contains, milena_line, stderr, stdout};
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
 use milena_harness::process::broker::{Broker, batch, batch_with, now_ms, produce, until};
 use milena_protocol::record::{BatchOptions, Compression};
@@ -245,36 +243,6 @@ fn errors_say_what_to_do() {
         ("log dump photo.jpg", ".timeindex"),
     ] {
         shell.assert_fails(line, &[expected]);
-    }
-}
-
-/// Returns every command whose name starts with these words, as listed by `--help`.
-fn commands(shell: &Broker, words: &str) -> Vec<String> {
-    let help = shell.run(&format!("{words} --help"));
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let named = listed.take_while(|line| !line.is_empty()).filter_map(|line| {
-        // Continuation lines are indented further.
-        let line = line.strip_prefix("  ").filter(|line| !line.starts_with(' '))?;
-        line.split_whitespace().next().filter(|name| *name != "help")
-    });
-    let below = named.flat_map(|name| commands(shell, format!("{words} {name}").trim()));
-    std::iter::once(words.to_owned()).chain(below).collect()
-}
-
-#[test]
-fn every_command_has_an_example_and_fits_the_terminal() {
-    let shell = Broker::start(&[]);
-    let all = commands(&shell, "");
-    assert!(all.len() > 40 && all.contains(&"cluster leaders move".to_owned()), "{all:?}");
-    for words in &all {
-        let line = format!("{words} --help");
-        let output = shell.command(&line).env("COLUMNS", "70").output().expect("the binary runs");
-        let help = succeeded(output);
-        let is_family = help.contains("\nCommands:") && !words.is_empty();
-        assert!(is_family || help.contains("\nExample"), "{words} has no example: {help}");
-        let prose = help.lines().filter(|line| !line.contains("milena "));
-        let widest = prose.map(|line| line.chars().count()).max().unwrap_or(0);
-        assert!(widest <= 70, "{words}: a line of {widest}: {help}");
     }
 }
 

@@ -1,18 +1,18 @@
 //! The manual uses only commands and options that exist, and lists every command.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::{Command, Output};
 
-use milena_harness::command::stderr;
-use milena_harness::milena;
+use clap::Command;
+use milena_harness::command::{milena_line, stdout_of};
 
 use super::markdown::{Page, code_spans, shell_words};
 
 /// Parses the arguments without running the command. The parser stops at an unknown command, an
 /// unknown option or an invalid value before it reaches `--help`, which is repeated because a
 /// trailing option can take the first one as its value.
-fn parse(arguments: &[String]) -> Output {
-    Command::new(milena()).args(arguments).args(["--help", "--help"]).output().unwrap()
+fn parse(parser: &mut Command, arguments: &[String]) -> clap::Error {
+    let words = ["milena"].into_iter().chain(arguments.iter().map(String::as_str));
+    parser.try_get_matches_from_mut(words.chain(["--help", "--help"])).unwrap_err()
 }
 
 /// The arguments of each invocation of `milena` in a line of shell code.
@@ -76,18 +76,22 @@ fn documented_invocations(page: &Page) -> BTreeSet<Vec<String>> {
     lines.iter().flat_map(|line| invocations(line)).collect()
 }
 
-/// All runnable commands under a command, according to its help.
-fn commands_under(command: &[String]) -> Vec<Vec<String>> {
-    let help = String::from_utf8(parse(command).stdout).unwrap();
+/// A command and all that are listed below it, each with its help.
+fn help_pages(parser: &mut Command, command: Vec<String>) -> BTreeMap<Vec<String>, String> {
+    let help = parse(parser, &command).to_string();
     let list = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let names = list
         .take_while(|line| !line.is_empty())
+        // Continuation lines are indented further.
         .filter(|line| !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next())
         .filter(|name| *name != "help");
-    let commands: Vec<_> =
-        names.flat_map(|name| commands_under(&[command, &[name.to_owned()]].concat())).collect();
-    if commands.is_empty() { vec![command.to_vec()] } else { commands }
+    let mut pages = BTreeMap::new();
+    for name in names {
+        pages.extend(help_pages(parser, [&command[..], &[name.to_owned()]].concat()));
+    }
+    pages.insert(command, help);
+    pages
 }
 
 #[test]
@@ -99,14 +103,14 @@ fn every_command_line_in_the_manual_parses() {
         }
     }
     assert!(pages_by_invocation.len() > 200, "found only {}", pages_by_invocation.len());
-    let mut errors = Vec::new();
+    let (mut parser, mut errors) = (milena::parsers::command(), Vec::new());
     for (arguments, path) in pages_by_invocation {
-        let output = parse(&arguments);
-        let error = stderr(&output);
+        let outcome = parse(&mut parser, &arguments);
+        let error = outcome.to_string();
         // A sentence can mention an option without its value.
         let lacks_last_value = error.contains("a value is required")
             && arguments.last().is_some_and(|option| error.contains(&format!("{option} <")));
-        if !output.status.success() && !lacks_last_value {
+        if outcome.exit_code() != 0 && !lacks_last_value {
             let reason = error.lines().next().unwrap_or_default();
             errors.push(format!("{}: milena {}: {reason}", path.display(), arguments.join(" ")));
         }
@@ -117,8 +121,26 @@ fn every_command_line_in_the_manual_parses() {
 #[test]
 fn the_command_line_page_lists_every_command() {
     let documented = documented_invocations(&Page::read("docs/reference/command-line.md"));
-    let mut commands = commands_under(&[]);
+    let mut pages = help_pages(&mut milena::parsers::command(), Vec::new());
+    pages.retain(|_, help| !help.contains("\nCommands:"));
+    let mut commands = Vec::from_iter(pages.into_keys());
     assert!(commands.len() > 50, "found only {commands:?}");
     commands.retain(|command| !documented.contains(command));
     assert!(commands.is_empty(), "docs/reference/command-line.md omits {commands:?}");
+}
+
+#[test]
+fn every_command_has_an_example_and_fits_the_terminal() {
+    let pages = help_pages(&mut milena::parsers::command().term_width(70), Vec::new());
+    assert!(pages.len() > 40, "{:?}", pages.keys());
+    // The binary prints the same on a terminal of that width.
+    let printed = stdout_of(milena_line("cluster leaders move --help").env("COLUMNS", "70"));
+    assert_eq!(printed, pages[&shell_words("cluster leaders move")]);
+    for (words, help) in pages {
+        let is_family = help.contains("\nCommands:") && !words.is_empty();
+        assert!(is_family || help.contains("\nExample"), "{words:?} has no example: {help}");
+        let prose = help.lines().filter(|line| !line.contains("milena "));
+        let widest = prose.map(|line| line.chars().count()).max().unwrap_or(0);
+        assert!(widest <= 70, "{words:?}: a line of {widest}: {help}");
+    }
 }
