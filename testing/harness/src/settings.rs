@@ -14,3 +14,9 @@ pub const PLAIN_USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.conf
 /// Makes the scrubber find damage within a second.
 pub const FAST_SCRUBBER: [&str; 2] =
     ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];
+/// What the nodes of the quick tests have: creating 50 logs costs more than most tests do.
+pub const SMALL_INTERNAL_TOPICS: [&str; 3] = [
+    "offsets.topic.num.partitions=3",
+    "transaction.state.log.num.partitions=3",
+    "share.coordinator.state.topic.num.partitions=3",
+];

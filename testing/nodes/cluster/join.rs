@@ -23,6 +23,7 @@ use milena_protocol::api::remove_raft_voter::RemoveRaftVoterRequest;
 use milena_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_seeds::quick_or_long;
 use serde_json::Value;
 
 /// Returns the log directory id of a voter or an observer of the metadata quorum.
@@ -402,7 +403,7 @@ fn new_nodes_that_log_in_form_a_cluster() {
 #[test]
 fn a_kill_while_a_cluster_forms_leaves_one_cluster() {
     // The delays range from peer discovery to the start of voting.
-    for scale in [1, 2, 4, 7, 11, 16] {
+    for scale in quick_or_long(vec![1, 4, 16], vec![1, 2, 4, 7, 11, 16]) {
         let mut cluster = Cluster::listed(3, &[]);
         let moments = [7, 19, 31].map(|step| Duration::from_millis(step * scale));
         cluster.interrupt_all(&moments);

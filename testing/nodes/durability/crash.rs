@@ -17,7 +17,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::run::Batches;
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 
 /// Files are deleted at once, so that a kill can come between any two of them.
 const SETTINGS: &[&str] = &["log.segment.delete.delay.ms=0"];
@@ -78,7 +78,6 @@ fn many_logs_are_opened_while_the_broker_serves() {
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// Three records of this size fill a segment.
 const VALUE_BYTES: usize = 300_000;
-const ROUNDS: usize = 25;
 
 /// The expected state of a topic.
 #[derive(Clone, Copy, Debug)]
@@ -218,7 +217,7 @@ fn kills_at_random_moments_lose_nothing() {
     let mut random = Rng::new(seed);
     let directory = tempfile::tempdir().unwrap();
     let mut history = CrashHistory::default();
-    for _ in 0..ROUNDS {
+    for _ in 0..quick_or_long(10, 25) {
         while random.below(3) == 0 {
             let after = Duration::from_micros(random.below(40_000));
             Process::interrupted(directory.path(), SETTINGS, after);

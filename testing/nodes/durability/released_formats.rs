@@ -97,7 +97,8 @@ fn committed_offset(broker: &Process, group: &str) -> Value {
 /// journal too, which alone has them after a power cut.
 fn check_fast_writes(archive: &str) {
     let lines = |count: usize, bytes: usize| -> String {
-        (0..count).map(|number| format!("{number:v<bytes$}\n")).collect()
+        let pad = |text: String| format!("{text}{}\n", "v".repeat(bytes - text.len()));
+        (0..count).map(|number| pad(number.to_string())).collect()
     };
     for is_power_cut in [false, true] {
         let directory = unpack(archive);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_harness::process::broker::{
-    Broker, batch, idempotent_options, now_ms, records_of, unkeyed, until,
+    Broker, batch, idempotent_options, in_parallel, now_ms, records_of, unkeyed, until,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
@@ -75,10 +75,10 @@ fn a_compacted_topic_converges_to_one_value_per_key() {
 /// compaction must still work, and the directory must stay online.
 #[test]
 fn a_broker_that_is_rejected_calls_keeps_its_records() {
-    for (name, rejections) in optional_calls_of_a_process() {
-        println!("without {name}");
+    in_parallel(optional_calls_of_a_process(), |(name, rejections)| {
         rejected(&rejections, write_compact_and_recover);
-    }
+        println!("passed without {name}");
+    });
 }
 
 fn write_compact_and_recover() {

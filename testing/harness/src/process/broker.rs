@@ -37,7 +37,7 @@ use milena_protocol::ids::{
 };
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
-use super::{Connection, Process};
+use super::{Connection, Process, with_small_topics};
 use crate::command::CommandLine;
 
 pub use crate::poll::{POLL_PAUSE, in_parallel, until, until_ok, until_some, work_until};
@@ -63,7 +63,7 @@ pub struct Broker {
 impl Broker {
     pub fn start(settings: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let process = Process::start(directory.path(), settings);
+        let process = Process::start(directory.path(), &with_small_topics(settings));
         let connection = process.connect();
         Self { directory, process, connection }
     }
@@ -79,7 +79,7 @@ impl Broker {
     pub fn restart(self, settings: &[&str]) -> Self {
         let Self { directory, process, .. } = self;
         process.kill();
-        let process = Process::start(directory.path(), settings);
+        let process = Process::start(directory.path(), &with_small_topics(settings));
         let connection = process.connect();
         Self { directory, process, connection }
     }

@@ -19,7 +19,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 use super::broker::{create_replicated, in_parallel, produce, until, until_some};
 use super::new_mount::in_new_mount;
 use super::small_disk::SmallDisk;
-use super::{Connection, Process, moment, serve};
+use super::{Connection, Process, moment, serve, with_small_topics};
 use crate::background::Background;
 use crate::binary::milena;
 use crate::command::{CommandLine, milena_at, stdout};
@@ -59,7 +59,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 
 impl Node {
     fn new(id: i32, mut settings: Vec<String>, more: &[&str]) -> Self {
-        settings.extend(more.iter().map(|setting| (*setting).to_owned()));
+        settings.extend(with_small_topics(more).into_iter().map(str::to_owned));
         let directory = tempfile::tempdir().expect("a directory");
         Self { id, directory, settings, join: None, process: None }
     }

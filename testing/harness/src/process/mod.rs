@@ -21,11 +21,13 @@ use milena_protocol::api::header::{RequestHeader, ResponseHeader};
 use milena_protocol::api::{Request, request_header_version, response_header_version};
 use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::message::Message;
+use milena_seeds::quick_or_long;
 
 use crate::background::Background;
 use crate::binary::milena;
 use crate::command::{CommandLine, joining, milena_at};
 use crate::poll::until_some;
+use crate::settings::SMALL_INTERNAL_TOPICS;
 
 pub use milena_programs::node::{NodeProcess, add_serve_arguments};
 
@@ -41,6 +43,11 @@ pub fn serve(directory: &Path, settings: &[&str]) -> Command {
     let mut command = Command::new(milena());
     add_serve_arguments(&mut command, directory, settings);
     command
+}
+
+/// Puts [`SMALL_INTERNAL_TOPICS`] before a test's settings. The long tests keep the defaults.
+pub fn with_small_topics<'a>(settings: &[&'a str]) -> Vec<&'a str> {
+    [quick_or_long(&SMALL_INTERNAL_TOPICS[..], &[]), settings].concat()
 }
 
 /// Returns the standard error of a start that must fail.

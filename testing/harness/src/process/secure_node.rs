@@ -13,7 +13,7 @@ use milena_client::settings::{ClientSettings, PropertiesFile};
 
 use super::broker::until;
 use super::cluster::free_ports;
-use super::serve;
+use super::{serve, with_small_topics};
 use crate::background::Background;
 use crate::command::{CommandLine, milena_line, succeeded};
 use crate::poll::LOAD_PAUSE;
@@ -93,7 +93,7 @@ impl SecureNode {
         let (clients, nodes) = (self.client_port, self.node_address());
         let listeners = format!("listeners=SASL_SSL://127.0.0.1:{clients},NODES://{nodes}");
         let http = format!("http.listeners=https://127.0.0.1:{}", self.http_port);
-        let mut command = serve(&self.file(""), &[&listeners, &http]);
+        let mut command = serve(&self.file(""), &with_small_topics(&[&listeners, &http]));
         command.env("XDG_STATE_HOME", self.root.path()).args(arguments);
         command
     }

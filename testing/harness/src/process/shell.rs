@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use super::Process;
+use super::{Process, with_small_topics};
 use crate::binary::milena;
 use crate::command::{CommandLine, feed, milena_line};
 use crate::settings::{ANONYMOUS_ADMIN, AUTHORIZER, PLAIN_USERS, SASL_LISTENERS};
@@ -39,7 +39,8 @@ impl Shell {
         command.stderr(File::create(directory.path().join("log")).unwrap());
         let sasl = [SASL_LISTENERS, "sasl.enabled.mechanisms=PLAIN", PLAIN_USERS];
         let settings = [&sasl[..], &[AUTHORIZER, ANONYMOUS_ADMIN], settings].concat();
-        let node = Process::launch(command, &directory.path().join("data"), &settings);
+        let data = directory.path().join("data");
+        let node = Process::launch(command, &data, &with_small_topics(&settings));
         Self { node, directory }
     }
 

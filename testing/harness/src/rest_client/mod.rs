@@ -13,8 +13,9 @@ use milena_auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
 use crate::binary::milena;
-use crate::process::Process;
 use crate::process::cluster::Node;
+use crate::process::{Process, with_small_topics};
+use crate::settings::HTTP;
 
 /// A broker that serves HTTP, with its own directory.
 pub struct Rest {
@@ -149,8 +150,7 @@ impl Rest {
     /// cluster id.
     pub fn launch(command: Command, settings: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let mut all = vec!["http.listeners=http://127.0.0.1:0"];
-        all.extend(settings);
+        let all = with_small_topics(&[&[HTTP], settings].concat());
         let process = Process::launch(command, directory.path(), &all);
         let address = process.http.clone().expect("the screen names the HTTP address");
         let (cluster, login) = (String::new(), String::new());

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use milena_harness::command::{CommandLine, assert_contains, stderr, succeeded};
-use milena_harness::process::broker::{batch, until};
+use milena_harness::process::broker::{batch, in_parallel, until};
 
 use super::fixture::{OFFLOADED, Tiered};
 
@@ -70,7 +70,7 @@ fn assert_complete(tiered: &Tiered) {
 
 #[test]
 fn a_leader_whose_records_have_left_the_disk_waits_for_the_rebuild() {
-    for lost in [None, Some("t-0/milena-tier-start")] {
+    in_parallel([None, Some("t-0/milena-tier-start")], |lost| {
         let mut tiered = with_an_earlier_manifest(2);
         forget_checkpoints(&tiered);
         let node = tiered.cluster.node(1);
@@ -79,7 +79,7 @@ fn a_leader_whose_records_have_left_the_disk_waits_for_the_rebuild() {
         }
         node.start();
         assert_rebuilt(&tiered);
-    }
+    });
 }
 
 #[test]
@@ -92,11 +92,11 @@ fn a_restore_names_an_earlier_manifest_and_keeps_the_later_objects() {
 
 #[test]
 fn without_a_checkpoint_one_unlisted_upload_may_be_uncommitted_but_two_are_not() {
-    for (listed, is_outdated) in [(2, false), (1, true)] {
+    in_parallel([(2, false), (1, true)], |(listed, is_outdated)| {
         let tiered = with_an_earlier_manifest(listed);
         forget_checkpoints(&tiered);
         assert_eq!(is_named_by_verify(&tiered), is_outdated);
-    }
+    });
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fs;
 
 use milena_harness::command::{CommandLine, succeeded};
 use milena_harness::files::flip;
-use milena_harness::process::broker::{batch, fetch, fetch_request, list, until};
+use milena_harness::process::broker::{batch, fetch, fetch_request, in_parallel, list, until};
 
 use super::fixture::{EARLIEST, OFFLOADED, Tiered, first_segment, sequenced};
 use crate::durability::bucket_restore::{Site, copy, problems};
@@ -126,7 +126,7 @@ fn a_damaged_bucket_writer_confirms_nothing_until_it_is_deleted() {
 
 #[test]
 fn retries_are_recognized_although_the_producer_states_in_the_bucket_are_damaged() {
-    for (intact_states, is_one_lost) in [(2, false), (0, false), (1, true)] {
+    in_parallel([(2, false), (0, false), (1, true)], |(intact_states, is_one_lost)| {
         let mut tiered = Tiered::with_topic(&OFFLOADED);
         let mut objects = Vec::new();
         for sequence in 0..3 {
@@ -145,5 +145,5 @@ fn retries_are_recognized_although_the_producer_states_in_the_bucket_are_damaged
         for sequence in [0, 2, 3] {
             assert_eq!(tiered.write(sequenced(sequence)), i64::from(sequence), "{intact_states}");
         }
-    }
+    });
 }
