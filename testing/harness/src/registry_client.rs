@@ -2,10 +2,10 @@
 
 use std::io::Write;
 use std::net::TcpStream;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::poll::TIMEOUT;
 use crate::process::Process;
 use crate::rest_client::Reply;
 
@@ -17,7 +17,7 @@ const USUAL_HEADERS: &str =
 /// Sends `METHOD PATH` with these header lines only, without reading the response.
 pub fn send_raw(node: &Process, headers: &str, line: &str, body: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(&node.listeners["SCHEMAS"]).expect("the node listens");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let length = body.len();
     let head = format!(
         "{line} HTTP/1.1\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n"

@@ -10,7 +10,7 @@ use milena_zookeeper::wire::{
     Request, Response, ResponseHeader, Stat, WatchEvent,
 };
 
-use crate::poll::until;
+use crate::poll::{TIMEOUT, until};
 use crate::process::Process;
 
 /// The setting for a listener on a free port.
@@ -38,7 +38,7 @@ pub fn socket(address: &str, read_timeout: Duration) -> Option<TcpStream> {
 
 /// Sends a four-letter word and returns the text.
 pub fn four_letter_word(node: &Process, word: &str) -> String {
-    let mut socket = socket(address(node), Duration::from_secs(20)).unwrap();
+    let mut socket = socket(address(node), TIMEOUT).unwrap();
     socket.write_all(word.as_bytes()).unwrap();
     std::io::read_to_string(socket).unwrap()
 }
@@ -69,7 +69,7 @@ impl ZooKeeperConnection {
     fn retry(node: &Process, former: Option<&Self>) -> Self {
         let mut connection = None;
         until("the node serves ZooKeeper clients", || {
-            let socket = socket(address(node), Duration::from_secs(20));
+            let socket = socket(address(node), TIMEOUT);
             connection = socket.and_then(|socket| Self::handshake(Box::new(socket), former));
             connection.is_some()
         });

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
-use milena_harness::LOAD_PAUSE;
 use milena_harness::client::{block_on, connect, write_each};
 use milena_harness::command::{CommandLine, assert_contains, assert_exit, milena_at, outcome};
 use milena_harness::process::broker::{until, until_ok};
 use milena_harness::process::cluster::Cluster;
+use milena_harness::{LOAD_PAUSE, TIMEOUT};
 use milena_protocol::ids::PartitionIndex;
 use serde_json::Value;
 
@@ -110,7 +110,7 @@ fn assert_all_present(nodes: &Nodes, count: u64) {
             consumer.assign(TOPIC, PartitionIndex(index), Start::Beginning);
         }
         let mut missing: BTreeSet<String> = (0..count).map(|number| number.to_string()).collect();
-        let deadline = Instant::now() + Duration::from_secs(30);
+        let deadline = Instant::now() + TIMEOUT;
         while !missing.is_empty() {
             assert!(Instant::now() < deadline, "acknowledged records are lost: {missing:?}");
             for record in consumer.poll(Duration::from_secs(1)).await.unwrap() {

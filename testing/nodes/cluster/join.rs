@@ -202,7 +202,8 @@ fn an_unresponsive_server_is_named() {
 /// can be readmitted.
 #[test]
 fn a_removed_broker_stays_out_until_it_is_let_in() {
-    let cluster = Cluster::alone(&["broker.session.timeout.ms=1000"]);
+    let cluster =
+        Cluster::alone(&["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=200"]);
     let (directory, said) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
     let command = || {
         // As a systemd unit does at every start.

@@ -7,6 +7,7 @@ use milena_client::admin::{Admin, NewTopic};
 use milena_client::client::Client;
 use milena_client::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::TIMEOUT;
 use milena_harness::client::{connect, write_each};
 use milena_harness::command::{CommandLine, assert_contains, stderr, stdout_of};
 use milena_harness::process::broker::{Broker, in_parallel};
@@ -77,7 +78,7 @@ async fn a_kill_while_they_go_back_repeats_none() {
     let sender = broker.spawn(SEND_BACK);
     let mut first = Consumer::new(&client, ConsumerOptions::default());
     first.assign("orders", PartitionIndex(1), Start::Beginning);
-    assert!(!first.poll(Duration::from_secs(20)).await.unwrap().is_empty());
+    assert!(!first.poll(TIMEOUT).await.unwrap().is_empty());
     drop(sender);
     broker.run(SEND_BACK);
     returned_once(&client, COUNT).await;

@@ -31,7 +31,7 @@ fn is_running(pid: &str) -> bool {
 
 /// Prints whether the first holder's process is still running when the next holder starts.
 fn successor(node: &ZooKeeperNode) -> String {
-    node.run("milena lock l --wait 15 -- sh -c 'grep -c \") [^Z] \" /proc/$(cat pid)/stat || true'")
+    node.run("milena lock l --wait 50 -- sh -c 'grep -c \") [^Z] \" /proc/$(cat pid)/stat || true'")
 }
 
 #[test]

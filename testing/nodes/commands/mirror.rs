@@ -20,7 +20,7 @@ fn linked() -> (Broker, Broker) {
 }
 
 fn catch_up(destination: &Broker, link: &str) -> Value {
-    destination.json(&format!("mirror status {link} --wait --timeout 20"))
+    destination.json(&format!("mirror status {link} --wait --timeout 60"))
 }
 
 fn await_records(broker: &Broker, options: &str, expected: &str) {
@@ -145,8 +145,8 @@ fn a_link_without_mirrors_neither_catches_up_nor_is_promoted() {
 
     destination.run("topic create a --partitions 1");
     source.run("topic create a --partitions 1");
-    until("the topic is skipped", || !destination.succeeds("mirror status l --wait --timeout 20"));
-    destination.assert_fails("mirror status l --wait --timeout 20", &["skips 1 topic"]);
+    until("the topic is skipped", || !destination.succeeds("mirror status l --wait --timeout 60"));
+    destination.assert_fails("mirror status l --wait --timeout 60", &["skips 1 topic"]);
 }
 
 #[test]

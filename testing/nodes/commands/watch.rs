@@ -4,14 +4,13 @@
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use milena_harness::background::Background;
 use milena_harness::command::{CommandLine, assert_contains, assert_exit, milena_line, stdout_of};
-use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::free_ports;
 use milena_harness::process::{Process, add_serve_arguments};
+use milena_harness::{TIMEOUT, milena};
 
 use crate::commands::lock::signal;
 
@@ -88,7 +87,7 @@ fn the_service_manager_receives_keep_alives() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("notify");
     let manager = UnixDatagram::bind(&socket).unwrap();
-    manager.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    manager.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut command = Command::new(milena());
     command.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "300000");
     let _broker = Process::launch(command, &directory.path().join("data"), &[]);

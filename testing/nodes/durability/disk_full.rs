@@ -1,8 +1,6 @@
 //! Full disks: produce requests are rejected, everything else works, and no record is lost. Also
 //! disks that do not report their free space.
 
-use std::time::{Duration, Instant};
-
 use milena_harness::command::CommandLine;
 use milena_harness::milena;
 use milena_harness::process::broker::{
@@ -121,9 +119,13 @@ fn a_broker_that_filled_its_disk_goes_on_by_itself() {
 fn every_remedy_frees_space_within_seconds() {
     let Some(disk) = SmallDisk::make(48) else { return };
     let directory = disk.path().join("data");
-    // With the defaults of most brokers: deleted files stay for a minute, and retention runs every
-    // five minutes.
-    let settings = [HTTP];
+    // No remedy may wait for the delay of deleted files, or for the next pass of retention.
+    let settings = [
+        HTTP,
+        "log.segment.delete.delay.ms=3600000",
+        "log.retention.check.interval.ms=3600000",
+        "log.initial.task.delay.ms=3600000",
+    ];
     let process = Process::launch(disk.command(milena()), &directory, &settings);
     let connection = process.connect();
     let mut broker = Broker { directory: tempfile::tempdir().unwrap(), process, connection };
@@ -141,12 +143,9 @@ fn every_remedy_frees_space_within_seconds() {
         fill(&mut broker.connection, "kept");
         assert!(is_reported_full(&broker.process));
         assert_eq!(remedy(&mut broker), ErrorCode::NONE, "remedy {number}");
-        let began = Instant::now();
-        until("room for thirty batches", || {
+        until(&format!("space for thirty batches after remedy {number}"), || {
             (0..30).all(|_| broker.produce("kept", large(BATCH_BYTES)).error_code.is_none())
         });
-        let took = began.elapsed();
-        assert!(took < Duration::from_secs(10), "remedy {number}: {took:?}");
     }
 }
 

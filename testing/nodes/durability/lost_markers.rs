@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use milena_client::client::Client;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::producer::{NewRecord, Producer};
+use milena_harness::TIMEOUT;
 use milena_harness::client::{connect, transactional_producer};
 use milena_harness::files::copy_directory;
 use milena_harness::process::Process;
@@ -59,7 +60,7 @@ async fn read_through(client: &Client, last: &str) -> Vec<String> {
     let options = ConsumerOptions { isolation: Isolation::ReadCommitted, ..Default::default() };
     let mut consumer = Consumer::new(client, options);
     consumer.assign("t", PartitionIndex(0), Start::Beginning);
-    let (mut values, deadline) = (Vec::new(), Instant::now() + Duration::from_secs(30));
+    let (mut values, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
     while values.last().is_none_or(|value| value != last) {
         assert!(Instant::now() < deadline, "{last} is not visible after {values:?}");
         for record in consumer.poll(Duration::from_millis(50)).await.unwrap() {

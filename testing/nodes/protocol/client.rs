@@ -9,6 +9,7 @@ use milena_client::admin::{Admin, ConfigChange, NewTopic, OffsetSpec, Resource};
 use milena_client::client::Client;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Reset, Start};
 use milena_client::producer::{Acks, NewRecord, Producer, ProducerOptions};
+use milena_harness::TIMEOUT;
 use milena_harness::client::{connect, write_each};
 use milena_harness::process::Process;
 use milena_harness::process::broker::Broker;
@@ -35,7 +36,7 @@ async fn values(client: &Client, topic: &str, count: usize) -> Vec<String> {
     consumer.assign(topic, P0, Start::Beginning);
     let mut values = Vec::new();
     while values.len() < count {
-        let records = consumer.poll(Duration::from_secs(20)).await.unwrap();
+        let records = consumer.poll(TIMEOUT).await.unwrap();
         assert!(!records.is_empty(), "only {} of {count} records came", values.len());
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
         values.extend(records.iter().map(|record| text(record.value.as_ref().unwrap())));
@@ -96,7 +97,7 @@ async fn records_come_back_as_they_were_sent() {
     consumer.assign("t", P0, Start::Beginning);
     let mut records = Vec::new();
     while records.len() < 2 * codecs.len() {
-        records.extend(consumer.poll(Duration::from_secs(20)).await.unwrap());
+        records.extend(consumer.poll(TIMEOUT).await.unwrap());
     }
     for pair in records.chunks(2) {
         assert_eq!(pair[0].key.as_deref(), Some(&b"k"[..]));
@@ -133,16 +134,16 @@ async fn a_position_that_is_gone_is_reset_or_reported() {
     }
     producer.flush().await;
     assert_eq!(admin.delete_records("t", P0, Some(Offset(7))).await.unwrap(), Offset(7));
-    let read = async |reset| {
+    let read = async |reset, wait| {
         let options = ConsumerOptions { reset, ..Default::default() };
         let mut consumer = Consumer::new(&client, options);
         consumer.assign("t", P0, Start::Offset(Offset(2)));
-        let records = consumer.poll(Duration::from_secs(2)).await?;
+        let records = consumer.poll(wait).await?;
         Ok::<_, ClientError>(records.first().map(|record| record.offset))
     };
-    assert_eq!(read(Reset::Beginning).await.unwrap(), Some(Offset(7)));
-    assert_eq!(read(Reset::End).await.unwrap(), None);
-    let reported = read(Reset::Fail).await.unwrap_err();
+    assert_eq!(read(Reset::Beginning, TIMEOUT).await.unwrap(), Some(Offset(7)));
+    assert_eq!(read(Reset::End, Duration::from_secs(2)).await.unwrap(), None);
+    let reported = read(Reset::Fail, TIMEOUT).await.unwrap_err();
     assert_eq!(reported.code(), Some(ErrorCode::OFFSET_OUT_OF_RANGE));
 }
 
@@ -158,17 +159,17 @@ async fn positions_are_the_callers() {
     let options = ConsumerOptions { max_poll_records: 10, ..Default::default() };
     let mut consumer = Consumer::new(&client, options);
     consumer.assign("t", P0, Start::Beginning);
-    let first = consumer.poll(Duration::from_secs(10)).await.unwrap();
+    let first = consumer.poll(TIMEOUT).await.unwrap();
     assert_eq!(first.len(), 10);
     assert_eq!(consumer.position("t", P0), Some(Offset(10)), "the others are not returned yet");
     consumer.seek("t", P0, Start::Offset(Offset(50)));
-    let next = consumer.poll(Duration::from_secs(10)).await.unwrap();
+    let next = consumer.poll(TIMEOUT).await.unwrap();
     assert_eq!(next.first().map(|record| record.offset), Some(Offset(50)));
     consumer.seek("t", P0, Start::BeforeEnd(3));
     consumer.pause("t", P0);
     assert!(consumer.poll(Duration::from_millis(200)).await.unwrap().is_empty());
     consumer.resume("t", P0);
-    let last = consumer.poll(Duration::from_secs(10)).await.unwrap();
+    let last = consumer.poll(TIMEOUT).await.unwrap();
     assert_eq!(last.first().map(|record| record.offset), Some(Offset(97)));
 }
 
@@ -263,14 +264,14 @@ async fn a_consumer_of_a_recreated_topic_applies_its_reset_policy() {
         let options = ConsumerOptions { reset, ..ConsumerOptions::default() };
         let mut consumer = Consumer::new(&connect(&broker.address).await, options);
         consumer.assign("t", P0, Start::Beginning);
-        assert_eq!(consumer.poll(Duration::from_secs(20)).await.unwrap().len(), 1);
+        assert_eq!(consumer.poll(TIMEOUT).await.unwrap().len(), 1);
         consumers.push(consumer);
     }
     let admin = Admin::new(connect(&broker.address).await);
     admin.delete_topics(&["t"]).await.unwrap().remove(0).1.unwrap();
     create(&["first", "second"]).await;
-    let records = consumers[0].poll(Duration::from_secs(20)).await.unwrap();
+    let records = consumers[0].poll(TIMEOUT).await.unwrap();
     assert_eq!(records[0].value.as_deref(), Some(b"first".as_slice()));
-    let error = consumers[1].poll(Duration::from_secs(20)).await.unwrap_err();
+    let error = consumers[1].poll(TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("recreated"), "{error}");
 }

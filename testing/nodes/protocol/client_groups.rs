@@ -13,6 +13,7 @@ use milena_client::group::{
     Subscription,
 };
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::TIMEOUT;
 use milena_harness::client::connect;
 use milena_harness::group_client::NO_DELAY;
 use milena_harness::process::broker::Broker;
@@ -21,8 +22,6 @@ use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
-/// The timeout for each condition.
-const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(50);
 

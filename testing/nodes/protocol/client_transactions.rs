@@ -8,6 +8,7 @@ use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::error::ClientError;
 use milena_client::group::{CommittedOffset, GroupMetadata, Offsets};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::TIMEOUT;
 use milena_harness::client::{connect, transactional_producer};
 use milena_harness::process::broker::{Broker, POLL_PAUSE};
 use milena_harness::process::cluster::free_ports;
@@ -150,9 +151,7 @@ async fn offsets_are_committed_with_the_records() {
                 tokio::time::sleep(POLL_PAUSE).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), visible)
-            .await
-            .expect("offset 5 is committed");
+        tokio::time::timeout(TIMEOUT, visible).await.expect("offset 5 is committed");
         producer.begin_transaction().unwrap();
         producer.send_offsets(&offsets(9), &no_member("g")).await.unwrap();
         producer.abort_transaction().await.unwrap();

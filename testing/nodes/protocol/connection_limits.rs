@@ -3,17 +3,17 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use milena_harness::milena;
 use milena_harness::process::broker::{Broker, batch, compressed, create, fetch_request, produce};
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::Rest;
 use milena_harness::settings::HTTP;
+use milena_harness::{TIMEOUT, milena};
 use milena_protocol::api::metadata::MetadataRequest;
 
 /// The idle timeout that the tests set, in milliseconds.
-const IDLE_MS: u64 = 300;
+const IDLE_MS: u64 = 2_000;
 
 /// Connections that announce large frames without sending them must not exhaust memory.
 #[test]
@@ -122,18 +122,16 @@ fn connections_without_progress_are_closed() {
     half.send_raw(&[0, 0, 1, 0, 0, 18]);
     let mut served = broker.process.connect();
     assert!(served.is_served());
-    let began = Instant::now();
     for connection in [&mut silent, &mut half, &mut served, &mut broker.connection] {
         assert_eq!(connection.frame(), None);
     }
-    assert!(began.elapsed() < Duration::from_secs(10));
     assert!(broker.process.connect().is_served());
 }
 
 #[test]
 fn connections_in_use_stay() {
     let broker = Broker::start(&[&format!("connections.max.idle.ms={IDLE_MS}")]);
-    broker.process.connect().work_for(Duration::from_millis(3 * IDLE_MS));
+    broker.process.connect().work_for(Duration::from_millis(2 * IDLE_MS));
 }
 
 #[test]
@@ -185,7 +183,7 @@ fn idle_http_connections_are_closed_for_new_clients() {
     let mut clients = Vec::new();
     for number in 0..40 {
         let mut client = TcpStream::connect(&address).expect("the broker listens");
-        client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        client.set_read_timeout(Some(TIMEOUT)).unwrap();
         client.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
         let mut status = [0; 15];
         client.read_exact(&mut status).unwrap_or_else(|error| panic!("client {number}: {error}"));

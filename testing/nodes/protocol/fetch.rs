@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use milena_harness::process::Connection;
 use milena_harness::process::broker::{
     Broker, batch, create, fetch, fetch_partition, fetch_request, large, produce_request,
     records_of,
@@ -11,6 +10,9 @@ use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::record::run::Batches;
+
+/// Far beyond the timeout of the connection, so a fetch that waits this long fails its test.
+const LONG_MS: i32 = 3_600_000;
 
 /// Also checks that a fetch at the end of the log succeeds.
 #[test]
@@ -45,13 +47,11 @@ fn the_first_batch_is_returned_whole_whatever_the_limits() {
 fn a_waiting_fetch_is_woken_by_an_append() {
     let mut broker = Broker::with_topic(&[]);
     let mut consumer = broker.process.connect();
-    let began = Instant::now();
-    consumer.send(&fetch_request("t", 0, 15_000), 12);
+    consumer.send(&fetch_request("t", 0, LONG_MS), 12);
     // The response can only be triggered by the append, long before the wait is over.
     assert!(broker.produce("t", batch(&[1])).error_code.is_none());
     let response: FetchResponse = consumer.receive::<FetchRequest>(12);
     assert!(!response.responses[0].partitions[0].records.clone().unwrap().0.is_empty());
-    assert!(began.elapsed() < Duration::from_secs(14));
 }
 
 /// A client with stale metadata must not read from the wrong leader or topic.
@@ -67,21 +67,10 @@ fn epochs_and_topic_ids_of_a_fetch_are_checked() {
     assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
 }
 
-/// Much longer than any response that does not wait.
-const LONG_MS: i32 = 15_000;
-
 fn fetch_of(partitions: Vec<FetchPartition>) -> FetchRequest {
     let mut request = fetch_request("t", 0, 0);
     request.topics[0].partitions = partitions;
     request
-}
-
-/// Sends a request that must not wait, and returns the response.
-fn at_once(connection: &mut Connection, request: &FetchRequest) -> FetchResponse {
-    let began = Instant::now();
-    let response = connection.ask(request, 12);
-    assert!(began.elapsed() < Duration::from_millis(LONG_MS as u64 - 1000), "it waited");
-    response
 }
 
 /// Covers fetches without a wait time, without partitions, and with an error to report.
@@ -92,24 +81,24 @@ fn a_fetch_with_a_reason_to_respond_does_not_wait() {
     let connection = &mut broker.connection;
     let waits = |offset| fetch_request("t", offset, LONG_MS);
     // The request has no wait time.
-    at_once(connection, &fetch_request("t", 1, 0));
-    at_once(connection, &fetch_request("t", 1, -5));
+    connection.ask(&fetch_request("t", 1, 0), 12);
+    connection.ask(&fetch_request("t", 1, -5), 12);
     // The request has no partitions.
-    at_once(connection, &FetchRequest { topics: vec![], ..waits(1) });
+    connection.ask(&FetchRequest { topics: vec![], ..waits(1) }, 12);
     // There are enough bytes, and with `min_bytes=0` none are enough.
-    assert!(!records_of(&at_once(connection, &waits(0)).responses[0].partitions[0]).is_empty());
-    at_once(connection, &FetchRequest { min_bytes: 0, ..waits(1) });
+    assert!(!records_of(&connection.ask(&waits(0), 12).responses[0].partitions[0]).is_empty());
+    connection.ask(&FetchRequest { min_bytes: 0, ..waits(1) }, 12);
     // One partition has an error, the others have no records.
     let mut request = waits(1);
     request.topics.extend(fetch_request("none", 0, 0).topics);
-    let response = at_once(connection, &request);
+    let response = connection.ask(&request, 12);
     let wrong = response.responses.iter().find(|topic| &*topic.topic == "none").unwrap();
     assert_eq!(wrong.partitions[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     // The client's log has diverged.
     let mut request = waits(1);
     request.topics[0].partitions[0].fetch_offset = Offset(9);
     request.topics[0].partitions[0].last_fetched_epoch = LeaderEpoch(0);
-    let response = at_once(connection, &request);
+    let response = connection.ask(&request, 12);
     let diverging = &response.responses[0].partitions[0];
     assert!(diverging.error_code.is_none() && records_of(diverging).is_empty());
     assert_eq!(diverging.diverging_epoch.end_offset, Offset(1));

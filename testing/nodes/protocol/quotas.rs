@@ -171,7 +171,7 @@ fn create_topics(
     names: &[&str],
     version: i16,
 ) -> (Vec<ErrorCode>, i32) {
-    let request = create_request(names.iter().map(|name| new_topic(name, 20, 1, &[])));
+    let request = create_request(names.iter().map(|name| new_topic(name, 1, 1, &[])));
     let response = connection.ask(&request, version);
     (response.topics.iter().map(|topic| topic.error_code).collect(), response.throttle_time_ms)
 }
@@ -196,18 +196,18 @@ async fn the_time_limit_of_the_client_begins_after_the_wait() {
 /// 89 must not fail.
 #[test]
 fn topics_beyond_the_quota_are_rejected() {
-    let mut broker = limited("controller_mutation_rate", 10.0);
+    let mut broker = limited("controller_mutation_rate", 0.1);
     let mut old = broker.process.connect();
-    // 110 partitions are free, and one topic may exceed that.
-    let names = ["a", "b", "c", "d", "e", "f", "g"];
+    // 1.1 partitions are free, and one topic may exceed that.
+    let names = ["a", "b", "c"];
     let (codes, wait_ms) = create_topics(&mut broker.connection, &names, 7);
-    let (created, rejected) = codes.split_at(6);
+    let (created, rejected) = codes.split_at(2);
     assert!(created.iter().all(|code| code.is_none()), "{codes:?}");
     assert_eq!(rejected, [ErrorCode::THROTTLING_QUOTA_EXCEEDED]);
-    assert!((1..=1_000).contains(&wait_ms), "{wait_ms}");
-    let (codes, wait_ms) = create_topics(&mut old, &["h"], 5);
+    assert!((1..=9_000).contains(&wait_ms), "{wait_ms}");
+    let (codes, wait_ms) = create_topics(&mut old, &["d"], 5);
     assert_eq!(codes, [ErrorCode::NONE]);
-    assert!((1..=3_000).contains(&wait_ms), "{wait_ms}");
+    assert!((1..=19_000).contains(&wait_ms), "{wait_ms}");
 }
 
 /// HTTP producers are subject to the quota, and are delayed instead of getting errors.

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use milena_harness::TIMEOUT;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, Node, voters};
 use milena_harness::rest_client::{call, cluster_path};
@@ -306,7 +307,7 @@ fn produce(node: &Node, topic: &str, records: &[Value]) -> Vec<Value> {
 fn first_event(node: &Node, path: &str) -> Vec<String> {
     let address = node.process().http.clone().expect("a node that serves HTTP");
     let mut stream = TcpStream::connect(&address).expect("the node listens");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let path = format!("{}{path}", cluster_path(node));
     let head = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(head.as_bytes()).expect("it is read");

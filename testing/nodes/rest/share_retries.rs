@@ -1,18 +1,14 @@
 //! Retry backoff and delivery delay of share groups, on three nodes.
 
-use std::time::Duration;
-
 use milena_client::client::{Client, ClientOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
+use milena_harness::TIMEOUT;
 use milena_harness::process::broker::{batch, now_ms, until};
 use milena_harness::process::cluster::{Cluster, Node};
 use milena_harness::rest_client::call;
 use serde_json::{Value, json};
 
 use crate::rest::fixture::{HOUR_MS, assert_contains, create_topic, get, run_command, three_nodes};
-
-/// Longer than any delivery takes, so that a hung test ends.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn run(cluster: &Cluster, line: &str) -> String {
     let output = run_command(cluster.address(), line);

@@ -3,13 +3,12 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use milena_harness::command::{stderr, stdout_of};
-use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::{Process, failed_start};
 use milena_harness::zookeeper_client::{ZooKeeperConnection, socket};
+use milena_harness::{TIMEOUT, milena};
 use milena_zookeeper::wire::{Acl, Create, CreateMode, ErrorCode, Request};
 use openssl::ssl::{SslConnector, SslFiletype, SslMethod};
 
@@ -183,7 +182,7 @@ fn a_zookeeper_client_is_known_by_its_certificate_until_that_is_revoked() {
             tls.set_certificate_file(files.path("own.pem"), SslFiletype::PEM).unwrap();
             tls.set_private_key_file(files.path("own.key"), SslFiletype::PEM).unwrap();
         }
-        let socket = socket(&broker.listeners["ZOOKEEPER_SSL"], Duration::from_secs(20))?;
+        let socket = socket(&broker.listeners["ZOOKEEPER_SSL"], TIMEOUT)?;
         let stream = tls.build().connect("localhost", socket).ok()?;
         ZooKeeperConnection::handshake(Box::new(stream), None)
     };
@@ -208,7 +207,7 @@ fn zookeeper_responses_do_not_share_a_tls_record() {
     ZooKeeperConnection::open(&broker);
     let mut tls = SslConnector::builder(SslMethod::tls_client()).unwrap();
     tls.set_ca_file(files.path("ca.pem")).unwrap();
-    let socket = socket(&broker.listeners["ZOOKEEPER_SSL"], Duration::from_secs(20)).unwrap();
+    let socket = socket(&broker.listeners["ZOOKEEPER_SSL"], TIMEOUT).unwrap();
     let stream = tls.build().connect("localhost", socket).unwrap();
     let mut stream = ZooKeeperConnection::handshake(Box::new(stream), None).unwrap().stream;
     let mut pings = bytes::BytesMut::new();

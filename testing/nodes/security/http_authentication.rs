@@ -411,17 +411,18 @@ fn records_count_towards_the_quota_of_the_user() {
     rest.create("t", 1);
     rest.process.run("quota set producer_byte_rate=1000 --user alice");
     // Ten seconds of the quota are free, so the next record waits two more seconds.
-    let record = json!({ "value": { "type": "STRING", "data": "x".repeat(12_000) } }).to_string();
-    let write = |rest: &Rest| {
-        let began_at = Instant::now();
-        let response = rest.call("POST", &rest.at("/topics/t/records"), &record);
+    let write = |rest: &Rest, bytes| {
+        let record = json!({ "value": { "type": "STRING", "data": "x".repeat(bytes) } });
+        let response = rest.call("POST", &rest.at("/topics/t/records"), &record.to_string());
         assert_eq!(response.json()["error_code"], 200, "{response:?}");
-        began_at.elapsed()
     };
-    write(&rest);
-    assert!(write(&rest) >= Duration::from_millis(1500));
+    let began_at = Instant::now();
+    write(&rest, 12_000);
+    write(&rest, 300_000);
+    assert!(began_at.elapsed() >= Duration::from_secs(2));
+    // A third record of alice would wait for five minutes, and the connection would time out.
     log_in(&mut rest, "admin", "canary1");
-    assert!(write(&rest) < Duration::from_millis(1500));
+    write(&rest, 12_000);
 }
 
 /// Readers of the log must not be able to authenticate as its users.

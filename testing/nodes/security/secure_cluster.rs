@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
+use milena_harness::TIMEOUT;
 use milena_harness::command::{CommandLine, assert_contains, failed, feed, milena_at, succeeded};
 use milena_harness::process::broker::in_parallel;
 use milena_harness::process::moment;
@@ -44,7 +45,7 @@ fn a_secure_node_serves_only_those_who_log_in() {
     assert_contains(&failed(node.output_as("wrong.properties", "topic list")), &["credentials"]);
     for port in [node.client_port, node.node_port] {
         let mut plain = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        plain.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        plain.set_read_timeout(Some(TIMEOUT)).unwrap();
         plain.write_all(b"\0\0\0\x0A\0\x12\0\0\0\0\0\x01\xFF\xFF").unwrap();
         let mut response = Vec::new();
         let _ = std::io::Read::read_to_end(&mut plain, &mut response);

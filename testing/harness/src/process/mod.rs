@@ -8,7 +8,7 @@ pub mod shell;
 pub mod small_disk;
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
@@ -26,13 +26,10 @@ use milena_seeds::quick_or_long;
 use crate::background::Background;
 use crate::binary::milena;
 use crate::command::{CommandLine, joining, milena_at};
-use crate::poll::until_some;
+use crate::poll::{POLL_PAUSE, TIMEOUT, until_some};
 use crate::settings::SMALL_INTERNAL_TOPICS;
 
 pub use milena_programs::node::{NodeProcess, add_serve_arguments};
-
-/// How long to wait for a response.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A broker that reads nothing for this long is assumed to have stopped reading.
 const FULL_AFTER: Duration = Duration::from_millis(300);
@@ -226,13 +223,10 @@ impl Connection {
         self.correlation_id
     }
 
-    /// Reads the next frame. Returns `None` if the broker has closed the connection.
+    /// Reads the next frame. Returns `None` if the broker has closed the connection, and panics if
+    /// it stays silent.
     pub fn frame(&mut self) -> Option<Bytes> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length).ok()?;
-        let mut frame = vec![0; i32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut frame).ok()?;
-        Some(Bytes::from(frame))
+        unless_closed(read_frame(&mut self.stream)).map(Bytes::from)
     }
 
     /// Returns whether the connection stays open and briefly receives nothing.
@@ -241,7 +235,7 @@ impl Connection {
         stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
         let peeked = stream.peek(&mut [0]);
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        peeked.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
     /// Receives the response to a request.
@@ -260,11 +254,12 @@ impl Connection {
         self.frame().is_some_and(|frame| frame[4..6] == [0, 0])
     }
 
-    /// Sends requests back to back for the given duration.
+    /// Keeps sending requests for the given duration.
     pub fn work_for(&mut self, span: Duration) {
         let began = std::time::Instant::now();
         while began.elapsed() < span {
             assert!(self.is_served());
+            moment(POLL_PAUSE);
         }
     }
 
@@ -281,6 +276,22 @@ impl Connection {
         self.stream.write_all(&frame).expect("the request is sent");
         self.receive::<R>(version)
     }
+}
+
+/// Reads a frame, and returns it without its length.
+pub fn read_frame(stream: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut frame)?;
+    Ok(frame)
+}
+
+/// `None` if the node has closed the connection. Panics if the read timed out.
+pub fn unless_closed<T>(result: io::Result<T>) -> Option<T> {
+    let is_timeout = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
+    assert!(!result.as_ref().is_err_and(is_timeout), "the connection is still open");
+    result.ok()
 }
 
 /// Encodes the frame of a request of the client `test`.

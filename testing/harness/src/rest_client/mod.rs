@@ -6,13 +6,13 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use milena_auth::rustls::pki_types::ServerName;
 use milena_auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
 use crate::binary::milena;
+use crate::poll::TIMEOUT;
 use crate::process::cluster::Node;
 use crate::process::{Process, with_small_topics};
 use crate::settings::HTTP;
@@ -122,7 +122,7 @@ pub fn send_http(
 ) -> TcpStream {
     let address = process.http.clone().expect("a node that serves HTTP");
     let mut stream = TcpStream::connect(&address).expect("the node listens");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
@@ -172,7 +172,7 @@ impl Rest {
     /// Opens a connection.
     pub fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(&self.address).expect("the broker listens");
-        stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         stream
     }
 

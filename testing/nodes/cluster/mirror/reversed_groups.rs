@@ -1,8 +1,7 @@
 //! The groups of a former source, whose output a reversal may remove.
 
-use std::time::Duration;
-
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
+use milena_harness::TIMEOUT;
 use milena_harness::client::{block_on, connect, with_admin};
 use milena_harness::command::CommandLine;
 use milena_harness::group_client::commit_without_membership;
@@ -65,7 +64,7 @@ impl FailedOver {
         block_on(async {
             let client = connect(self.old.address()).await;
             let mut consumer = ShareConsumer::join(&client, ["t"], ShareOptions::new(GROUP));
-            let records = consumer.poll(Duration::from_secs(60)).await.unwrap();
+            let records = consumer.poll(TIMEOUT).await.unwrap();
             for (index, record) in records.iter().enumerate() {
                 let fate =
                     if index == 0 { Acknowledgement::Release } else { Acknowledgement::Accept };

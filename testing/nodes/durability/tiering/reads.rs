@@ -151,7 +151,8 @@ fn a_share_group_gets_the_records_from_the_bucket() {
     let request = ShareFetchRequest {
         group_id: Some("queue".into()),
         member_id: Some("member".into()),
-        max_wait_ms: 15_000,
+        // The connection times out unless the load wakes the fetch.
+        max_wait_ms: 3_600_000,
         max_records: 10,
         batch_size: 10,
         topics: vec![ShareFetchTopic {
@@ -160,10 +161,8 @@ fn a_share_group_gets_the_records_from_the_bucket() {
         }],
         ..Default::default()
     };
-    let started_at = Instant::now();
     let response = connection.ask(&request, 1);
     assert_eq!(response.responses[0].partitions[0].acquired_records[0].first_offset.0, 0);
-    assert!(started_at.elapsed() < Duration::from_secs(10), "the load did not wake the fetch");
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! A node under a memory cap, and what requests cost it.
 
 use std::process::Command;
+use std::sync::LazyLock;
 
 use milena_harness::milena;
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{batch, create, produce, until};
+use milena_harness::process::cluster::metadata_request;
 use milena_harness::rest_client::Rest;
 use milena_protocol::api::Request;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
@@ -21,8 +23,15 @@ use milena_protocol::message::Message;
 const CAP_KIB: u64 = 1 << 20;
 /// How far one request may raise the node's peak of resident memory.
 const MAX_GROWTH_KIB: u64 = 100 << 10;
-/// The CPU time that one request may take in a debug build, in ticks of 10 ms.
-const MAX_CPU_TICKS: u64 = 500;
+/// The CPU time that one request may take, in ticks of 10 ms. It is a multiple of what a harmless
+/// request takes on this machine with this binary, and about five seconds in a debug build.
+static MAX_CPU_TICKS: LazyLock<u64> = LazyLock::new(|| {
+    let mut node = CappedNode::start(&[]);
+    let request = metadata_request(names(50_000).map(|name| name.to_string()), false);
+    let before = node.cpu_ticks();
+    node.ask(&request, 12);
+    20 * (node.cpu_ticks() - before + 1)
+});
 
 /// A node with the topic `t` of one partition.
 pub struct CappedNode {
@@ -94,9 +103,10 @@ impl CappedNode {
         assert_eq!(produce(&mut self.connection, "t", batch(&[1]), -1).error_code, ErrorCode::NONE);
         let (grown_kib, ticks) =
             (self.peak_kib().saturating_sub(peak_kib), self.cpu_ticks() - ticks);
-        println!("peak memory grew by {grown_kib} KiB; {} ms of CPU time", ticks * 10);
+        let limit = *MAX_CPU_TICKS;
+        println!("peak memory grew by {grown_kib} KiB; {ticks} of {limit} ticks of CPU time");
         assert!(grown_kib <= MAX_GROWTH_KIB, "peak memory grew by {grown_kib} KiB");
-        assert!(ticks <= MAX_CPU_TICKS, "it took {} ms of CPU time", ticks * 10);
+        assert!(ticks <= limit, "it took {ticks} ticks of CPU time, more than {limit}");
         result
     }
 

@@ -4,17 +4,16 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::plain;
 use milena_harness::command::{CommandLine, joining};
-use milena_harness::milena;
 use milena_harness::process::broker::{until, until_some};
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::Reply;
 use milena_harness::settings::{ANONYMOUS_ADMIN, AUTHORIZER, HTTP, SASL_LISTENERS};
+use milena_harness::{TIMEOUT, milena};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use serde_json::{Value, json};
@@ -79,7 +78,7 @@ impl AuditedNode {
     pub fn send(&self, login: (&str, &str), method: &str, path: &str, body: &str) -> TcpStream {
         let address = self.process.http.as_ref().unwrap();
         let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let authorization = match login {
             (ADMIN, _) => String::new(),
             (user, password) => {

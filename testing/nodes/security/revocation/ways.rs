@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use milena_harness::TIMEOUT;
 use milena_harness::process::Process;
 use milena_harness::process::broker::{
     TOPIC, alter_request, fetch_request, records_of, until, until_ok,
@@ -18,7 +19,7 @@ use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtoco
 use milena_protocol::api::share_fetch::{ShareFetchPartition, ShareFetchRequest, ShareFetchTopic};
 use milena_protocol::error_code::ErrorCode;
 
-use super::wire::{Http, Kafka, Login, TIMEOUT};
+use super::wire::{Http, Kafka, Login};
 
 /// Longer than any test.
 const LONG_WAIT_MS: i32 = 600_000;

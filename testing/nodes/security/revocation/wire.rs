@@ -1,14 +1,14 @@
 //! Kafka and HTTP clients that never reconnect or re-authenticate by themselves.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::oauthbearer;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
-use milena_harness::process::{Process, encode_request};
+use milena_harness::TIMEOUT;
+use milena_harness::process::{Process, encode_request, unless_closed};
 use milena_protocol::api::header::ResponseHeader;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
@@ -18,9 +18,6 @@ use milena_protocol::message::Message;
 use openssl::pkey::PKey;
 use openssl::ssl::{Ssl, SslContext, SslMethod};
 use openssl::x509::X509;
-
-/// After this time a test gives up waiting for the end of access.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a client authenticates with.
 #[derive(Clone)]
@@ -41,13 +38,6 @@ pub enum Login {
 trait Stream: Read + Write + Send {}
 
 impl<S: Read + Write + Send> Stream for S {}
-
-/// `None` if the node has closed the connection. Panics if the read timed out.
-fn unless_closed<T>(result: io::Result<T>) -> Option<T> {
-    let is_timeout = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
-    assert!(!result.as_ref().is_err_and(is_timeout), "the session is still open");
-    result.ok()
-}
 
 fn connect(address: &str) -> TcpStream {
     let stream = TcpStream::connect(address).unwrap();
