@@ -242,7 +242,7 @@ fn the_limit_of_connections_follows_the_broker() {
     let mut broker = Broker::start(&[]);
     assert!(broker.alter(BROKER, "", &[("max.connections", "2")]).is_none());
     let mut second = broker.process.connect();
-    second.work_for(Duration::from_millis(100));
+    second.work_for(Duration::from_secs(2));
     // The third connection replaces the one that has been idle longest.
     let mut third = broker.process.connect();
     assert!(third.is_served());

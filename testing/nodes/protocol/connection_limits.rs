@@ -13,7 +13,7 @@ use milena_harness::{TIMEOUT, milena};
 use milena_protocol::api::metadata::MetadataRequest;
 
 /// The idle timeout that the tests set, in milliseconds.
-const IDLE_MS: u64 = 2_000;
+const IDLE_MS: u64 = 1_500;
 
 /// Connections that announce large frames without sending them must not exhaust memory.
 #[test]
@@ -140,7 +140,8 @@ fn silent_connections_are_closed_for_new_clients() {
     let mut old = broker.process.connect();
     assert!(old.is_served());
     let mut newer = broker.process.connect();
-    newer.work_for(Duration::from_millis(100));
+    // The others count as idle after two seconds. Until then, either may be closed first.
+    newer.work_for(Duration::from_secs(4));
     let mut clients = Vec::new();
     for closed in [&mut broker.connection, &mut old] {
         let mut client = broker.process.connect();
