@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::background::Background;
 use crate::binary::milena;
+use crate::poll::until_ok;
 
 /// Something that `milena` commands run against. A line is split at white space.
 pub trait CommandLine {
@@ -51,6 +52,40 @@ pub trait CommandLine {
         let output = self.output(line);
         assert!(!output.status.success(), "{line} succeeded: {}", stdout(&output));
         stderr(&output)
+    }
+
+    /// Runs a command with `--json` that may fail. Returns null if it prints no JSON.
+    fn report(&self, line: &str) -> Value {
+        serde_json::from_slice(&self.output(&format!("{line} --json")).stdout).unwrap_or_default()
+    }
+
+    /// Repeats a command until its output meets a condition, and returns its standard output.
+    #[track_caller]
+    fn until_outcome(&self, line: &str, holds: impl Fn(&Output) -> bool) -> String {
+        until_ok(|| match self.output(line) {
+            output if holds(&output) => Ok(stdout(&output)),
+            output => Err(format!("another result of `{line}` than: {}", outcome(output).1)),
+        })
+    }
+
+    /// Repeats a command until it succeeds.
+    #[track_caller]
+    fn until_success(&self, line: &str) {
+        self.until_outcome(line, |output| output.status.success());
+    }
+
+    /// Repeats a command, which may fail, until it has this text in its standard output.
+    #[track_caller]
+    fn until_prints(&self, line: &str, text: &str) {
+        self.until_outcome(line, |output| stdout(output).contains(text));
+    }
+
+    /// Waits until `milena cluster health` fails with this text.
+    #[track_caller]
+    fn until_unhealthy(&self, text: &str) {
+        self.until_outcome("cluster health", |it| {
+            !it.status.success() && stdout(it).contains(text)
+        });
     }
 
     /// Asserts that a command succeeds with all these texts in its standard output.

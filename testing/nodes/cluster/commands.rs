@@ -1,6 +1,6 @@
 //! Operators' commands reach their features, also past nodes that do not have ExecuteCommand.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
@@ -8,9 +8,9 @@ use milena_admin::balance::{self, BalanceCommand};
 use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions};
 use milena_harness::command::assert_contains;
-use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{free_ports, made};
+use milena_harness::process::{Process, read_frame};
 use milena_protocol::api::Request;
 use milena_protocol::api::execute_command::ExecuteCommandRequest;
 use milena_reports::command::{self, CaCommand, Command, RestoreTopic, SkipDamaged};
@@ -43,10 +43,8 @@ fn start_node(
 fn copy_frames(mut from: TcpStream, mut to: TcpStream, is_old: bool) -> io::Result<()> {
     let [high, low] = ExecuteCommandRequest::NUMBER.to_be_bytes();
     loop {
-        let mut length = [0; 4];
-        from.read_exact(&mut length)?;
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        from.read_exact(&mut frame)?;
+        let mut frame = read_frame(&mut from)?;
+        let length = (frame.len() as u32).to_be_bytes();
         let key = frame.windows(6).position(|it| it == [high, low, 0, 0, 0, 0]);
         // Ports and checksums in other frames can look the same.
         let is_envelope = frame.starts_with(&[0, 58]);

@@ -71,11 +71,6 @@ fn filled_with(setting: &str, record_bytes: usize) -> Cluster {
     cluster
 }
 
-/// Returns the replicas of each partition of a topic, according to the first running node.
-fn replicas(cluster: &Cluster, name: &str) -> Vec<Vec<i32>> {
-    cluster.partitions(name).into_iter().map(|it| sorted_ids(it.replica_nodes)).collect()
-}
-
 /// Starts draining node 3 too slowly to finish. Returns once the reassignment has started.
 fn begin(cluster: &Cluster) -> Background {
     let draining = cluster.spawn("cluster drain 3 --throttle 1");
@@ -144,12 +139,12 @@ fn a_drain_that_fails_leaves_its_limit_and_says_so() {
 #[test]
 fn a_drain_that_was_cut_short_is_run_again() {
     let cluster = filled();
-    let held = replicas(&cluster, TOPIC).iter().filter(|ids| ids.contains(&3)).count();
+    let held = cluster.replicas(TOPIC).iter().filter(|ids| ids.contains(&3)).count();
     cut_short(begin(&cluster), &cluster);
     // This would take minutes if the new throttle did not apply to reassignments in progress.
     let expected = format!("broker 3 has no replicas left; {held} partition");
     cluster.assert_prints("cluster drain 3 --throttle 100000000", &[&expected]);
-    assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
+    assert_eq!(cluster.replicas(TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
 }
 
 #[test]
@@ -162,7 +157,7 @@ fn a_drain_names_the_broker_that_it_waits_for_and_finds_another_one() {
     until("the warning is printed", || draining.stdout().contains(warning));
     cut_short(draining, &cluster);
     cluster.run("cluster drain 3 --throttle 100000000");
-    assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
+    assert_eq!(cluster.replicas(TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
 }
 
 #[test]
@@ -175,7 +170,7 @@ fn the_balancers_drain_names_brokers_that_are_down_and_counts_moves_in_progress(
     let draining = begin(&cluster);
     until("the broker is named", || draining.stdout().contains("brokers that are down: 4"));
     drop(draining);
-    let held = replicas(&cluster, TOPIC).iter().filter(|ids| ids.contains(&3)).count();
+    let held = cluster.replicas(TOPIC).iter().filter(|ids| ids.contains(&3)).count();
     let output = cluster.run("cluster drain 3 --throttle 100000000");
     assert!(held > 0 && output.contains(&format!("; {held} partition")), "{output}");
 }
@@ -199,9 +194,9 @@ fn a_broker_is_drained_while_another_one_is_dead() {
     let deleted = with_admin(cluster.address(), async |admin| admin.delete_topics(&["all"]).await);
     assert_eq!(deleted.expect("an answer"), [("all".to_owned(), Ok(()))]);
     let moved = |ids: Vec<i32>| if ids.contains(&3) { vec![1, 4] } else { ids };
-    let expected: Vec<_> = replicas(&cluster, TOPIC).into_iter().map(moved).collect();
+    let expected: Vec<_> = cluster.replicas(TOPIC).into_iter().map(moved).collect();
     cluster.run("cluster drain 3");
-    assert_eq!(replicas(&cluster, TOPIC), expected);
+    assert_eq!(cluster.replicas(TOPIC), expected);
 }
 
 /// Topics created on a single node, and new topics, can get more replicas and leaders once the
@@ -261,9 +256,9 @@ fn leaders_go_back_on_an_operators_request() {
 fn a_voter_that_cannot_go_is_not_drained() {
     let cluster = Cluster::live(3, &[]);
     cluster.create(TOPIC, 3, 2, &[]);
-    let before = replicas(&cluster, TOPIC);
+    let before = cluster.replicas(TOPIC);
     cluster.assert_fails("cluster remove 3", &["milena cluster features upgrade kraft.version=1"]);
-    assert_eq!(replicas(&cluster, TOPIC), before);
+    assert_eq!(cluster.replicas(TOPIC), before);
 }
 
 /// Scripts must be able to repeat the command.

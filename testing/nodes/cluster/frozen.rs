@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use milena_harness::process::broker::{batch, create_replicated, in_parallel, software, until};
+use milena_harness::process::broker::{batch, in_parallel, software, until};
 use milena_harness::process::cluster::{Cluster, describe, quorum, sorted_ids};
 use milena_harness::process::moment;
 use milena_harness::rest_client::{call, cluster_path};
@@ -24,10 +24,7 @@ fn start(settings: &[&str]) -> Cluster {
 }
 
 fn create_topic(cluster: &Cluster, name: &str, configs: &[(&str, &str)]) {
-    until("the topic is created", || {
-        let code = create_replicated(&mut cluster.connect(), name, 3, 3, configs);
-        matches!(code, ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)
-    });
+    cluster.until_created(name, 3, 3, configs);
     cluster.until_in_sync(name, 3);
 }
 

@@ -1,7 +1,7 @@
 //! One of three nodes runs out of disk space.
 
 use milena_harness::command::{CommandLine, assert_contains, stdout};
-use milena_harness::process::broker::{large, produce_request, until};
+use milena_harness::process::broker::{in_parallel, large, produce_request, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::process::small_disk::SmallDisk;
 use milena_harness::rest_client::http_get;
@@ -24,11 +24,7 @@ const SETTINGS: &[&str] = &[
 fn start() -> Option<(Cluster, Vec<SmallDisk>)> {
     let disks = (0..3).map(|_| SmallDisk::make(DISK_MEGABYTES)).collect::<Option<Vec<_>>>()?;
     let mut cluster = Cluster::listed(3, SETTINGS);
-    std::thread::scope(|scope| {
-        for (node, disk) in cluster.nodes.iter_mut().zip(&disks) {
-            scope.spawn(move || node.start_on(disk));
-        }
-    });
+    in_parallel(cluster.nodes.iter_mut().zip(&disks), |(node, disk)| node.start_on(disk));
     cluster.until_live(&[1, 2, 3]);
     cluster.until_voters(&[1, 2, 3]);
     Some((cluster, disks))
@@ -55,7 +51,7 @@ fn takes_writes(cluster: &Cluster) -> bool {
 #[test]
 fn all_partitions_take_writes_while_one_disk_is_full() {
     let Some((cluster, disks)) = start() else { return };
-    cluster.until_created(TOPIC, 3, 3);
+    cluster.until_created(TOPIC, 3, 3, &[]);
     until("a write to each partition", || takes_writes(&cluster));
     let seek = format!("group seek readers --topic {TOPIC} --to end");
     until("offsets are committed", || cluster.succeeds(&seek));
@@ -98,7 +94,7 @@ fn a_disk_that_is_almost_full_is_reported_and_gets_no_new_partitions() {
     let mut names = (0..).map(|number| format!("topic-{number}"));
     until("a topic without replicas there", || {
         let name = names.next().unwrap();
-        cluster.until_created(&name, 3, 2);
+        cluster.until_created(&name, 3, 2, &[]);
         cluster.partitions(&name).iter().all(|it| !it.replica_nodes.contains(&NodeId(2)))
     });
 }

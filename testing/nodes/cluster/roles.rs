@@ -25,7 +25,7 @@ fn records(cluster: &Cluster, name: &str) -> usize {
 fn controllers_apart(key: FindBy) {
     let mut cluster = Cluster::split(3, 2, key, &[HTTP]);
     cluster.until_live(&[4, 5]);
-    cluster.until_created("kept", 1, 2);
+    cluster.until_created("kept", 1, 2, &[]);
     assert_eq!(cluster.write("kept", batch(&[1])), 0);
     let before = records(&cluster, "kept");
 
@@ -37,14 +37,14 @@ fn controllers_apart(key: FindBy) {
 
     let active = described.leader_id.0;
     cluster.node(active).kill();
-    cluster.until_created("later", 1, 2);
+    cluster.until_created("later", 1, 2, &[]);
     assert_eq!(cluster.write("kept", batch(&[1])), 1);
     assert_eq!(cluster.write("later", batch(&[1])), 0);
     assert!(records(&cluster, "kept") > before);
 
     let broker = cluster.brokers().next().expect("a broker").id;
     cluster.node(broker).kill();
-    cluster.until_created("alone", 1, 1);
+    cluster.until_created("alone", 1, 1, &[]);
     assert_eq!(cluster.write("kept", batch(&[1])), 2);
     cluster.node(broker).start();
     cluster.node(active).start();
@@ -68,7 +68,7 @@ fn dedicated_controllers_serve_brokers_that_know_their_addresses() {
 fn a_lone_controller_is_ready_and_describes_the_cluster() {
     let cluster = Cluster::split(1, 1, FindBy::Voters, &[HTTP]);
     cluster.until_live(&[2]);
-    cluster.until_created("t", 1, 1);
+    cluster.until_created("t", 1, 1, &[]);
     for node in &cluster.nodes {
         until("it is ready", || call(node, "GET", "/readyz", "").status == 200);
         let at = cluster_path(node);
@@ -88,7 +88,7 @@ fn a_lone_controller_is_ready_and_describes_the_cluster() {
 fn a_broker_joins_and_never_votes() {
     let mut cluster = Cluster::alone(&[]);
     cluster.grow(1, &["process.roles=broker"]);
-    cluster.until_created("kept", 1, 2);
+    cluster.until_created("kept", 1, 2, &[]);
     assert_eq!(cluster.write("kept", batch(&[1])), 0);
     let described = quorum(&mut cluster.connect());
     assert_eq!((described.current_voters.len(), described.observers.len()), (1, 1));
@@ -155,7 +155,7 @@ fn controllers_join_a_broker_and_vote() {
     until("another one leads", || [2, 3].contains(&quorum(&mut connection).leader_id.0));
     cluster.node(1).start();
     cluster.until_live(&[1]);
-    cluster.until_created("kept", 1, 1);
+    cluster.until_created("kept", 1, 1, &[]);
     assert_eq!(cluster.write("kept", batch(&[1])), 0);
 }
 
@@ -173,7 +173,7 @@ fn a_controller_alone_is_not_given_an_id() {
 #[test]
 fn five_nodes_write_on_without_two() {
     let mut cluster = Cluster::live(5, &["min.insync.replicas=3"]);
-    cluster.until_created("kept", 1, 5);
+    cluster.until_created("kept", 1, 5, &[]);
     assert_eq!(cluster.write("kept", batch(&[1])), 0);
     cluster.until_in_sync("kept", 5);
     let leader = cluster.leader("kept").id;

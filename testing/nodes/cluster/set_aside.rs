@@ -18,7 +18,7 @@ fn logs_of(directory: &Path, topic: &str) -> usize {
 fn what_was_removed_while_a_node_was_down_is_deleted_when_it_returns() {
     let mut cluster = Cluster::live(3, &[]);
     for topic in ["deleted", "recreated", "moved"] {
-        cluster.until_created(topic, 1, if topic == "moved" { 2 } else { 3 });
+        cluster.until_created(topic, 1, if topic == "moved" { 2 } else { 3 }, &[]);
         cluster.write(topic, batch(&[1]));
     }
     cluster.run("topic move moved --partition 0 --to 1,3");
@@ -70,8 +70,7 @@ fn with_a_bucket_a_log_is_kept_if_its_node_knew_of_the_deletion() {
     let mut broker = Broker::start(&[&url]);
     until("the topic is tiered", || {
         let line = "topic create restored --if-not-exists -c remote.storage.enable=true";
-        broker.process.output(line).status.success()
-            && broker.process.output("tier flush").status.success()
+        broker.process.succeeds(line) && broker.process.succeeds("tier flush")
     });
     broker.produce("restored", batch(&[1]));
     let log = broker.directory.path().join("restored-0");

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize};
 use std::time::Duration;
 
-use milena_harness::process::broker::{POLL_PAUSE, until, until_some};
+use milena_harness::process::broker::{POLL_PAUSE, until, until_some, work_until};
 use milena_harness::process::cluster::{Cluster, topic};
 use milena_harness::rest_client::metric;
 use milena_harness::settings::HTTP;
@@ -70,7 +70,7 @@ fn a_follower_serves_reads_that_reflect_every_acknowledged_write_after_its_event
     let mut writer = ZooKeeperConnection::open(cluster.node(leader).process());
     let node = cluster.node(follower).process();
     let mut reader = ZooKeeperConnection::open(node);
-    until("the follower has served reads", || {
+    work_until("the follower has served reads", || {
         reader.exists(REGISTER, true).unwrap();
         let written = writer.set(REGISTER, b"", -1).unwrap();
         for _ in 0..10 {

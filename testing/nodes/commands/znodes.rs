@@ -1,11 +1,12 @@
 //! `milena zookeeper`. The manual's examples cover the simple cases.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
 use milena_harness::background::Background;
 use milena_harness::command::{CommandLine, assert_exit, succeeded};
+use milena_harness::process::read_frame;
 use serde_json::Value;
 
 use crate::commands::zookeeper_node::ZooKeeperNode;
@@ -102,9 +103,7 @@ fn protect(node: &ZooKeeperNode, path: &str) {
     let mut stream = TcpStream::connect(&node.address).unwrap();
     for request in [connect, set_acl] {
         stream.write_all(&sized(&request)).unwrap();
-        let mut length = [0; 4];
-        stream.read_exact(&mut length).unwrap();
-        stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize]).unwrap();
+        read_frame(&mut stream).unwrap();
     }
 }
 

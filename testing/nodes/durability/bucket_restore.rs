@@ -292,17 +292,14 @@ fn a_restore_warns_that_acls_need_security_settings() {
     until("it is saved", || site.saved()["acls"].as_u64() > Some(0));
     let directory = site.path("new").display().to_string();
     let line = format!("restore {} --log-dir {directory} --fence-old-cluster", site.url);
-    let printed = stdout_of(&mut milena_line(&line));
-    assert!(printed.contains("Add --secure") && printed.contains("share groups"), "{printed}");
+    assert_contains(&stdout_of(&mut milena_line(&line)), &["Add --secure", "share groups"]);
 }
 
 #[test]
 fn a_node_without_the_url_reports_its_tiered_partitions() {
     let site = Site::filled("node", &[]).0;
     let node = Process::start(&site.path("node"), &[]);
-    until("a warning", || {
-        stdout(&node.output("cluster health")).contains("set milena.tier.url on this node")
-    });
+    node.until_prints("cluster health", "set milena.tier.url on this node");
 }
 
 /// Earlier releases accepted the setting, and ignored it.

@@ -53,8 +53,7 @@ fn is_reported_full(process: &Process) -> bool {
         findings.iter().any(|finding| finding["kind"] == "full disks")
     };
     until_some("the command and the node agree", || {
-        let output = process.output("cluster health --json");
-        let by_command = is_full(&serde_json::from_slice(&output.stdout).unwrap());
+        let by_command = is_full(&process.report("cluster health"));
         let response = http_get(process, "/readyz");
         assert_eq!(response.status, 200, "{}", response.body);
         (is_full(&response.json()) == by_command).then_some(by_command)

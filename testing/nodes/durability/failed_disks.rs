@@ -67,10 +67,7 @@ pub fn until_health_names(process: &Process, kind: &str, words: &[&str]) {
         let which = finding.filter(|it| it["count"] == 1).and_then(|it| it["which"][0].as_str());
         health["healthy"] == false && which.is_some_and(|it| words.iter().all(|w| it.contains(w)))
     };
-    until("`cluster health` names it", || {
-        let output = process.output("cluster health --json");
-        is_named(serde_json::from_slice(&output.stdout).unwrap_or_default())
-    });
+    until("`cluster health` names it", || is_named(process.report("cluster health")));
     let path = format!("/v3/clusters/{}/health", describe(&mut process.connect()).cluster_id);
     until("HTTP names it", || is_named(http_get(process, &path).json()));
 }

@@ -81,14 +81,6 @@ fn consume(node: &Node) -> Vec<i64> {
     offsets
 }
 
-/// Waits until health fails with this text.
-fn until_reported(cluster: &Cluster, text: &str) {
-    until(text, || {
-        let health = cluster.output("cluster health");
-        !health.status.success() && stdout(&health).contains(text)
-    });
-}
-
 fn verify(directory: &Path) -> (Option<i32>, Value) {
     let output = milena_line("log verify --json").arg(directory).output().unwrap();
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap())
@@ -146,7 +138,7 @@ fn a_repair_waits_for_the_replica_that_has_a_copy() {
         damage(&segments(node)[0], 4, 900);
     }
     cluster.up().for_each(|node| node.process().resume());
-    until_reported(&cluster, &format!("broker {absent} is unavailable"));
+    cluster.until_unhealthy(&format!("broker {absent} is unavailable"));
     cluster.node(absent).start();
     assert_eq!(consume(cluster.node(leader)), Vec::from_iter(0..RECORDS));
     cluster.until_healthy();
@@ -164,8 +156,8 @@ fn one_command_skips_offsets_that_no_replica_has() {
     for node in cluster.up() {
         assert_eq!(fetch(node, &mut 0, &mut Vec::new()), ErrorCode::KAFKA_STORAGE_ERROR);
     }
-    until_reported(&cluster, "2 damaged ranges have no intact replica");
-    until_reported(&cluster, "orders-0 offset 4 on node 2 (checksum mismatch): milena topic skip-");
+    cluster.until_unhealthy("2 damaged ranges have no intact replica");
+    cluster.until_unhealthy("orders-0 offset 4 on node 2 (checksum mismatch): milena topic skip-");
     assert_eq!(cluster.output(SKIP).status.code(), Some(1), "it needs a confirmation");
     cluster.assert_prints(&format!("{SKIP} --dry-run"), &["4"]);
     for node in cluster.up() {
@@ -193,7 +185,7 @@ fn a_transaction_whose_outcome_is_lost_is_shown_before_it_is_aborted() {
     (17..78).for_each(|byte| damage(&segment, 1, byte));
     std::fs::remove_file(segment.with_extension("txnindex")).unwrap();
     node.start();
-    until_reported(&cluster, "1 damaged range has no intact replica");
+    cluster.until_unhealthy("1 damaged range has no intact replica");
     assert_contains(&stdout(&cluster.output(SKIP)), &["Skipping aborts them"]);
     let skipped = cluster.json(CONFIRMED_SKIP);
     assert_eq!(skipped["undecided_transactions"][0]["last_offset"], 0);
@@ -277,7 +269,7 @@ fn a_skip_needs_the_permission_to_delete_records() {
     let (cluster, _) = filled(1, &[FAST_SCRUBBER, ACLS].concat());
     restrict_topic(&cluster);
     damage(&segments(&cluster.nodes[0])[1], 1, 900);
-    until_reported(&cluster, "1 damaged range has no intact replica");
+    cluster.until_unhealthy("1 damaged range has no intact replica");
     cluster.assert_fails(CONFIRMED_SKIP, &["you are not authorized to delete records of orders"]);
 }
 
@@ -316,5 +308,5 @@ fn a_batch_that_has_moved_before_its_adoption_returns_to_where_the_others_have_i
 
 #[test]
 fn two_replicas_that_disagree_on_an_adopted_batch_report_it() {
-    until_reported(&adopted_with_moved_batch(2), "another replica has them at offset");
+    adopted_with_moved_batch(2).until_unhealthy("another replica has them at offset");
 }

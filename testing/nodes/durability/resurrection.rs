@@ -6,9 +6,8 @@ use std::fs;
 use bytes::Bytes;
 use milena_harness::files::files_ending;
 use milena_harness::process::broker::{
-    Broker, delete_records, fetch_committed, fetch_request, now_ms, produce,
-    produce_in_transaction, records_of, transactional_options, until, until_some,
-    write_abort_marker,
+    Broker, delete_records, fetch_committed, fetch_request, now_ms, produce_in_transaction,
+    records_of, transactional_options, until, until_produced, write_abort_marker,
 };
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::process::{Connection, Process};
@@ -46,10 +45,7 @@ fn record(options: BatchOptions, key: &str, value: Option<&str>) -> Bytes {
 
 /// Writes a record, once the broker leads the partition. Returns its offset.
 fn put(leader: &mut Connection, key: &str, value: Option<&str>) -> Offset {
-    until_some("the leader accepts a record", || {
-        let response = produce(leader, TOPIC, record(BatchOptions::default(), key, value), -1);
-        response.error_code.is_none().then_some(response.base_offset)
-    })
+    until_produced(leader, TOPIC, record(BatchOptions::default(), key, value))
 }
 
 fn begin_transaction(leader: &mut Connection, key: &str) {

@@ -43,11 +43,7 @@ fn tree_object(site: &Site) -> PathBuf {
 fn restorable_as_of(site: &Site, node: &Process) -> [i64; 3] {
     let url = &site.url;
     ["tier status".to_owned(), format!("tier verify {url}"), format!("restore {url} --dry-run")]
-        .map(|line| {
-            let output = node.output(&format!("{line} --json"));
-            let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            report["restorable_as_of_ms"].as_i64().unwrap_or(0)
-        })
+        .map(|line| node.report(&line)["restorable_as_of_ms"].as_i64().unwrap_or(0))
 }
 
 #[test]
@@ -174,7 +170,7 @@ fn the_restorable_time_follows_an_idle_tree_and_stops_before_an_unsaved_change()
     create(&node, "/unsaved");
     let written_at = now_ms();
     until("a report", || problems(&node).contains("cannot save the ZooKeeper tree"));
-    assert!(!node.output("tier flush --timeout 1").status.success());
+    assert!(!node.succeeds("tier flush --timeout 1"));
     assert!(restorable_as_of(&site, &node).iter().all(|at| *at <= written_at));
     fs::remove_dir_all(object).unwrap();
     until("a later time", || restorable_as_of(&site, &node).iter().all(|at| *at > written_at));

@@ -3,16 +3,13 @@
 #[path = "../../../storage/tests/support/refusal.rs"]
 mod refusal;
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use milena_harness::process::broker::{
-    Broker, batch, idempotent_options, in_parallel, now_ms, records_of, unkeyed, until,
+    Broker, batch, idempotent_options, in_parallel, keyed, keyed_with, now_ms, records_of, unkeyed,
+    until,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
-use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use refusal::{optional_calls_of_a_process, rejected};
@@ -27,14 +24,6 @@ const COMPACTED: [(&str, &str); 6] = [
     ("max.compaction.lag.ms", "100"),
     ("file.delete.delay.ms", "0"),
 ];
-
-fn keyed(pairs: &[(&str, &str)]) -> Bytes {
-    let mut builder = BatchBuilder::new(BatchOptions::default());
-    for (key, value) in pairs {
-        builder.append(Timestamp(now_ms()), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
-    }
-    builder.build().unwrap()
-}
 
 fn text(bytes: Option<&[u8]>) -> String {
     String::from_utf8(bytes.unwrap().to_vec()).unwrap()
@@ -84,19 +73,12 @@ fn a_broker_that_is_rejected_calls_keeps_its_records() {
 fn write_compact_and_recover() {
     let mut broker = Broker::start(&FAST);
     assert!(broker.create("table", &COMPACTED).is_none());
-    let mut last: BTreeMap<String, (i64, String)> = BTreeMap::new();
-    for round in 0..20i64 {
-        let pairs: Vec<(String, String)> =
-            (0..10).map(|key| (format!("k{key}"), format!("{round}-{key}"))).collect();
-        let pairs: Vec<(&str, &str)> =
-            pairs.iter().map(|(key, value)| (&key[..], &value[..])).collect();
-        let base = broker.produce("table", keyed(&pairs)).base_offset;
-        for (index, (key, value)) in pairs.into_iter().enumerate() {
-            last.insert(key.to_owned(), (base.0 + index as i64, value.to_owned()));
-        }
+    for round in 0..20 {
+        let records = Vec::from_iter((0..10).map(|key| format!("k{key}={round}-{key}")));
+        broker.produce("table", keyed(&records));
     }
-    let expected: Vec<(i64, String, String)> =
-        last.into_iter().map(|(key, (offset, value))| (offset, key, value)).collect();
+    let expected =
+        Vec::from_iter((0..10).map(|key| (190 + key, format!("k{key}"), format!("19-{key}"))));
     until("one value per key", || consume(&mut broker, "table").len() == expected.len());
     assert_eq!(consume(&mut broker, "table"), expected);
     assert_eq!(broker.list("table", -1).offset, Offset(200));
@@ -131,12 +113,9 @@ fn a_consumer_that_counts_records_gets_through_a_compacted_topic() {
     assert!(broker.create("table", &COMPACTED).is_none());
     // Each batch is the last one of a producer, so compaction has to keep it.
     let write = |broker: &mut Broker, producer: i64, records: usize, value: &str| {
-        let mut builder = BatchBuilder::new(idempotent_options(producer, 0, 0));
-        for index in 0..records {
-            let key = format!("k{}", index % 10);
-            builder.append(Timestamp(now_ms()), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
-        }
-        assert!(broker.produce("table", builder.build().unwrap()).error_code.is_none());
+        let records = Vec::from_iter((0..records).map(|index| format!("k{}={value}", index % 10)));
+        let batch = keyed_with(idempotent_options(producer, 0, 0), now_ms(), &records);
+        assert!(broker.produce("table", batch).error_code.is_none());
     };
     for producer in 0..40 {
         write(&mut broker, 1000 + producer, 100, &"v".repeat(1000));

@@ -1,18 +1,16 @@
 //! A cluster over HTTP: voters, missing nodes and reassignments, requested from any node.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader};
 use std::time::{Duration, Instant};
 
-use milena_harness::TIMEOUT;
+use milena_harness::command::{CommandLine, milena_at};
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, Node, voters};
-use milena_harness::rest_client::{call, cluster_path};
+use milena_harness::rest_client::{call, cluster_path, send_http};
+use milena_harness::settings::HTTP;
 use serde_json::{Value, json};
 
-use crate::rest::fixture::{
-    HTTP, assert_response, create_topic, each, get, request, run_command, text, three_nodes,
-};
+use crate::rest::fixture::{assert_response, each, get, request, text};
 
 /// The finding that names the brokers behind under-replicated partitions.
 const OUT_OF_SYNC: &str = "brokers out of sync";
@@ -34,7 +32,7 @@ fn metric(node: &Node, name: &str) -> i64 {
 
 /// Returns the output of `milena cluster health --json`, and whether the command succeeded.
 fn health_by_command(node: &Node, options: &str) -> (Value, bool) {
-    let output = run_command(&node.process().address, &format!("cluster health --json{options}"));
+    let output = node.process().output(&format!("cluster health --json{options}"));
     (serde_json::from_slice(&output.stdout).expect("JSON"), output.status.success())
 }
 
@@ -42,7 +40,7 @@ fn health_by_command(node: &Node, options: &str) -> (Value, bool) {
 /// report a healthy cluster.
 #[test]
 fn every_node_reports_the_quorum() {
-    let mut cluster = three_nodes();
+    let mut cluster = Cluster::live(3, &[HTTP]);
     let leader = cluster.controller();
     for node in &cluster.nodes {
         let quorum = get(node, "/quorum");
@@ -85,9 +83,9 @@ fn every_node_reports_the_quorum() {
 
 #[test]
 fn a_dead_broker_is_seen_everywhere() {
-    let mut cluster = three_nodes();
-    create_topic(&cluster, "all", (1, 3), &[("min.insync.replicas", "2")]);
-    create_topic(&cluster, "pair", (1, 2), &[("min.insync.replicas", "2")]);
+    let mut cluster = Cluster::live(3, &[HTTP]);
+    cluster.until_created("all", 1, 3, &[("min.insync.replicas", "2")]);
+    cluster.until_created("pair", 1, 2, &[("min.insync.replicas", "2")]);
     until("no finding is left", || {
         let mut reported = cluster.nodes.iter().map(|node| get(node, "/health"));
         reported.all(|it| it["healthy"] == true && each(&it["hints"], "which") == [json!(["pair"])])
@@ -174,7 +172,7 @@ fn a_dead_broker_is_seen_everywhere() {
 fn the_port_of_http_is_recognised() {
     let cluster = Cluster::alone(&[HTTP]);
     let address = cluster.nodes[0].process().http.as_deref().expect("it serves HTTP");
-    let output = run_command(address, "cluster info");
+    let output = milena_at(address, "cluster info").output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && error.contains("HTTP port"), "{error}");
 }
@@ -182,8 +180,8 @@ fn the_port_of_http_is_recognised() {
 /// Also checks that a stuck reassignment can be cancelled.
 #[test]
 fn replicas_are_moved_over_http() {
-    let mut cluster = three_nodes();
-    create_topic(&cluster, "moved", (1, 2), &[]);
+    let mut cluster = Cluster::live(3, &[HTTP]);
+    cluster.until_created("moved", 1, 2, &[]);
     let path = "/topics/moved/partitions/0";
     let reassignment = format!("{path}/reassignment");
     let assigned = |node: &Node| get(node, path)["assigned_replicas"].clone();
@@ -231,7 +229,7 @@ fn replicas_are_moved_over_http() {
 fn the_balancer_is_inspected_and_commanded_over_http() {
     let settings = [HTTP, "milena.balance.disk.limit.percent=100", "milena.initial.version=0"];
     let mut cluster = Cluster::alone(&settings);
-    create_topic(&cluster, "orders", (4, 1), &[]);
+    cluster.until_created("orders", 4, 1, &[]);
     cluster.grow(1, &settings);
     let node = &cluster.nodes[1];
     let plan = get(node, "/balance");
@@ -241,9 +239,7 @@ fn the_balancer_is_inspected_and_commanded_over_http() {
     let rejected = request(node, "PUT", "/balance", &json!({"is_running": true}));
     assert!(rejected.body.contains("milena.version=3"), "{}", rejected.body);
 
-    assert!(
-        run_command(&node.address(), "cluster features upgrade milena.version=3").status.success()
-    );
+    assert!(node.process().succeeds("cluster features upgrade milena.version=3"));
     let succeeds =
         |method, path, body: Value| assert_eq!(request(node, method, path, &body).status, 204);
     let replicas =
@@ -305,20 +301,16 @@ fn produce(node: &Node, topic: &str, records: &[Value]) -> Vec<Value> {
 
 /// Returns the first event of a record stream.
 fn first_event(node: &Node, path: &str) -> Vec<String> {
-    let address = node.process().http.clone().expect("a node that serves HTTP");
-    let mut stream = TcpStream::connect(&address).expect("the node listens");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let path = format!("{}{path}", cluster_path(node));
-    let head = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(head.as_bytes()).expect("it is read");
+    let stream = send_http(node.process(), "", ("GET", &path), "");
     let lines = BufReader::new(stream).lines().map_while(Result::ok);
     lines.skip_while(|line| !line.starts_with("event: ")).take(3).collect()
 }
 
 #[test]
 fn every_node_writes_and_reads_every_partition() {
-    let mut cluster = three_nodes();
-    create_topic(&cluster, "spread", (3, 1), &[]);
+    let mut cluster = Cluster::live(3, &[HTTP]);
+    cluster.until_created("spread", 3, 1, &[]);
     let record =
         |partition: i32, data: &str| json!({ "partition_id": partition, "value": text(data) });
     let mut expected = Vec::new();
@@ -366,7 +358,7 @@ fn every_node_writes_and_reads_every_partition() {
 #[test]
 fn every_node_shows_and_changes_the_settings_of_every_broker() {
     const KEY: &str = "log.retention.ms";
-    let cluster = three_nodes();
+    let cluster = Cluster::live(3, &[HTTP]);
     for node in &cluster.nodes {
         for id in 1..=3 {
             let own = get(node, &format!("/brokers/{id}/configs/node.id"));

@@ -6,10 +6,11 @@ use milena_harness::group_client;
 use milena_harness::process::broker::{batch, create_replicated, now_ms, produce, until};
 use milena_harness::process::cluster::{Cluster, Node};
 use milena_harness::rest_client::{call, cluster_path};
+use milena_harness::settings::HTTP;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
-use crate::rest::fixture::{HTTP, create_topic, get, leader};
+use crate::rest::fixture::get;
 
 /// Each node coordinates some groups, and no partition has two replicas.
 const SETTINGS: [&str; 3] =
@@ -36,10 +37,9 @@ fn listed(node: &Node) -> (BTreeMap<String, i32>, Option<String>) {
 
 /// Starts three nodes, with a topic of ten records on one of them and groups that have read four.
 fn cluster() -> Cluster {
-    let cluster = Cluster::start(3, &SETTINGS);
-    cluster.until_live(&[1, 2, 3]);
-    create_topic(&cluster, "read", (1, 1), &[]);
-    produce(&mut leader(&cluster, "read").connect(), "read", batch(&[now_ms(); 10]), -1);
+    let cluster = Cluster::live(3, &SETTINGS);
+    cluster.until_created("read", 1, 1, &[]);
+    produce(&mut cluster.leader("read").connect(), "read", batch(&[now_ms(); 10]), -1);
     let body = json!({ "topic_name": "read", "to": { "type": "OFFSET", "offset": 4 } });
     for (group, node) in GROUPS.iter().zip(cluster.nodes.iter().cycle()) {
         let path = format!("{}/{group}/offsets:alter", groups_path(node));
@@ -125,8 +125,7 @@ fn the_groups_of_others_are_listed_without_one_coordinator() {
 
 #[test]
 fn a_trim_reports_the_partitions_that_fail_beside_the_others() {
-    let mut cluster = Cluster::start(3, &SETTINGS);
-    cluster.until_live(&[1, 2, 3]);
+    let mut cluster = Cluster::live(3, &SETTINGS);
     let topics = format!("{}/topics", cluster_path(&cluster.nodes[0]));
     let new = json!({ "topic_name": "t", "replicas_assignments": { "0": [1], "1": [3] } });
     until("a topic", || call(&cluster.nodes[0], "POST", &topics, &new.to_string()).status == 201);

@@ -2,8 +2,9 @@
 
 use milena_harness::process::cluster::{Cluster, Node};
 use milena_harness::rest_client::{Reply, call_as, cluster_path};
+use milena_harness::settings::HTTP;
 
-use crate::rest::fixture::{HTTP, create_topic, get};
+use crate::rest::fixture::get;
 
 const RECORD: &str = r#"{"value":{"type":"STRING","data":"v"}}"#;
 
@@ -11,9 +12,9 @@ const RECORD: &str = r#"{"value":{"type":"STRING","data":"v"}}"#;
 fn cluster(nodes: usize) -> Cluster {
     let cluster = Cluster::start(nodes, &[HTTP]);
     let conditional = [("milena.conditional.append", "optional")];
-    create_topic(&cluster, "t", (1, 1), &conditional);
-    create_topic(&cluster, "wide", (2, 1), &conditional);
-    create_topic(&cluster, "plain", (1, 1), &[]);
+    cluster.until_created("t", 1, 1, &conditional);
+    cluster.until_created("wide", 2, 1, &conditional);
+    cluster.until_created("plain", 1, 1, &[]);
     cluster
 }
 

@@ -1,6 +1,7 @@
 //! The console in a browser: what its pages show, and what their forms change.
 
 use milena_client::client::{Client, ClientOptions};
+use milena_harness::command::assert_contains;
 use milena_harness::group_client::{
     NO_DELAY, commit_without_membership, write_in_open_transaction,
 };
@@ -78,8 +79,7 @@ async fn programs_are_named() {
     let rest = Rest::start();
     let address = rest.process.address.as_str();
     let client = Client::connect(ClientOptions::new(address)).await.unwrap();
-    let clients = page(&rest, "/console/clients");
-    assert!(clients.contains("<bdi>milena"), "{clients}");
+    assert_contains(&page(&rest, "/console/clients"), &["<bdi>milena"]);
     drop(client);
 }
 

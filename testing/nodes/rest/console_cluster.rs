@@ -3,12 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::Authority;
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{large, produce_request, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::{Rest, call, cluster_path};
+use milena_harness::settings::HTTP;
 use milena_protocol::error_code::ErrorCode;
 
-use crate::rest::fixture::{HTTP, assert_response, create_topic, leader, run_command, send_form};
+use crate::rest::fixture::{assert_response, send_form};
 
 fn page(node: &Node, path: &str) -> String {
     let response = call(node, "GET", path, "");
@@ -30,9 +32,9 @@ fn filled_with(settings: &[&str]) -> Cluster {
     let mut cluster = Cluster::alone(settings);
     cluster.grow(2, &[HTTP]);
     cluster.until_voters(&[1, 2, 3]);
-    create_topic(&cluster, "orders", (2, 2), &[]);
+    cluster.until_created("orders", 2, 2, &[]);
     submit(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=2%2C+3&rate=");
-    until("they are on 2 and 3", || replicas(&cluster) == [[2, 3]; 2]);
+    until("they are on 2 and 3", || cluster.replicas("orders") == [[2, 3]; 2]);
     for partition in topic(&mut cluster.connect(), "orders").partitions {
         let leader = cluster.nodes.iter().find(|node| node.id == partition.leader_id.0);
         let mut connection = leader.expect("a leader").connect();
@@ -47,17 +49,6 @@ fn filled_with(settings: &[&str]) -> Cluster {
     cluster
 }
 
-/// Returns the replicas of each partition, sorted by id.
-fn replicas(cluster: &Cluster) -> Vec<Vec<i32>> {
-    let partitions = topic(&mut cluster.connect(), "orders").partitions;
-    let ids = partitions.iter().map(|partition| {
-        let mut ids: Vec<i32> = partition.replica_nodes.iter().map(|id| id.0).collect();
-        ids.sort_unstable();
-        ids
-    });
-    ids.collect()
-}
-
 /// Returns the number of the newest reassignment in a page's forms.
 fn migration(page: &str) -> &str {
     let (_, rest) = page.split_once("name=\"number\" value=\"").expect("a migration");
@@ -69,7 +60,7 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     let mut cluster = filled_with(&[HTTP, "milena.initial.version=0"]);
     let preview = page(cluster.node(1), "/console/nodes/3/drain");
     assert!(preview.contains("2 partitions will be reassigned: 2 to node 1"), "{preview}");
-    assert_eq!(replicas(&cluster), [[2, 3]; 2], "a look changes nothing");
+    assert_eq!(cluster.replicas("orders"), [[2, 3]; 2], "a look changes nothing");
 
     submit(cluster.node(1), "/console/nodes/3/drain", "rate=1");
     until("they move", || {
@@ -83,17 +74,17 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
         let moves = page(&cluster.nodes[0], "/console/moves");
         moves.contains("it was stopped") && moves.contains(">Unthrottled<")
     });
-    assert_eq!(replicas(&cluster), [[2, 3]; 2]);
+    assert_eq!(cluster.replicas("orders"), [[2, 3]; 2]);
 
     submit(cluster.node(1), "/console/nodes/3/drain", "rate=1");
     let drain = format!("number={}", migration(&page(cluster.node(1), "/console/moves")));
     assert_eq!(send_form(cluster.node(1), "/console/migrations/undo", &drain).status, 404);
     submit(cluster.node(1), "/console/migrations/stop", &drain);
     until("no throttle", || page(cluster.node(1), "/console/moves").contains(">Unthrottled<"));
-    assert_eq!(replicas(&cluster), [[2, 3]; 2]);
+    assert_eq!(cluster.replicas("orders"), [[2, 3]; 2]);
 
     submit(cluster.node(1), "/console/nodes/3/drain", "rate=");
-    until("it is empty", || replicas(&cluster) == [[1, 2]; 2]);
+    until("it is empty", || cluster.replicas("orders") == [[1, 2]; 2]);
     until("the page says so", || {
         page(&cluster.nodes[0], "/console/nodes/3").contains("2 partitions reassigned")
     });
@@ -101,7 +92,7 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     assert!(page(cluster.node(1), "/console/nodes/3").contains("Node 3 has 1 replica."));
     let moves = page(cluster.node(1), "/console/moves");
     submit(cluster.node(1), "/console/migrations/undo", &format!("number={}", migration(&moves)));
-    until("they are back", || replicas(&cluster) == [[2, 3]; 2]);
+    until("they are back", || cluster.replicas("orders") == [[2, 3]; 2]);
 
     let rejected =
         send_form(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=9&rate=");
@@ -119,7 +110,7 @@ fn any_node_shows_and_cancels_a_drain_of_the_balancer() {
     assert!(page(cluster.node(2), "/console/nodes/3").contains("2 partitions to move"));
     submit(cluster.node(2), "/console/moves/cancel", "all=yes");
     until("the drain has ended", || !page(cluster.node(1), "/console/nodes/3").contains("drained"));
-    until("the replicas are back", || replicas(&cluster) == [[2, 3]; 2]);
+    until("the replicas are back", || cluster.replicas("orders") == [[2, 3]; 2]);
 }
 
 /// Starts a drain of node 3 that the throttle holds up, and restarts the node that served the form.
@@ -127,8 +118,7 @@ fn restart_during_drain(cluster: &mut Cluster, rate: &str) {
     submit(cluster.node(2), "/console/nodes/3/drain", rate);
     let is_copying = |node: &Node| page(node, "/console/moves").matches("<progress").count() == 2;
     until("the moves", || is_copying(cluster.node(2)));
-    cluster.node(2).kill();
-    cluster.node(2).start();
+    cluster.node(2).restart();
     cluster.until_live(&[1, 2, 3]);
     until("the moves after the restart", || is_copying(cluster.node(2)));
 }
@@ -143,7 +133,7 @@ fn a_drain_finishes_although_the_serving_node_restarts() {
     assert!(page(cluster.node(2), "/console/nodes/3").contains("This node is being drained"));
     until("no throttle", || call(cluster.node(1), "DELETE", &throttle, "").status == 204);
     until("the end", || page(cluster.node(2), "/console/nodes/3").contains("This node is drained"));
-    until("it is empty", || replicas(&cluster) == [[1, 2]; 2]);
+    until("it is empty", || cluster.replicas("orders") == [[1, 2]; 2]);
 }
 
 #[test]
@@ -151,7 +141,7 @@ fn a_drain_without_the_balancer_finishes_although_the_serving_node_restarts() {
     let mut cluster = filled_with(&[HTTP, "milena.initial.version=0"]);
     restart_during_drain(&mut cluster, "rate=1");
     submit(cluster.node(2), "/console/moves/limit", "remove=yes");
-    until("it is empty", || replicas(&cluster) == [[1, 2]; 2]);
+    until("it is empty", || cluster.replicas("orders") == [[1, 2]; 2]);
 }
 
 #[test]
@@ -179,7 +169,7 @@ fn a_certificate_that_ends_is_a_warning() {
         &format!("ssl.keystore.location={path}"),
         &format!("ssl.truststore.location={path}"),
     ]);
-    let health = || run_command(&rest.process.address, "cluster health");
+    let health = || rest.process.output("cluster health");
     until("the command warns", || {
         String::from_utf8_lossy(&health().stdout).contains("warning: 1 certificate is invalid")
     });
@@ -195,7 +185,7 @@ fn a_node_that_hangs_is_named() {
     // With this timeout set, the node is not demoted while the page waits for its records.
     let mut cluster = filled_with(&[HTTP, "broker.session.timeout.ms=10000"]);
     page(cluster.node(1), "/console/nodes");
-    let leader = leader(&cluster, "orders").id;
+    let leader = cluster.leader("orders").id;
     let hung = cluster.node(leader).pause();
     let records = page(cluster.node(1), "/console/topics/orders/records");
     assert!(records.contains("does not respond"), "{records}");

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
+use milena_harness::command::{search_path, stdout_of};
 use milena_harness::group_client::{commit_without_membership, write_in_open_transaction};
-use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::rest_client::Rest;
 use serde_json::json;
@@ -16,14 +15,9 @@ use crate::rest::fixture::{post, produce_json, start, text};
 
 /// Runs a line in a shell that finds `milena` and the broker.
 fn run(rest: &Rest, line: &str) -> String {
-    let folder = Path::new(milena()).parent().unwrap().display();
-    let path = format!("{folder}:{}", std::env::var("PATH").unwrap_or_default());
     let mut shell = Command::new("sh");
-    shell.args(["-c", line]).env("PATH", path).env("MILENA_BOOTSTRAP", &rest.process.address);
-    let done = shell.stdin(Stdio::null()).output().unwrap();
-    let errors = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{line}: {errors}");
-    String::from_utf8(done.stdout).unwrap()
+    shell.args(["-c", line]).env("PATH", search_path());
+    stdout_of(shell.env("MILENA_BOOTSTRAP", &rest.process.address))
 }
 
 /// Returns the text between each `begin` and the next `end`.

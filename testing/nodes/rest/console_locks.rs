@@ -1,12 +1,14 @@
 //! The console's pages of locks and sessions.
 
+use milena_harness::command::assert_contains;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::call;
+use milena_harness::settings::HTTP;
 use milena_harness::zookeeper_client::{LISTENER, ZooKeeperConnection};
 use milena_zookeeper::wire::CreateMode;
 
-use crate::rest::fixture::{HTTP, add_acl, assert_contains, start_with_authorizer};
+use crate::rest::fixture::{add_acl, start_with_authorizer};
 
 #[test]
 fn every_node_shows_the_holder_of_a_lock_and_all_sessions() {

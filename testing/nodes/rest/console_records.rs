@@ -2,17 +2,16 @@
 
 use std::process::{Command, Stdio};
 
+use milena_harness::command::assert_contains;
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
 use milena_harness::milena;
 use milena_harness::process::broker::{now_ms, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::{Reply, Rest, call};
+use milena_harness::settings::HTTP;
 use serde_json::{Value, json};
 
-use crate::rest::fixture::{
-    HTTP, add_acl, assert_contains, create_topic, produce_json, send_form, start,
-    start_with_authorizer, text,
-};
+use crate::rest::fixture::{add_acl, produce_json, send_form, start, start_with_authorizer, text};
 
 const RECORDS: &str = "/console/topics/orders/records";
 
@@ -315,8 +314,7 @@ fn csv_cells_are_not_formulas_or_numbers() {
     let row = r#"0,0,2026-01-01T00:00:00Z,"'007",text,"'=1+""1""",text,"[]","","#;
     assert_eq!(csv.lines().nth(1), Some(row));
     produce(&rest, &json!({"value": text("x;=2+2; \"@y\t+1\n-1;a-b")}));
-    let csv = page(&rest, "/export?format=csv");
-    assert!(csv.contains("\"x;'=2+2; \"\"'@y\t'+1\n'-1;a-b\""), "{csv}");
+    assert_contains(&page(&rest, "/export?format=csv"), &["\"x;'=2+2; \"\"'@y\t'+1\n'-1;a-b\""]);
 }
 
 #[test]
@@ -357,7 +355,7 @@ fn a_produced_record_is_on_the_next_page_of_every_node() {
     let mut cluster = Cluster::alone(&[HTTP]);
     cluster.grow(2, &[HTTP]);
     cluster.until_voters(&[1, 2, 3]);
-    create_topic(&cluster, "orders", (1, 3), &[]);
+    cluster.until_created("orders", 1, 3, &[]);
     for (number, node) in cluster.nodes.iter().cycle().take(24).enumerate() {
         let sent = send_form(node, RECORDS, &format!("value=%23{number}%23"));
         assert_eq!(sent.status, 303, "{}", sent.body);

@@ -1,10 +1,12 @@
 //! The console's pages about schemas, and new records that it encodes with them.
 
+use milena_harness::command::assert_contains;
 use milena_harness::registry_client::{REGISTRY, call};
 use milena_harness::rest_client::{Reply, Rest};
+use milena_harness::settings::AUTHORIZER;
 use serde_json::json;
 
-use crate::rest::fixture::{add_acl, assert_contains, assert_response, start};
+use crate::rest::fixture::{add_acl, assert_response, start};
 
 const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"},
     {"name":"note","type":["null","string"],"default":null}]}"#;
@@ -147,7 +149,7 @@ fn a_new_record_is_encoded_from_fields_or_json() {
 fn a_user_sees_and_changes_only_the_subjects_of_its_topics() {
     let rest = Rest::start_with(&[
         REGISTRY,
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        AUTHORIZER,
         "allow.everyone.if.no.acl.found=true",
         "http.authentication=optional",
     ]);

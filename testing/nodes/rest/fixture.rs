@@ -1,16 +1,11 @@
-//! Nodes with topics, and requests to them, for all modules of this binary.
-
-use std::process::{Command, Output};
+//! Nodes with topics, and requests to them, for the tests of HTTP.
 
 use milena_harness::group_client::NO_DELAY;
-use milena_harness::milena;
-use milena_harness::process::broker::{create_replicated, until};
-use milena_harness::process::cluster::{Cluster, Node, topic};
+use milena_harness::process::cluster::Node;
 use milena_harness::rest_client::{Reply, Rest, call, call_as, cluster_path};
-use milena_protocol::error_code::ErrorCode;
+use milena_harness::settings::AUTHORIZER;
 use serde_json::{Value, json};
 
-pub const HTTP: &str = "http.listeners=http://127.0.0.1:0";
 pub const HOUR_MS: i64 = 3_600_000;
 
 /// Starts a node with a topic. Its groups form without a delay.
@@ -23,7 +18,7 @@ pub fn start(topic: &str, partitions: i32) -> Rest {
 /// Starts a node on which a resource is open to all until it has an ACL.
 pub fn start_with_authorizer() -> Rest {
     Rest::start_with(&[
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        AUTHORIZER,
         "allow.everyone.if.no.acl.found=true",
         "http.authentication=optional",
     ])
@@ -72,49 +67,6 @@ pub fn each(items: &Value, field: &str) -> Vec<Value> {
 #[track_caller]
 pub fn assert_response(response: &Reply, status: u16, text: &str) {
     assert!(response.status == status && response.body.contains(text), "{response:?}");
-}
-
-#[track_caller]
-pub fn assert_contains(page: &str, expected: &[&str]) {
-    for text in expected {
-        assert!(page.contains(text), "no {text} in {page}");
-    }
-}
-
-/// Runs a `milena` command, whose words have no spaces, against a broker.
-pub fn run_command(address: &str, line: &str) -> Output {
-    Command::new(milena()).args(line.split(' ')).args(["-b", address]).output().expect("it runs")
-}
-
-/// Starts three nodes that serve HTTP, and waits until all are live.
-pub fn three_nodes() -> Cluster {
-    let cluster = Cluster::start(3, &[HTTP]);
-    cluster.until_live(&[1, 2, 3]);
-    cluster
-}
-
-/// Creates a topic, and waits until every node knows it.
-pub fn create_topic(
-    cluster: &Cluster,
-    name: &str,
-    (partitions, replicas): (i32, i16),
-    configs: &[(&str, &str)],
-) {
-    let mut connection = cluster.connect();
-    until("a topic", || {
-        let code = create_replicated(&mut connection, name, partitions, replicas, configs);
-        code == ErrorCode::NONE || code == ErrorCode::TOPIC_ALREADY_EXISTS
-    });
-    for node in cluster.up() {
-        let mut connection = node.connect();
-        until("the topic is known", || topic(&mut connection, name).error_code.is_none());
-    }
-}
-
-/// Returns the leader of a topic's first partition.
-pub fn leader<'a>(cluster: &'a Cluster, name: &str) -> &'a Node {
-    let id = topic(&mut cluster.connect(), name).partitions[0].leader_id.0;
-    cluster.nodes.iter().find(|node| node.id == id).expect("a leader")
 }
 
 /// Sends a request for a path below the cluster to a node. A null body is left out.

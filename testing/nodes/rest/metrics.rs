@@ -1,23 +1,15 @@
 //! The metrics of a real broker while requests fail.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
 use milena_harness::process::Process;
 use milena_harness::process::broker::{Broker, batch, corrupted, fetch_request, until};
+use milena_harness::rest_client::http_get;
+use milena_harness::settings::HTTP;
 use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::error_code::ErrorCode;
 
-use crate::rest::fixture::HTTP;
-
 /// Returns the value of the first metric whose name and labels contain all of these parts.
 fn metric(process: &Process, parts: &[&str]) -> Option<f64> {
-    let address = process.http.as_ref().expect("HTTP is served");
-    let mut stream = TcpStream::connect(address).unwrap();
-    write!(stream, "GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")
-        .unwrap();
-    let mut page = String::new();
-    stream.read_to_string(&mut page).unwrap();
+    let page = http_get(process, "/metrics").body;
     let line = page
         .lines()
         .filter(|line| !line.starts_with('#'))

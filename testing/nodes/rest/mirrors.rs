@@ -1,12 +1,13 @@
 //! Links between two single nodes, through the REST API, the health check, metrics and the console.
 
-use milena_harness::process::broker::until;
+use milena_harness::command::{CommandLine, assert_contains};
+use milena_harness::process::broker::{until, until_some};
 use milena_harness::rest_client::{Rest, metric, schema};
 use serde_json::{Value, json};
 
 use crate::rest::fixture::{
-    add_acl, assert_contains, assert_response, each, post, produce_json, resource, run_command,
-    start, start_with_authorizer, text,
+    add_acl, assert_response, each, post, produce_json, resource, start, start_with_authorizer,
+    text,
 };
 
 const LINK: &str = "/links/east";
@@ -61,13 +62,10 @@ fn until_state(rest: &Rest, state: &str) {
 
 /// Waits for a finding in one of the lists of the health check.
 fn finding(rest: &Rest, list: &str, kind: &str) -> Value {
-    let mut found = None;
-    until(kind, || {
+    until_some(kind, || {
         let health = resource(rest, "/health");
-        found = health[list].as_array().unwrap().iter().find(|it| it["kind"] == kind).cloned();
-        found.is_some()
-    });
-    found.unwrap()
+        health[list].as_array().unwrap().iter().find(|it| it["kind"] == kind).cloned()
+    })
 }
 
 #[test]
@@ -173,7 +171,7 @@ fn a_user_sees_and_deletes_only_the_topics_that_it_may() {
         let page = west.page(path);
         assert!(!page.contains("orders"), "{path}: {page}");
     }
-    let health = run_command(&west.process.address, "cluster health --json").stdout;
+    let health = west.process.output("cluster health --json").stdout;
     let health = String::from_utf8(health).unwrap();
     assert_contains(&health, &kinds);
     assert!(!health.contains("orders"), "{health}");

@@ -1,23 +1,21 @@
 //! Health, history and storage of a cluster, requested from any node.
 
-use milena_harness::process::broker::{large, produce, until, until_ok};
+use milena_harness::command::CommandLine;
+use milena_harness::process::broker::{large, until, until_ok, until_produced, write_abort_marker};
 use milena_harness::process::cluster::{Cluster, FindBy, Node};
 use milena_harness::rest_client::{call, cluster_path};
-use milena_protocol::api::write_txn_markers::{
-    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
-};
+use milena_harness::settings::HTTP;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, ProducerId};
 use serde_json::{Value, json};
 
-use crate::rest::fixture::{HTTP, create_topic, get, leader, run_command, three_nodes};
+use crate::rest::fixture::get;
 
 /// Starts three nodes with the topic `orders`, which has one batch in its one partition.
 fn cluster_with_topic(replicas: i16) -> Cluster {
-    let cluster = three_nodes();
-    create_topic(&cluster, "orders", (1, replicas), &[]);
-    let mut connection = leader(&cluster, "orders").connect();
-    until("a write", || produce(&mut connection, "orders", large(50_000), -1).error_code.is_none());
+    let cluster = Cluster::live(3, &[HTTP]);
+    cluster.until_created("orders", 1, replicas, &[]);
+    let mut connection = cluster.leader("orders").connect();
+    until_produced(&mut connection, "orders", large(50_000));
     cluster
 }
 
@@ -80,7 +78,7 @@ fn a_killed_node_is_one_cause_everywhere_and_never_healthy() {
     assert_eq!(causes[0]["node_ids"], json!([3]));
     assert_eq!(get(node, "/history")["missing_broker_ids"], json!([3]));
 
-    let printed = run_command(&node.process().address, "cluster health").stdout;
+    let printed = node.process().output("cluster health").stdout;
     let printed = String::from_utf8(printed).expect("text");
     let page = call(node, "GET", "/console", "").body;
     for text in [&printed, &page] {
@@ -93,13 +91,8 @@ fn a_killed_node_is_one_cause_everywhere_and_never_healthy() {
 
 /// Appends a transaction marker to `orders`.
 fn write_marker(cluster: &Cluster, producer: i64) {
-    let partition_indexes = vec![PartitionIndex(0)];
-    let topics = vec![WriteTxnMarkersTopic { name: "orders".into(), partition_indexes }];
-    let marker =
-        WriteTxnMarkersMarker { producer_id: ProducerId(producer), topics, ..Default::default() };
-    let markers = WriteTxnMarkersRequest { markers: vec![marker] };
-    let response = leader(cluster, "orders").connect().ask(&markers, 1);
-    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
+    let mut leader = cluster.leader("orders").connect();
+    assert_eq!(write_abort_marker(&mut leader, "orders", producer, 0), ErrorCode::NONE);
 }
 
 /// Most of the groups have a coordinator without a replica of the partition.

@@ -1,5 +1,6 @@
 //! Resetting and deleting the offsets of groups over HTTP.
 
+use milena_harness::command::assert_contains;
 use milena_harness::group_client::{commit_without_membership, join_classic, join_consumers};
 use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::Rest;
@@ -124,8 +125,7 @@ fn a_group_with_members_stays_as_it_is() {
             let body = json!({ "topic_name": "t", "to": to, "validate_only": validate_only });
             let (status, failure) = rest.json("POST", &at("/offsets:alter"), &body.to_string());
             assert_eq!((status, &failure["error_code"]), (400, &json!(40002)), "{group}");
-            let message = failure["message"].as_str().expect("a message");
-            assert!(message.contains("has members"), "{message}");
+            assert_contains(failure["message"].as_str().expect("a message"), &["has members"]);
         }
         let (status, failure) = rest.json("DELETE", &at(""), "");
         assert_eq!((status, &failure["error_code"]), (400, &json!(40002)), "{group}");

@@ -1,5 +1,6 @@
 //! Operations that the command line and the REST API share give the same result through both.
 
+use milena_harness::command::CommandLine;
 use milena_harness::group_client::{
     commit_without_membership, init_producer, join_classic, write_in_open_transaction,
 };
@@ -7,13 +8,7 @@ use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::Rest;
 use serde_json::{Value, json};
 
-use crate::rest::fixture::{HOUR_MS, each, post, resource, run_command, start};
-
-fn run_json(rest: &Rest, line: &str) -> Value {
-    let output = run_command(&rest.process.address, &format!("{line} --json"));
-    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).unwrap()
-}
+use crate::rest::fixture::{HOUR_MS, each, post, resource, start};
 
 /// The values of one field in the items of a list.
 fn column(list: &Value, field: &str) -> Value {
@@ -50,7 +45,7 @@ fn lag_agrees_at_both_isolation_levels() {
         ] {
             let lags = resource(&rest, &format!("/consumer-groups/g/lags?isolation_level={level}"));
             assert_eq!(lag_and_hours(&lags["data"][0]), expected, "REST, {level}");
-            let described = run_json(&rest, &format!("group describe g{flag}"));
+            let described = rest.process.json(&format!("group describe g{flag}"));
             assert_eq!(lag_and_hours(&described["partitions"][0]), expected, "command, {level}");
         }
     };
@@ -64,10 +59,10 @@ fn lag_agrees_at_both_isolation_levels() {
 #[test]
 fn trimmed_records_are_no_lag_of_a_share_group() {
     let rest = start_with_records();
-    run_json(&rest, "group seek workers --share --topic t -p 0 --to beginning");
-    run_json(&rest, "topic trim t --before 2");
+    rest.process.json("group seek workers --share --topic t -p 0 --to beginning");
+    rest.process.json("topic trim t --before 2");
     assert_eq!(rest.get(&rest.at("/share-groups/workers/lags")).1["data"][0]["lag"], 1);
-    assert_eq!(run_json(&rest, "group describe workers")["partitions"][0]["lag"], 1);
+    assert_eq!(rest.process.json("group describe workers")["partitions"][0]["lag"], 1);
     let groups = resource(&rest, "/share-groups?include_lag=true");
     assert_eq!(groups["data"][0]["lag"]["total_lag"], 1);
 }
@@ -91,14 +86,13 @@ fn a_reset_of_an_active_group_is_rejected_for_the_same_reason() {
     let body = json!({"topic_name": "t", "to": {"type": "EARLIEST"}});
     let (status, failure) = post(&rest, "/consumer-groups/g/offsets:alter", &body);
     assert_eq!(status, 400);
-    let output = run_command(&rest.process.address, "group seek g --topic t --to beginning");
+    let output = rest.process.output("group seek g --topic t --to beginning");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         !output.status.success() && errors.contains(failure["message"].as_str().unwrap()),
         "{errors}"
     );
-    let preview =
-        run_command(&rest.process.address, "group seek g --topic t --to beginning --dry-run");
+    let preview = rest.process.output("group seek g --topic t --to beginning --dry-run");
     let warning = String::from_utf8_lossy(&preview.stderr);
     assert!(preview.status.success() && warning.contains("has members"), "{warning}");
 }
@@ -112,7 +106,7 @@ fn each_partition_is_reset_to_its_own_position() {
     let recent = json!({"type": "DURATION", "duration_ms": HOUR_MS * 5 / 2});
     let body = json!({"topic_name": "t", "partitions": [target(1, latest()), target(0, recent)]});
     assert_eq!(column(&post(&rest, path, &body).1, "current_offset"), json!([1, 0]));
-    let previewed = run_json(&rest, "group seek g --topic t -p 0 --ago 150m --dry-run");
+    let previewed = rest.process.json("group seek g --topic t -p 0 --ago 150m --dry-run");
     assert_eq!(previewed[0]["offset"], 1);
     for (body, status) in [
         (json!({"topic_name": "t", "partitions": [target(0, latest()), target(0, latest())]}), 400),
@@ -148,9 +142,9 @@ fn records_are_trimmed_after_a_preview() {
     ] {
         assert_eq!(post(&rest, path, &body).0, status, "{body}");
     }
-    assert!(!run_command(&rest.process.address, "topic trim t -p 0 --before 9").status.success());
+    assert!(!rest.process.succeeds("topic trim t -p 0 --before 9"));
     // As a timestamp in ListOffsets, -1 would mean the end of the log.
-    run_json(&rest, "topic trim t --before-time=-1");
+    rest.process.json("topic trim t --before-time=-1");
     assert_eq!(first(), 2);
     let (_, trimmed) = post(&rest, path, &json!({"before": {"type": "OFFSET", "offset": 3}}));
     assert_eq!(column(&trimmed, "earliest_offset"), json!([3, 0]));
@@ -167,7 +161,7 @@ fn group_settings_agree() {
         (&config["group_id"], &config["source"]),
         (&json!("workers"), &json!("DYNAMIC_GROUP_CONFIG"))
     );
-    let listed = run_json(&rest, "group config workers");
+    let listed = rest.process.json("group config workers");
     let expected = json!({"name": name, "value": "earliest", "source": "group"});
     assert!(listed.as_array().unwrap().contains(&expected), "{listed}");
     assert_eq!(rest.json("PUT", &path, r#"{"value": "soon"}"#).0, 400);

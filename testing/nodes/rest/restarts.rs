@@ -1,22 +1,22 @@
 //! What an orchestrator checks around a restart: whether a node can stop, and whether it is back.
 
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{alter, create_replicated, large, produce, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::{call, cluster_path};
+use milena_harness::settings::HTTP;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::rest::fixture::{HTTP, create_topic, run_command, three_nodes};
-
 fn cluster_with_topic(configs: &[(&str, &str)]) -> Cluster {
-    let cluster = three_nodes();
-    create_topic(&cluster, "orders", (1, 3), configs);
+    let cluster = Cluster::live(3, &[HTTP]);
+    cluster.until_created("orders", 1, 3, configs);
     cluster
 }
 
 /// Returns the exit code and the verdict of `milena cluster can-stop`.
 fn can_stop(via: &Node, id: i32) -> (Option<i32>, Value) {
-    let output = run_command(&via.process().address, &format!("cluster can-stop {id} --json"));
+    let output = via.process().output(&format!("cluster can-stop {id} --json"));
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_default())
 }
 

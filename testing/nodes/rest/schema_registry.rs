@@ -30,10 +30,6 @@ fn until_ids_are_recorded(node: &Process) {
     until("a checkpoint", || node.run("topic consume _schemas --exit").contains("highestIds"));
 }
 
-fn until_health_says(node: &Process, text: &str) {
-    until(text, || stdout(&node.output("cluster health --json")).contains(text));
-}
-
 #[test]
 fn schemas_and_the_highest_id_survive_a_kill() {
     let mut cluster = Cluster::alone(&[REGISTRY]);
@@ -112,7 +108,7 @@ fn the_topic_of_another_registry_is_taken_over_once_that_one_has_left_its_group(
     assert_eq!(call(node, "GET /schemas/ids/41"), spaced);
     assert_eq!(register(node, "a", 1), 41);
     assert_contains(&register(node, "a", 2).to_string(), &["42205", "Another schema registry"]);
-    until_health_says(node, "cleanup.policy=compact");
+    node.until_prints("cluster health --json", "cleanup.policy=compact");
     let members =
         vec![LeaveGroupMember { group_instance_id: Some("other".into()), ..Default::default() }];
     let leave =
@@ -149,7 +145,7 @@ fn a_schema_behind_damage_is_unavailable_but_not_denied() {
     cluster.node(1).start();
     let node = cluster.node(1).process();
     assert_eq!(call(node, "GET /schemas/ids/3")["error_code"], 50002);
-    until_health_says(node, "cannot read _schemas");
+    node.until_prints("cluster health --json", "cannot read _schemas");
 }
 
 #[test]
@@ -170,7 +166,7 @@ fn a_trimmed_topic_fails_health_until_that_is_accepted_and_keeps_its_highest_id(
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(Timestamp(now_ms()), Some(&key[..]), Some(&b"1"[..]), &[]);
     produce(&mut node.connect(), "_schemas", batch.build().unwrap(), -1);
-    until("health succeeds", || node.output("cluster health").status.success());
+    until("health succeeds", || node.succeeds("cluster health"));
 }
 
 #[test]
@@ -184,7 +180,7 @@ fn a_topic_that_is_created_again_gets_the_highest_id_without_a_change() {
     assert_contains(&stdout(&node.output("cluster health")), &["NOT healthy", "has lost schemas"]);
     let batch = foreign_batch(BatchOptions::default(), "a", 1, &schema(1));
     produce(&mut node.connect(), "_schemas", batch, -1);
-    until("the schemas are back", || node.output("cluster health").status.success());
+    until("the schemas are back", || node.succeeds("cluster health"));
     cluster.node(1).restart();
     assert!(register(cluster.node(1).process(), "a", 2).as_u64() > Some(1_000));
 }
@@ -195,8 +191,8 @@ fn a_deleted_topic_is_reported_and_its_ids_are_not_reused() {
     let node = &rest.process;
     register(node, "a", 1);
     node.run("topic delete _schemas");
-    until_health_says(node, "_schemas was deleted");
+    node.until_prints("cluster health --json", "_schemas was deleted");
     assert_eq!(call(node, "GET /schemas/ids/1")["error_code"], 40403);
     assert!(register(node, "a", 2).as_u64() > Some(1));
-    until_health_says(node, "has lost schemas");
+    node.until_prints("cluster health --json", "has lost schemas");
 }

@@ -2,14 +2,14 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use milena_harness::milena;
+use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::process::broker::until;
 use milena_harness::rest_client::{Reply, Rest};
 use serde_json::json;
 
-use crate::rest::fixture::{assert_contains, produce_json, resource, run_command};
+use crate::rest::fixture::{produce_json, resource};
 
 const RECORDS: &str = "/console/topics/people/records";
 
@@ -45,15 +45,13 @@ fn a_node_forgets_the_schemas_of_a_recreated_topic() {
     let rest = start_with_schema();
     assert!(rest.page(RECORDS).contains("{&quot;price&quot;:42}"));
     recreate_schemas(&rest, "age");
-    let page = rest.page(RECORDS);
-    assert!(page.contains("{&quot;age&quot;:42}"), "{page}");
+    assert_contains(&rest.page(RECORDS), &["{&quot;age&quot;:42}"]);
 }
 
 #[test]
 fn a_running_command_forgets_the_schemas_of_a_recreated_topic() {
     let rest = start_with_schema();
-    let mut command = Command::new(milena());
-    command.args(["topic", "consume", "people", "--decode", "-b", &rest.process.address]);
+    let mut command = rest.process.command("topic consume people --decode");
     let mut consumer = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), r#"{"price":42}"#);
@@ -191,7 +189,6 @@ fn a_command_without_schemas_names_the_property_of_a_registry() {
     let rest = Rest::start();
     rest.create("people", 1);
     produce_value(&rest);
-    let output = run_command(&rest.process.address, "topic consume people --exit --decode");
-    let error = String::from_utf8(output.stderr).unwrap();
-    assert!(error.contains("schema.registry.url"), "{error}");
+    let output = rest.process.output("topic consume people --exit --decode");
+    assert_contains(&String::from_utf8(output.stderr).unwrap(), &["schema.registry.url"]);
 }

@@ -1,24 +1,20 @@
 //! Retry backoff and delivery delay of share groups, on three nodes.
 
-use milena_client::client::{Client, ClientOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 use milena_harness::TIMEOUT;
+use milena_harness::client::connect;
+use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::process::broker::{batch, now_ms, until};
 use milena_harness::process::cluster::{Cluster, Node};
 use milena_harness::rest_client::call;
+use milena_harness::settings::HTTP;
 use serde_json::{Value, json};
 
-use crate::rest::fixture::{HOUR_MS, assert_contains, create_topic, get, run_command, three_nodes};
-
-fn run(cluster: &Cluster, line: &str) -> String {
-    let output = run_command(cluster.address(), line);
-    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
+use crate::rest::fixture::{HOUR_MS, get};
 
 /// Sets a setting of the group, and waits until every node has it.
 fn configure(cluster: &Cluster, name: &str, value: i64) {
-    run(cluster, &format!("group config workers --set {name}={value}"));
+    cluster.run(&format!("group config workers --set {name}={value}"));
     for node in cluster.up() {
         let path = format!("/groups/workers/configs/{name}");
         until("the setting is known", || get(node, &path)["value"] == value.to_string().as_str());
@@ -26,16 +22,15 @@ fn configure(cluster: &Cluster, name: &str, value: i64) {
 }
 
 fn start() -> Cluster {
-    let cluster = three_nodes();
-    create_topic(&cluster, "jobs", (1, 3), &[]);
+    let cluster = Cluster::live(3, &[HTTP]);
+    cluster.until_created("jobs", 1, 3, &[]);
     cluster.until_in_sync("jobs", 3);
-    run(&cluster, "group seek workers --share --topic jobs --to beginning");
+    cluster.run("group seek workers --share --topic jobs --to beginning");
     cluster
 }
 
 async fn join(cluster: &Cluster) -> ShareConsumer {
-    let client = Client::connect(ClientOptions::new(cluster.address())).await.unwrap();
-    ShareConsumer::join(&client, ["jobs"], ShareOptions::new("workers"))
+    ShareConsumer::join(&connect(cluster.address()).await, ["jobs"], ShareOptions::new("workers"))
 }
 
 /// Acknowledges the next records, and returns their offsets and delivery counts.
@@ -52,8 +47,7 @@ fn waiting(node: &Node, why: &str) -> Value {
 
 /// Returns the waiting records, once the command line and every node agree on them.
 fn described(cluster: &Cluster, why: &str) -> Value {
-    let shown = run(cluster, "group describe workers --json");
-    let shown = serde_json::from_str::<Value>(&shown).unwrap()["partitions"][0][why].clone();
+    let shown = cluster.json("group describe workers")["partitions"][0][why].clone();
     cluster.up().for_each(|node| until("the node agrees", || waiting(node, why) == shown));
     shown
 }
@@ -73,7 +67,7 @@ async fn a_backoff_survives_a_failover_and_holds_up_no_other_record() {
     let retries = described(&cluster, "retries");
     assert_eq!(retries["records"], 2);
     assert!(retries["first_due_ms"].as_i64().unwrap() >= before + HOUR_MS, "{retries}");
-    assert_contains(&run(&cluster, "group describe workers"), &["2 records waiting for a retry"]);
+    assert_contains(&cluster.run("group describe workers"), &["2 records waiting for a retry"]);
     assert_contains(&console_page(&cluster), &["Waiting for a retry", "Due in "]);
 
     let leader = cluster.leader("jobs").id;

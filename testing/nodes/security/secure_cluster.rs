@@ -129,8 +129,7 @@ fn certificates_are_renewed_while_a_node_runs() {
 /// A node without a token must not form its own cluster instead of joining.
 #[test]
 fn a_secure_cluster_is_joined_with_a_token() {
-    let text = rejected(&["--secure", "--join", "127.0.0.1:1"]);
-    assert!(text.contains("milena cluster token"), "{text}");
+    assert_contains(&rejected(&["--secure", "--join", "127.0.0.1:1"]), &["milena cluster token"]);
 }
 
 /// A setting that opens a listener must neither be ignored nor override `--secure`.

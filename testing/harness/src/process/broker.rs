@@ -261,6 +261,15 @@ pub fn produce(
     response.responses[0].partition_responses[0].clone()
 }
 
+/// Produces with `acks=all` until the batch is acknowledged, and returns its offset.
+#[track_caller]
+pub fn until_produced(connection: &mut Connection, topic: &str, batch: Bytes) -> Offset {
+    until_some("an acknowledgement", || {
+        let response = produce(connection, topic, batch.clone(), -1);
+        response.error_code.is_none().then_some(response.base_offset)
+    })
+}
+
 /// Produces a transactional batch. From version 12 on, this adds the partition to the transaction.
 pub fn produce_in_transaction(
     connection: &mut Connection,
@@ -384,6 +393,20 @@ pub fn large(value_bytes: usize) -> Bytes {
 pub fn unkeyed(timestamp: i64, value: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(Timestamp(timestamp), None, Some(value), &[]);
+    builder.build().unwrap()
+}
+
+/// Builds a batch from `key=value`, or from `key` for a tombstone.
+pub fn keyed(records: &[impl AsRef<str>]) -> Bytes {
+    keyed_with(BatchOptions::default(), now_ms(), records)
+}
+
+pub fn keyed_with(options: BatchOptions, timestamp: i64, records: &[impl AsRef<str>]) -> Bytes {
+    let mut builder = BatchBuilder::new(options);
+    for record in records {
+        let mut parts = record.as_ref().splitn(2, '=').map(str::as_bytes);
+        builder.append(Timestamp(timestamp), parts.next(), parts.next(), &[]);
+    }
     builder.build().unwrap()
 }
 

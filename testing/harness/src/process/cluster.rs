@@ -383,12 +383,10 @@ impl Cluster {
 
     /// Waits for a live active controller and returns its node id.
     pub fn controller(&self) -> i32 {
-        let mut found = NodeId::NONE;
-        until("an active controller", || {
-            found = quorum(&mut self.connect()).leader_id;
-            self.up().any(|node| node.id == found.0)
-        });
-        found.0
+        until_some("an active controller", || {
+            let id = quorum(&mut self.connect()).leader_id.0;
+            self.up().any(|node| node.id == id).then_some(id)
+        })
     }
 
     /// Waits until every running broker sees exactly these live brokers.
@@ -415,9 +413,15 @@ impl Cluster {
     }
 
     /// As [`Self::create`], with retries for a cluster that may have no active controller yet.
-    pub fn until_created(&self, name: &str, partitions: i32, replicas: i16) {
+    pub fn until_created(
+        &self,
+        name: &str,
+        partitions: i32,
+        replicas: i16,
+        configs: &[(&str, &str)],
+    ) {
         until("the topic is created", || {
-            let code = create_replicated(&mut self.connect(), name, partitions, replicas, &[]);
+            let code = create_replicated(&mut self.connect(), name, partitions, replicas, configs);
             matches!(code, ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)
         });
         self.until_known(name);
@@ -432,6 +436,11 @@ impl Cluster {
     /// Returns the partitions of a topic, as a running broker sees them.
     pub fn partitions(&self, name: &str) -> Vec<MetadataPartition> {
         topic(&mut self.connect(), name).partitions
+    }
+
+    /// Returns the sorted replicas of each partition of a topic.
+    pub fn replicas(&self, name: &str) -> Vec<Vec<i32>> {
+        self.partitions(name).into_iter().map(|it| sorted_ids(it.replica_nodes)).collect()
     }
 
     /// Returns partition 0 of a topic, or one without replicas if the topic is unknown.
@@ -466,14 +475,13 @@ impl Cluster {
     }
 
     pub fn until_healthy(&self) {
-        until("a healthy cluster", || self.succeeds("cluster health"));
+        self.until_success("cluster health");
     }
 
     /// Waits until the health check fails with this text.
     pub fn until_reported(&self, text: &str) {
-        until(&format!("health reports: {text}"), || {
-            let health = self.output("cluster health --json");
-            !health.status.success() && stdout(&health).contains(text)
+        self.until_outcome("cluster health --json", |it| {
+            !it.status.success() && stdout(it).contains(text)
         });
     }
 }

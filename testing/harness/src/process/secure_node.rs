@@ -158,17 +158,14 @@ impl SecureNode {
     }
 
     pub fn await_healthy(&self, brokers: usize, voters: usize) {
-        let health = format!("cluster health --brokers {brokers} --voters {voters}");
-        until("a healthy cluster", || self.succeeds(&health));
+        self.until_success(&format!("cluster health --brokers {brokers} --voters {voters}"));
     }
 
     /// Waits until every node has a certificate of the CA with this generation, and no other CA or
     /// shared identity is accepted.
     pub fn await_ca(&self, generation: u64) {
         until("the certificates of all nodes", || {
-            let output = self.output("cluster ca status --json");
-            let status: serde_json::Value =
-                serde_json::from_slice(&output.stdout).unwrap_or_default();
+            let status = self.report("cluster ca status");
             let is_done = |node: &serde_json::Value| {
                 node["signed_by"] == generation && node["is_up_to_date"] == true
             };

@@ -3,6 +3,7 @@
 use milena_client::ClientError;
 use milena_client::client::Topics;
 use milena_harness::client::connect;
+use milena_harness::command::CommandLine;
 use milena_protocol::ids::NodeId;
 
 use super::name::Name;

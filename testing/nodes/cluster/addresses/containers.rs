@@ -1,5 +1,6 @@
 //! What orchestrators and Testcontainers expect of a node.
 
+use milena_harness::command::CommandLine;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::voters_setting;
 

@@ -1,6 +1,6 @@
 //! All voters restart at new addresses.
 
-use milena_harness::command::{milena_line, stdout_of};
+use milena_harness::command::{CommandLine, milena_line, stdout_of};
 
 use super::node::{Node, start_all};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use milena_harness::background::Background;
 use milena_harness::command::{CommandLine, milena_line, stdout};
 use milena_harness::files::copy_directory;
-use milena_harness::process::broker::{until, until_some};
+use milena_harness::process::broker::until_some;
 use milena_harness::process::cluster::free_ports;
 use milena_harness::process::serve;
 
@@ -145,14 +145,7 @@ impl Node {
 
     /// Repeats a command until it succeeds with an output that meets a condition.
     pub fn until_output(&self, line: &str, holds: impl Fn(&str) -> bool) {
-        until(line, || {
-            let output = self.output(line);
-            output.status.success() && holds(&stdout(&output))
-        });
-    }
-
-    pub fn until_success(&self, line: &str) {
-        self.until_output(line, |_| true);
+        self.until_outcome(line, |it| it.status.success() && holds(&stdout(it)));
     }
 }
 

@@ -6,7 +6,7 @@ use milena_cluster::mirror::settings::LinkSettings;
 use milena_harness::command::assert_contains;
 use milena_harness::group_client::init_producer;
 use milena_harness::process::broker::{
-    idempotent_options, list, produce, produce_in_transaction, transactional_options, until,
+    idempotent_options, list, produce_in_transaction, transactional_options, until, until_produced,
     until_some,
 };
 use milena_harness::process::cluster::Cluster;
@@ -29,11 +29,7 @@ fn new_producer_id(cluster: &Cluster) -> i64 {
 
 /// Writes the first batch of a producer, and returns its offset.
 fn write_first(cluster: &Cluster, id: i64, text: &str) -> i64 {
-    let batch = record(idempotent_options(id, 0, 0), text);
-    until_some("an acknowledgement", || {
-        let response = produce(&mut cluster.connect(), "t", batch.clone(), -1);
-        response.error_code.is_none().then_some(response.base_offset.0)
-    })
+    until_produced(&mut cluster.connect(), "t", record(idempotent_options(id, 0, 0), text)).0
 }
 
 #[test]

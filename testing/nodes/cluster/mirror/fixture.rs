@@ -7,13 +7,12 @@ use milena_harness::command::CommandLine;
 use milena_harness::files::files_ending;
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{
-    fetch, fetch_request, list, now_ms, produce, records_of, until, until_some,
+    fetch, fetch_request, keyed_with, list, now_ms, produce, records_of, until, until_some,
 };
 use milena_harness::process::cluster::{Cluster, Node};
-use milena_protocol::ids::Timestamp;
+use milena_protocol::record::BatchOptions;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
-use milena_protocol::record::{BatchBuilder, BatchOptions};
 
 use super::link::{Link, from};
 
@@ -50,10 +49,7 @@ pub fn mirrored(configs: &[(&str, &str)]) -> (Cluster, Cluster, Link) {
 
 /// Builds a batch of one record, which is a tombstone without `=`.
 pub fn record(options: BatchOptions, text: &str) -> Bytes {
-    let (key, value) = text.split_once('=').map_or((text, None), |it| (it.0, Some(it.1)));
-    let mut builder = BatchBuilder::new(options);
-    builder.append(Timestamp(now_ms()), Some(key.as_bytes()), value.map(str::as_bytes), &[]);
-    builder.build().unwrap()
+    keyed_with(options, now_ms(), &[text])
 }
 
 /// Writes a record to partition 0, and returns its offset.

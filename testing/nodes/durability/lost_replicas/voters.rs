@@ -38,7 +38,7 @@ fn grants_pre_vote(address: &str, epoch: LeaderEpoch) -> bool {
 fn survives(damage: impl Fn(&Path)) {
     let mut cluster = Cluster::live(3, &[]);
     cluster.node(3).stop();
-    cluster.until_created("orders", 1, 1);
+    cluster.until_created("orders", 1, 1, &[]);
     let epoch = quorum(&mut cluster.connect()).leader_epoch;
     let address = cluster.node(2).process().listeners["CONTROLLER"].clone();
     cluster.kill_all();

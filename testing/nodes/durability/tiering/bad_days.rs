@@ -3,8 +3,11 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use milena_harness::command::CommandLine;
 use milena_harness::files::flip;
-use milena_harness::process::broker::{batch, create, large, list, produce, records_of, until};
+use milena_harness::process::broker::{
+    batch, create, large, list, records_of, until, until_produced,
+};
 use milena_harness::settings::FAST_SCRUBBER;
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
@@ -78,7 +81,7 @@ fn searches_by_time_wait_for_a_slow_store_together() {
     let names: Vec<String> = (0..8).map(|number| format!("t{number}")).collect();
     for name in &names {
         assert_eq!(create(&mut connection, name, 1, &OFFLOADED), ErrorCode::NONE);
-        until("a write", || produce(&mut connection, name, batch(&[1]), -1).error_code.is_none());
+        until_produced(&mut connection, name, batch(&[1]));
     }
     for name in &names {
         until("an empty disk", || list(&mut connection, name, EARLIEST_LOCAL, 11).offset.0 == 1);

@@ -1,15 +1,14 @@
 //! Compacted topics are compacted in the bucket.
 
-use bytes::Bytes;
 use milena_harness::command::CommandLine;
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
-use milena_harness::process::broker::{create, fetch_committed, now_ms, until};
+use milena_harness::process::broker::{create, fetch_committed, keyed, keyed_with, now_ms, until};
 use milena_protocol::api::end_txn::EndTxnRequest;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{ProducerEpoch, Timestamp};
+use milena_protocol::ids::ProducerEpoch;
+use milena_protocol::record::BatchOptions;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
-use milena_protocol::record::{BatchBuilder, BatchOptions};
 
 use super::fixture::{EARLIEST_LOCAL, OFFLOADED, Tiered, consume, write_to_each};
 
@@ -22,20 +21,6 @@ fn compacted(delete_retention_ms: &str) -> Tiered {
     ];
     tiered.create(&[&OFFLOADED[..], &configs].concat());
     tiered
-}
-
-/// Builds a batch from `key=value`, or from `key` for a tombstone.
-fn keyed(records: &[&str]) -> Bytes {
-    keyed_at(now_ms(), records)
-}
-
-fn keyed_at(time_ms: i64, records: &[&str]) -> Bytes {
-    let mut builder = BatchBuilder::new(BatchOptions::default());
-    for record in records {
-        let mut parts = record.split('=').map(str::as_bytes);
-        builder.append(Timestamp(time_ms), parts.next(), parts.next(), &[]);
-    }
-    builder.build().unwrap()
 }
 
 /// All records as `offset:key=value`, and markers as `offset:marker`.
@@ -139,7 +124,7 @@ fn a_timestamp_in_the_future_does_not_extend_the_compaction_lag_of_later_objects
     let tiered = Tiered::start(1, &[]);
     let lag = [("min.cleanable.dirty.ratio", "1"), ("max.compaction.lag.ms", "500")];
     tiered.create(&[OFFLOADED[0], ("cleanup.policy", "compact"), lag[0], lag[1]]);
-    tiered.offload(keyed_at(now_ms() + 1_800_000, &["clock=ahead"]));
+    tiered.offload(keyed_with(BatchOptions::default(), now_ms() + 1_800_000, &["clock=ahead"]));
     tiered.write(keyed(&["name=personal", "name=erased"]));
     until("compaction", || content(&tiered) == ["0:clock=ahead", "2:name=erased"]);
 }
@@ -147,14 +132,14 @@ fn a_timestamp_in_the_future_does_not_extend_the_compaction_lag_of_later_objects
 #[test]
 fn a_compacted_topic_keeps_an_hour_on_its_disks_by_default() {
     let tiered = Tiered::with_topic(&[OFFLOADED[0], ("cleanup.policy", "compact")]);
-    tiered.offload(keyed_at(now_ms() - 3_600_000, &["a=1"]));
+    tiered.offload(keyed_with(BatchOptions::default(), now_ms() - 3_600_000, &["a=1"]));
 }
 
 #[test]
 fn only_objects_that_have_left_the_disk_are_compacted() {
     let tiered =
         Tiered::with_topic(&[OFFLOADED[0], ("local.retention.ms", "3600000"), OFFLOADED[2]]);
-    tiered.offload(keyed_at(1, &["a=1", "a=2"]));
+    tiered.offload(keyed_with(BatchOptions::default(), 1, &["a=1", "a=2"]));
     tiered.write(keyed(&["a=3"]));
     tiered.run("tier flush");
     tiered.set(&[("cleanup.policy", "compact")]);

@@ -200,10 +200,6 @@ impl Tiered {
         (!output.status.success()).then(|| stdout(&output))
     }
 
-    pub fn until_unhealthy(&self, text: &str) {
-        until(text, || self.health_failure().is_some_and(|it| it.contains(text)));
-    }
-
     /// Makes every request to the store fail, or succeed again.
     pub fn set_store_away(&self, is_away: bool) {
         let (bucket, away) = (self.root.path().join("bucket"), self.root.path().join("away"));

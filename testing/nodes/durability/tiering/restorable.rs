@@ -9,8 +9,7 @@ use super::fixture::{EARLIEST, OFFLOADED, Tiered};
 
 /// Returns the output of a command that may fail, or null.
 fn report(tiered: &Tiered, line: &str) -> Value {
-    let output = tiered.output(&format!("{} --json", line.replace("URL", &tiered.url())));
-    serde_json::from_slice(&output.stdout).unwrap_or_default()
+    tiered.report(&line.replace("URL", &tiered.url()))
 }
 
 /// The time from `tier status`, REST, the metric, `tier verify` and `restore`; 0 for none.

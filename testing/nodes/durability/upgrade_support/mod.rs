@@ -1,12 +1,10 @@
 //! A cluster that is unpacked from a fixture, and requests to its coordinators.
 
-use std::time::UNIX_EPOCH;
-
 use milena_coordinators::group::record;
-use milena_harness::command::{CommandLine, stderr, stdout};
+use milena_harness::command::CommandLine;
 use milena_harness::files::unpack;
 use milena_harness::group_client::commit_request;
-use milena_harness::process::broker::{produce_request, transactional_options, until_some};
+use milena_harness::process::broker::{now_ms, produce_request, transactional_options, until_some};
 use milena_harness::process::cluster::{free_ports, voters_setting};
 use milena_harness::process::{Connection, Process};
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
@@ -110,11 +108,7 @@ impl Fixture {
 
     /// Repeats a command until it succeeds, and returns its output.
     pub fn run(&self, line: &str) -> String {
-        until_some(line, || {
-            let output = self.processes[0].output(line);
-            eprint!("{}", stderr(&output));
-            output.status.success().then(|| stdout(&output))
-        })
+        self.processes[0].until_outcome(line, |output| output.status.success())
     }
 
     /// Raises `milena.version` to 1.
@@ -236,7 +230,7 @@ impl Fixture {
     pub fn write_pending(&self, producer: &Producer, group: &str, partition: i32, offset: i64) {
         let (group, topic) = (group.into(), self.topic.into());
         let key = OffsetCommitKey { group, topic, partition: PartitionIndex(0) };
-        let now = Timestamp(UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
+        let now = Timestamp(now_ms());
         let value = OffsetCommitValue {
             offset: Offset(offset),
             commit_timestamp: now,

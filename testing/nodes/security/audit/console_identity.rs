@@ -5,7 +5,9 @@ use std::os::unix::fs::FileExt as _;
 use milena_client::dead_letters::NOTES_TOPIC;
 use milena_harness::command::CommandLine;
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{BROKER, create, describe_configs, large, produce, until};
+use milena_harness::process::broker::{
+    BROKER, create, describe_configs, large, produce, until, until_produced,
+};
 use milena_harness::process::cluster::topic;
 use milena_harness::settings::FAST_SCRUBBER;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
@@ -129,7 +131,7 @@ fn health_reports_damage_without_naming_topics_that_the_caller_may_not_describe(
     let mut admin = node.process.connect();
     create(&mut admin, "secret", 1, &[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
     for _ in 0..3 {
-        until("a write", || produce(&mut admin, "secret", large(700_000), -1).error_code.is_none());
+        until_produced(&mut admin, "secret", large(700_000));
     }
     let segment = node.directory.path().join("secret-0/00000000000000000000.log");
     std::fs::File::options().write(true).open(segment).unwrap().write_all_at(b"x", 999).unwrap();

@@ -4,7 +4,9 @@ use std::io::Read as _;
 
 use milena_harness::command::assert_contains;
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{compressed, create, fetch_request, large, produce, until};
+use milena_harness::process::broker::{
+    compressed, create, fetch_request, large, produce, until, until_produced,
+};
 use milena_harness::process::cluster::metadata_request;
 use milena_protocol::api::Request;
 use milena_protocol::api::fetch::FetchRequest;
@@ -42,7 +44,7 @@ fn the_oldest_unread_kafka_response_is_evicted() {
 fn fetch_of_errors(node: &AuditedNode, replica_id: NodeId) -> FetchRequest {
     let mut admin = node.process.connect();
     create(&mut admin, "t", 1, &[("max.message.bytes", "16000000")]);
-    until("a write", || produce(&mut admin, "t", large(12_000_000), -1).error_code.is_none());
+    until_produced(&mut admin, "t", large(12_000_000));
     let mut request = FetchRequest { replica_id, ..fetch_request("t", 1, 0) };
     let unknown = |index| fetch_request(&format!("{index:0240}"), 0, 0).topics;
     request.topics.extend((0..43_000).flat_map(unknown));
@@ -72,7 +74,7 @@ fn an_unread_http_response_is_evicted() {
     let node = AuditedNode::start(&[SMALL_BUDGET]);
     let mut admin = node.process.connect();
     create(&mut admin, "t", 1, &[("max.message.bytes", "16000000")]);
-    until("a write", || produce(&mut admin, "t", large(12_000_000), -1).error_code.is_none());
+    until_produced(&mut admin, "t", large(12_000_000));
     let path = format!("{}/topics/t/partitions/0/records", node.base);
     let mut older = node.send((ADMIN, ""), "GET", &path, "");
     older.peek(&mut [0]).unwrap();

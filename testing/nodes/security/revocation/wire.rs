@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::oauthbearer;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
 use milena_harness::TIMEOUT;
-use milena_harness::process::{Process, encode_request, unless_closed};
+use milena_harness::process::{Process, encode_request, read_frame, unless_closed};
 use milena_protocol::api::header::ResponseHeader;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
@@ -110,10 +110,7 @@ impl Kafka {
     }
 
     pub fn receive<R: Request>(&mut self, version: i16) -> Option<R::Response> {
-        let mut length = [0; 4];
-        unless_closed(self.0.read_exact(&mut length))?;
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        unless_closed(self.0.read_exact(&mut frame))?;
+        let frame = unless_closed(read_frame(&mut self.0))?;
         let mut reader = Reader::new(frame.into());
         ResponseHeader::read(&mut reader, response_header_version::<R>(version)).unwrap();
         Some(R::Response::read(&mut reader, version).unwrap())
