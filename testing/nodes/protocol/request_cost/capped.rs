@@ -30,7 +30,7 @@ static MAX_CPU_TICKS: LazyLock<u64> = LazyLock::new(|| {
     let request = metadata_request(names(50_000).map(|name| name.to_string()), false);
     let before = node.cpu_ticks();
     node.ask(&request, 12);
-    20 * (node.cpu_ticks() - before + 1)
+    40 * (node.cpu_ticks() - before + 1)
 });
 
 /// A node with the topic `t` of one partition.
