@@ -10,8 +10,9 @@ use milena_client::group::{CommittedOffset, GroupMetadata, Offsets};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::{connect, transactional_producer};
-use milena_harness::process::broker::{Broker, POLL_PAUSE};
+use milena_harness::process::broker::{Broker, POLL_PAUSE, until};
 use milena_harness::process::cluster::free_ports;
+use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesUpdate};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
@@ -64,6 +65,12 @@ impl TransactionFixture {
 
     /// Returns the records that a consumer of partition 0 gets.
     async fn read(&self, isolation: Isolation) -> Vec<String> {
+        // The coordinator responds to a commit or an abort before it has written the markers.
+        let mut connection = self.broker.process.connect();
+        until("the markers are written", || {
+            let listed = connection.ask(&ListTransactionsRequest::default(), 0).transaction_states;
+            listed.iter().all(|it| !it.transaction_state.starts_with("Prepare"))
+        });
         let options = ConsumerOptions { isolation, ..Default::default() };
         let mut consumer = Consumer::new(&self.client, options);
         consumer.assign("t", P0, Start::Beginning);
