@@ -105,6 +105,8 @@ fn display_module(path: &ModulePath) -> String {
 /// Strips comments and tests. Also removes `super` imports in inline modules, where they refer to
 /// the file itself.
 fn strip_non_code(text: &str) -> String {
+    // A visibility is no import.
+    let text = text.replace("pub(in crate::", "pub(");
     let lines = text.lines().take_while(|line| line.trim() != "#[cfg(test)]");
     let lines = lines.filter(|line| !line.starts_with("    use super::"));
     lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
