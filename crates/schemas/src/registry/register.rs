@@ -236,7 +236,8 @@ impl Registry {
 
     fn next_number(&self, subject: &str) -> Result<i32, RegistryError> {
         let exhausted = || RegistryError::not_permitted("No versions are left in this subject.");
-        self.last_number(subject).checked_add(1).ok_or_else(exhausted)
+        // A damaged record may have a negative number.
+        self.last_number(subject).max(0).checked_add(1).ok_or_else(exhausted)
     }
 
     /// Returns the mode of a scope, unless it is read-only.

@@ -142,3 +142,15 @@ fn a_second_schema_under_an_id_is_ignored_unless_only_its_format_differs() {
     assert_eq!(it.call("GET /subjects"), json!(["a", "b"]));
     assert_eq!(it.registry.damaged_offsets().collect::<Vec<_>>(), [2]);
 }
+
+#[test]
+fn versions_start_at_one_after_a_record_with_a_negative_version() {
+    for negative in [-1, -2, i32::MIN] {
+        let mut it = Fixture::default();
+        it.write(&key("a", negative), Some(&value(1, &text(0))));
+        it.send("PUT /config", json!({"compatibility": "NONE"}));
+        let id = it.register("a", schema(1));
+        assert!(id.is_number(), "{id}");
+        assert_eq!(it.call("GET /subjects/a/versions/1")["id"], id);
+    }
+}
