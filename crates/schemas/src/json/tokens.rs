@@ -1,4 +1,7 @@
 //! Splits a valid JSON document into tokens, without interpreting them.
+//!
+//! This changes only the layout of a text. Unlike a `Document`, it keeps escapes and punctuation,
+//! cannot fail, and has no limit for the depth or the number of values.
 
 /// Deeper levels are not indented further, which bounds the size of the text.
 const MAX_INDENT: usize = 10;
