@@ -74,7 +74,7 @@ pub struct Subsystems {
     /// The tree, sessions and watches of ZooKeeper clients.
     pub zookeeper: Arc<ZooKeeperService>,
     /// The schema registry, which [`Broker::started_registry`] starts.
-    pub(crate) registry: Arc<SchemaRegistry>,
+    pub registry: Arc<SchemaRegistry>,
     pub fetch_sessions: FetchSessionCache,
     pub endpoints: AdvertisedEndpoints,
     /// Authorization, the audit log and authenticated sessions.

@@ -49,6 +49,11 @@ impl CurrentTopic {
         }
         Arc::clone(&current.1)
     }
+
+    /// Releases the index. The next reader builds it again.
+    pub fn clear(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).1 = Arc::default();
+    }
 }
 
 #[derive(Debug, Default)]

@@ -14,6 +14,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_schemas::decoder::{Decoded, Decoder, Encoded};
 use milena_schemas::lookup::{Lookup, SchemaQuery};
 use milena_schemas::payload::VALUE_HEADER;
+use milena_schemas::registry::{LookupCache, Registry};
 use milena_schemas::remote::{RegistryApi, RemoteRegistry};
 use milena_schemas::topic::{LogPart, SchemaLog, TOPIC, TopicRegistry};
 use milena_seeds::Rng;
@@ -77,12 +78,22 @@ async fn decode_with(
     }
 }
 
+/// Also checks that a replay of an undamaged log gives the same result.
 async fn decode(registry: &TopicRegistry, log: &mut Log, encoded: Encoded<'_>) -> String {
-    decode_with(encoded, async |query| {
+    let decoded = decode_with(encoded, async |query| {
         registry.catch_up(log).await.unwrap();
         registry.find(query, log).await.unwrap()
     })
-    .await
+    .await;
+    let (mut replayed, cache) = (Registry::default(), LookupCache::default());
+    for ((key, value), offset) in log.0.iter().zip(0..) {
+        replayed.replay(offset, key, value.as_deref());
+    }
+    if replayed.damaged_offsets().next().is_none() {
+        let find = async |query: &SchemaQuery| replayed.find_for_record(query, &cache);
+        assert_eq!(decode_with(encoded, find).await, decoded);
+    }
+    decoded
 }
 
 fn log() -> Log {

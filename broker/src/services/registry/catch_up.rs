@@ -66,6 +66,23 @@ impl SchemaRegistry {
         caught_up.await.map_err(|_| self.unavailable(cause))
     }
 
+    /// Catches up, and returns a snapshot of the topic with this id. `None` if the registry has not
+    /// started or takes too long, or if the topic is damaged or trimmed.
+    pub async fn intact_snapshot(
+        &self,
+        topic_id: [u8; 16],
+        time_limit: Duration,
+    ) -> Option<Arc<RegistrySnapshot>> {
+        if !self.is_started.load(Ordering::Acquire) || self.status.lock().outage.is_some() {
+            return None;
+        }
+        let snapshot = self.catch_up(Instant::now() + time_limit).await.ok()?;
+        let is_intact = snapshot.end.topic_id == Some(topic_id)
+            && snapshot.registry.damaged_offsets().next().is_none()
+            && self.status.lock().log_start <= 0;
+        is_intact.then_some(snapshot)
+    }
+
     /// Returns the error for a request that has timed out, perhaps with a known cause.
     pub(super) fn unavailable(&self, cause: Option<String>) -> RegistryError {
         let cause = cause.or_else(|| Some(self.status.lock().outage.as_ref()?.0.clone()));

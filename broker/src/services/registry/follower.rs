@@ -16,7 +16,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_runtime::system::named_task::TaskBoard;
 use milena_runtime::system::{blocking, tasks};
-use milena_schemas::registry::{Change, Registry};
+use milena_schemas::registry::{Change, LookupCache, Registry};
 use tokio::time::{Instant, sleep};
 
 use super::log::{Chunk, ReadPosition};
@@ -171,7 +171,8 @@ impl SchemaRegistry {
         let (registry, end) = (replay.registry.clone(), replay.end());
         let is_first = !std::mem::replace(&mut replay.is_loaded, true);
         *revision += 1;
-        let snapshot = Arc::new(RegistrySnapshot { registry, revision: *revision, end });
+        let lookups = LookupCache::default();
+        let snapshot = Arc::new(RegistrySnapshot { registry, revision: *revision, lookups, end });
         let former = self.snapshot.swap(Some(snapshot.clone()));
         self.published.notify_waiters();
         let last_damage = |it: &RegistrySnapshot| it.registry.damaged_offsets().max();

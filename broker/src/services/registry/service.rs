@@ -11,7 +11,9 @@ use milena_replication::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpo
 use milena_runtime::config::Config;
 use milena_runtime::security::{AuditLog, Authorizer};
 use milena_runtime::system::blocking;
-use milena_schemas::registry::{IdEvidence, Registry, RegistryError, TextMemo, Work, code};
+use milena_schemas::registry::{
+    IdEvidence, LookupCache, Registry, RegistryError, TextMemo, Work, code,
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
@@ -30,6 +32,7 @@ pub struct RegistrySnapshot {
     pub registry: Registry,
     /// Higher in each later snapshot of this node, so it can invalidate a cache.
     pub revision: u64,
+    pub lookups: LookupCache,
     pub(super) end: LogEnd,
 }
 

@@ -1,11 +1,13 @@
 //! Looks up schemas for a request: in the configured schema registry, or else in this cluster's
-//! `_schemas` topic. Either needs the caller's permission to read that topic.
+//! `_schemas` topic. Either needs the caller's permission to read that topic. The topic is indexed
+//! here only if this node's own registry has no snapshot of it to offer.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::api::RegistrySnapshot;
 use milena_client::schema_registry::RegistryClient;
 use milena_protocol::api::ApiKey;
 use milena_schemas::lookup::{Lookup, SchemaQuery};
@@ -19,6 +21,8 @@ use crate::context::request_context::HttpRequestContext;
 
 /// How long a request may spend on all of its lookups. The next request continues where it stopped.
 const TIME_LIMIT: Duration = Duration::from_secs(3);
+/// How much of that it waits for this node's registry, before it reads the topic itself.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(1);
 
 const DENIED: &str = "Its schema cannot be looked up without the permission to read _schemas.";
 const NO_REGISTRY: &str =
@@ -37,6 +41,7 @@ pub struct SchemaSource {
 
 enum Registry {
     Remote(RemoteApi),
+    Snapshot(Arc<RegistrySnapshot>),
     Topic { schemas: Arc<TopicRegistry>, request: Box<ReadRequest>, is_current: bool },
 }
 
@@ -97,7 +102,7 @@ impl SchemaSource {
         self.has_failed |= found.is_err();
         let name = match registry {
             Registry::Remote(_) => "schema registry",
-            Registry::Topic { .. } => "topic _schemas",
+            Registry::Snapshot(_) | Registry::Topic { .. } => "topic _schemas",
         };
         found
             .unwrap_or_else(|why| Lookup::Unavailable(format!("The {name} is unavailable: {why}.")))
@@ -121,7 +126,16 @@ impl Registry {
         call: &HttpRequestContext,
         query: &SchemaQuery,
     ) -> Result<Lookup, String> {
+        if let Self::Topic { request, is_current: false, .. } = self {
+            let own =
+                call.broker.registry.intact_snapshot(request.topic_id.0, CATCH_UP_LIMIT).await;
+            if let Some(snapshot) = own {
+                call.schemas.topic.clear();
+                *self = Self::Snapshot(snapshot);
+            }
+        }
         match self {
+            Self::Snapshot(it) => Ok(it.registry.find_for_record(query, &it.lookups)),
             Self::Remote(api) => call.schemas.remote.find(query, &*api, Instant::now()).await,
             Self::Topic { schemas, request, is_current } => {
                 let message = |failure: Failure| failure.into_body().message;

@@ -17,6 +17,7 @@
 //! | `register`, `delete`, `settings` | the changes |
 //! | `config` | compatibility levels, modes and the other settings |
 //! | `batch` | collects a change's records, and keeps ids from being used twice |
+//! | `lookups` | finds the schemas with which records are decoded and encoded |
 //! | `validation` | finds and parses the schemas with which a broker validates records |
 
 mod access;
@@ -28,6 +29,7 @@ mod delete;
 mod dispatch;
 mod error;
 mod invariants;
+mod lookups;
 mod matching;
 mod queries;
 mod register;
@@ -50,6 +52,7 @@ pub use batch::{Decision, IdEvidence, NewRecord};
 pub use config::{CompatibilityLevel, Config, Mode};
 pub use dispatch::{Freshness, Step};
 pub use error::{Operation, Permission, RegistryError, code};
+pub use lookups::LookupCache;
 pub use request::{
     Change, Deleted, MAX_BODY_BYTES, MAX_SCHEMA_BYTES, Page, Query, Request, SchemaBody, TextForm,
     VersionId,

@@ -9,6 +9,7 @@ use super::config::{Config, Mode};
 use super::sorted_list::{Items, NameMap, SortedList};
 use super::version::{SchemaText, Version};
 use crate::context;
+use crate::decode_failure::DecodeFailure;
 use crate::definition::InvalidSchema;
 use crate::payload::SchemaId;
 use crate::sources::SchemaSources;
@@ -223,6 +224,15 @@ impl Registry {
     pub(super) fn sources_of(&self, root: SchemaText<'_>) -> Result<SchemaSources, InvalidSchema> {
         // No version has the number 0, so a reference never means the root.
         let mut sources = SchemaSources::of(root.subject, 0);
+        let added = self.add_sources(root, &mut sources);
+        added.map(|()| sources).map_err(|error| InvalidSchema(error.to_string()))
+    }
+
+    pub(super) fn add_sources(
+        &self,
+        root: SchemaText<'_>,
+        sources: &mut SchemaSources,
+    ) -> Result<(), DecodeFailure> {
         let mut added = sources.add_text(root.kind.api_name(), root.text, root.references);
         while let Some((subject, number)) = sources.missing().filter(|_| added.is_ok()) {
             added = match self.version(&subject, number).map(|version| version.text()) {
@@ -230,7 +240,7 @@ impl Registry {
                 None => Err(sources.absence()),
             };
         }
-        added.map(|()| sources).map_err(|error| InvalidSchema(error.to_string()))
+        added
     }
 
     /// Returns the subject that a name stands for: its alias, if it has one.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::choice::{self, Candidate};
 use super::record::{RecordKey, SchemaRecord, SubjectDeletion};
 use crate::context;
 use crate::payload::SchemaId;
@@ -139,8 +140,7 @@ impl SchemaIndex {
         }
     }
 
-    /// Finds the version that an id refers to in a record whose usual subject is `own`. Several
-    /// subjects can have the same schema, and each context numbers its ids independently.
+    /// Finds the version that an id refers to in a record whose usual subject is `own`.
     ///
     /// # Errors
     /// A sentence, if there is no such schema or contexts disagree about it.
@@ -156,20 +156,20 @@ impl SchemaIndex {
                 found.map(|(_, version_key)| version_key).collect()
             }
         };
-        let found = found.into_iter().filter_map(|key| self.versions.get(key));
-        // The topic's own subject in any context, then the default context, then the others.
-        let rank = |one: &IndexedVersion| match context::split(&one.subject) {
-            (_, name) if name == own => 2,
-            (context::DEFAULT, _) => 1,
-            _ => 0,
-        };
-        let best = found.clone().max_by_key(|one| (rank(one), !one.is_deleted, one.version));
+        let found: Vec<_> = found.into_iter().filter_map(|key| self.versions.get(key)).collect();
+        let candidates = found.iter().map(|one| Candidate {
+            subject: &one.subject,
+            version: one.version,
+            is_deleted: one.is_deleted,
+            guid: one.guid,
+        });
+        let candidates: Vec<_> = candidates.collect();
+        let chosen = choice::choose(id, own, &candidates).map(|index| found[index]);
         let missing = |why: String| format!("Its schema {id} cannot be found, and {why}.");
-        let best = best.ok_or_else(|| {
-            let absent = || format!("Its schema {id} is not in the topic _schemas.");
-            self.incompleteness().map_or_else(absent, missing)
-        })?;
-        let (context, name) = context::split(&best.subject);
+        let Some(best) = choice::best(own, &candidates) else {
+            return self.incompleteness().map(missing).map_or(chosen, Err);
+        };
+        let (context, name) = context::split(&found[best].subject);
         // A damaged version of the topic's subject in another context may have the same id.
         let is_rival = |subject: &str| {
             let (other_context, other_name) = context::split(subject);
@@ -181,14 +181,7 @@ impl SchemaIndex {
         {
             return Err(missing(damage_at(*offset)));
         }
-        let mut rivals = found.filter(|one| rank(one) == rank(best) && one.guid != best.guid);
-        match rivals.find(|one| context::split(&one.subject).0 != context) {
-            None => Ok(best),
-            Some(other) => Err(format!(
-                "Its schema {id} is ambiguous: {} and {} have different schemas with this id.",
-                best.subject, other.subject
-            )),
-        }
+        chosen
     }
 }
 

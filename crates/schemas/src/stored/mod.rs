@@ -1,5 +1,6 @@
 //! The records of the topic `_schemas`, as all registries write them.
 
+pub mod choice;
 pub mod document;
 pub mod guid;
 pub mod index;
