@@ -121,6 +121,11 @@ fn run(
         let why = String::from_utf8_lossy(&output.stderr);
         return Err(format!("{target} printed no planted bugs:\n{why}"));
     }
+    // A missed bug fails its test too, but the table shows it.
+    if !output.status.success() && found.iter().all(|bug| bug.found > 0) {
+        let why = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("{target} failed, and may have skipped bugs:\n{why}"));
+    }
     Ok(found)
 }
 
