@@ -40,6 +40,9 @@ const STACK_BYTES: usize = 16 << 20;
 type CommandResult = Result<ExitCode, Box<dyn Error>>;
 
 fn main() -> CommandResult {
+    if !cfg!(debug_assertions) {
+        return Err("a release build cannot simulate; use `--profile simulation`".into());
+    }
     if let Ok(filter) = std::env::var("BROKERS_LOG") {
         print_logs(&filter);
     }
