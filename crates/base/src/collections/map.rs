@@ -1,11 +1,10 @@
 //! An ordered map: a list of leaves, each a short sorted `Vec`.
 //!
 //! A lookup is two binary searches. An insertion or removal also moves the entries of one leaf.
-//! The list itself shifts only when a leaf splits or empties, on average at most once in 32
-//! changes.
+//! The list itself shifts only when a leaf splits or empties. Beyond about 100,000 entries the
+//! leaves grow with the list, so that neither move exceeds the order of the map's square root.
 //!
-//! Invariants: keys ascend strictly over all leaves, no leaf has more than `LEAF_ENTRIES`, and only
-//! a sole leaf can be empty.
+//! Invariants: keys ascend strictly over all leaves, and only a sole leaf can be empty.
 //!
 //! The code uses plain loops, because each generic function that it calls is compiled again for
 //! each type of map.
@@ -18,7 +17,20 @@ use std::ops::{Bound, Index, RangeBounds};
 
 use super::iter::{IntoIter, Iter, IterMut, Keys, Range, Values};
 
+/// The size at which a leaf of a small map splits.
 pub(super) const LEAF_ENTRIES: usize = 64;
+
+/// Returns how many entries a full leaf keeps when it splits for an insertion, or 0 if the leaf has
+/// space.
+#[inline]
+fn split_point(slot: Slot, entry_count: usize, leaf_count: usize) -> usize {
+    if entry_count < LEAF_ENTRIES || entry_count < leaf_count / 32 {
+        return 0;
+    }
+    // Ascending keys leave full leaves behind.
+    let is_end = slot.leaf + 1 == leaf_count && slot.index == entry_count;
+    if is_end { entry_count } else { entry_count / 2 }
+}
 
 /// A map that iterates in the order of its keys. Its methods mean what those of `BTreeMap` do.
 pub struct OrdMap<K, V> {
@@ -163,10 +175,8 @@ impl<K, V> OrdMap<K, V> {
             self.leaves.insert(0, Vec::new());
         }
         let leaves = self.leaves.as_mut_slice();
-        if leaves[slot.leaf].len() == LEAF_ENTRIES {
-            // Ascending keys leave full leaves behind.
-            let is_end = slot.leaf + 1 == leaves.len() && slot.index == LEAF_ENTRIES;
-            let kept = if is_end { LEAF_ENTRIES } else { LEAF_ENTRIES / 2 };
+        let kept = split_point(slot, leaves[slot.leaf].len(), leaves.len());
+        if kept > 0 {
             let upper = leaves[slot.leaf].split_off(kept);
             self.leaves.insert(slot.leaf + 1, upper);
             if slot.index >= kept {

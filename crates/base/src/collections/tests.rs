@@ -96,3 +96,12 @@ fn a_map_that_becomes_sparse_returns_its_memory() {
     map.retain(|key, ()| key % LEAF_ENTRIES == 0);
     assert!(map.leaves.iter().all(|leaf| leaf.capacity() <= 12));
 }
+
+/// A client chooses the order of its keys, and each split at the front shifts all leaves.
+#[test]
+fn the_list_of_leaves_grows_more_slowly_than_a_large_map() {
+    const COUNT: usize = 400_000;
+    let map: OrdMap<usize, ()> = (0..COUNT).rev().map(|key| (key, ())).collect();
+    assert!(map.leaves.len() < 12 * COUNT.isqrt(), "{} leaves", map.leaves.len());
+    assert!(map.into_keys().eq(0..COUNT));
+}
