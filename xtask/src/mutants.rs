@@ -62,7 +62,7 @@ const USAGE: &str = "usage: cargo xtask mutants [--seeds N] [--first S] [--suite
 
 pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     let (mut requested, mut wanted, mut is_json) = (None, None, false);
-    let mut first = milena_seeds::fresh_seed();
+    let mut first = 0;
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         match argument.as_str() {
