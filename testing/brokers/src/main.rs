@@ -19,6 +19,7 @@ use std::error::Error;
 use std::fmt;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use milena_brokers::bucket::{self, BucketBug};
 use milena_brokers::enumeration::{self, Selection};
@@ -86,7 +87,9 @@ fn parse_step_bug(name: Option<String>) -> Result<Option<StepBug>, &'static str>
 
 fn run_steps(mut arguments: impl Iterator<Item = String>) -> CommandResult {
     let selection = parse_selection(&mut arguments)?;
-    let has_passed = steps::run_cases(&selection, parse_step_bug(arguments.next())?)?;
+    let seconds = std::env::var("STEPS_SECONDS").ok().map(|seconds| seconds.parse()).transpose();
+    let budget = seconds.map_err(|_| "STEPS_SECONDS must be a number")?.map(Duration::from_secs);
+    let has_passed = steps::run_cases(&selection, parse_step_bug(arguments.next())?, budget)?;
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

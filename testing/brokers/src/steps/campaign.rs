@@ -4,8 +4,10 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use milena_seeds::on_all_cores;
+use milena_seeds::{Rng, fresh_seed, on_all_cores};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::bugs::StepBug;
 use super::run::CASE_PREFIX;
@@ -23,20 +25,42 @@ struct Campaign {
 /// Prints the cases that fail, and a summary. With a bug, it stops after the first failure. Returns
 /// whether there was a case, and none has failed.
 ///
+/// With a budget, each scenario gets an equal share of the time that is left, and runs its cases in
+/// a random order until that is spent.
+///
 /// # Errors
 /// If the path of this binary is unknown.
-pub fn run_cases(selection: &Selection, bug: Option<StepBug>) -> io::Result<bool> {
+pub fn run_cases(
+    selection: &Selection,
+    bug: Option<StepBug>,
+    budget: Option<Duration>,
+) -> io::Result<bool> {
     let binary = std::env::current_exe()?;
     let campaign = Campaign { binary, bug, cases: 0.into(), failed: 0.into() };
     let scenarios = Scenario::all().into_iter().map(|scenario| scenario.to_string());
-    for scenario in scenarios.filter(|name| selection.matches(name) && !campaign.is_over()) {
-        let transcript = campaign.run(&scenario);
+    let scenarios: Vec<String> = scenarios.filter(|name| selection.matches(name)).collect();
+    let (began_at, mut rng) = (real_time(), Rng::new(fresh_seed()));
+    for (done, scenario) in scenarios.iter().enumerate().take_while(|_| !campaign.is_over()) {
+        let transcript = campaign.run(scenario);
         let cases = transcript.iter().filter_map(|line| line.strip_prefix(CASE_PREFIX));
-        campaign.run_all(cases.filter(|case| selection.includes(case)).collect());
+        let mut cases: Vec<&str> = cases.filter(|case| selection.includes(case)).collect();
+        let mut deadline = None;
+        if let Some(budget) = budget {
+            let left = budget.saturating_sub(real_time() - began_at);
+            let share = left / (scenarios.len() - done) as u32;
+            deadline = Some(real_time() + share);
+            cases.sort_by_cached_key(|_| rng.draw());
+        }
+        campaign.run_all(cases, deadline);
     }
     let (cases, failed) = (campaign.cases.into_inner(), campaign.failed.into_inner());
     println!("{cases} cases, {failed} failed");
     Ok(cases > 0 && failed == 0)
+}
+
+/// Reads the kernel's clock directly, because `Instant` has only simulated time in this binary.
+fn real_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
 }
 
 impl Campaign {
@@ -44,8 +68,9 @@ impl Campaign {
         self.bug.is_some() && self.failed.load(Ordering::Relaxed) > 0
     }
 
-    fn run_all(&self, cases: Vec<&str>) {
-        let pending = cases.into_iter().take_while(|_| !self.is_over());
+    fn run_all(&self, cases: Vec<&str>, deadline: Option<Duration>) {
+        let has_time = || deadline.is_none_or(|deadline| real_time() < deadline);
+        let pending = cases.into_iter().take_while(|_| !self.is_over() && has_time());
         let run = |case: &str| {
             self.cases.fetch_add(1, Ordering::Relaxed);
             self.run(case);
