@@ -11,6 +11,8 @@ pub const SASL_LISTENERS: &str = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTE
 pub const PLAIN_USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required \
     user_alice=\"pw\" user_bob=\"pw\";";
+/// Kafka's default. Once it is set, a broker that stalls briefly stays in sync and keeps leading.
+pub const STABLE_LEADERS: &str = "replica.lag.time.max.ms=30000";
 /// Makes the scrubber find damage within a second.
 pub const FAST_SCRUBBER: [&str; 2] =
     ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];

@@ -33,6 +33,8 @@ struct Nodes {
 
 impl CommandLine for Nodes {
     fn command(&self, line: &str) -> Command {
+        // Any node may serve it.
+        self.cluster.until_propagated();
         milena_at(&self.addresses(), line)
     }
 }

@@ -23,6 +23,7 @@ const PARTITIONS: i32 = 6;
 
 /// Returns the throttle settings of a resource.
 fn limits(cluster: &Cluster, resource: &Resource) -> BTreeMap<String, String> {
+    cluster.until_propagated();
     let entries =
         with_admin(cluster.address(), async |admin| admin.describe_configs(resource, false).await);
     let is_set = |entry: &ConfigEntry| {

@@ -26,6 +26,7 @@ fn a_hidden_topic_counts_for_a_caller_with_all_permissions_on_the_cluster() {
     let mut cluster = Cluster::split(1, 2, FindBy::Voters, &SETTINGS);
     cluster.until_live(&[2, 3]);
     cluster.run("topic create t -r 2");
+    cluster.until_known("t");
     until("the ACL", || cluster.succeeds("acl add bob read --topic t"));
     until("a hidden topic", || cluster.json("topic list") == serde_json::json!([]));
     cluster.node(3).stop();

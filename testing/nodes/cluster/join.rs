@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use milena_harness::background::Background;
 use milena_harness::command::{
-    CommandLine, assert_contains, failed, joining, milena_at, milena_line, outcome, stdout_of,
-    succeeded,
+    CommandLine, assert_contains, failed, joining, milena_at, milena_line, outcome, stdout,
+    stdout_of, succeeded,
 };
 use milena_harness::process::broker::{
     batch, create, fetch, fetch_request, records_of, software, until, until_some,
@@ -475,7 +475,9 @@ fn a_survivor_recovers_without_a_majority() {
     cluster.write("single", batch(&[1]));
     cluster.run("cluster remove 1 --fewer-replicas");
     cluster.run("cluster remove 2 --fewer-replicas");
-    cluster.assert_prints("cluster health", &["healthy"]);
+    cluster.until_outcome("cluster health", |it| {
+        it.status.success() && stdout(it).contains("healthy")
+    });
 }
 
 #[test]
@@ -505,7 +507,7 @@ fn a_broker_is_drained_and_removed() {
     assert!(cluster.partitions("two").into_iter().all(|it| sorted_ids(it.replica_nodes) == [1, 2]));
     cluster.until_voters(&[1, 2]);
     cluster.until_live(&[1, 2]);
-    cluster.run("cluster health");
+    cluster.until_healthy();
 
     cluster.node(2).kill();
     until("the state is reported", || {

@@ -77,8 +77,10 @@ fn a_lone_controller_is_ready_and_describes_the_cluster() {
         assert_eq!(brokers["data"].as_array().map(Vec::len), Some(1), "node {}", node.id);
         assert_eq!(brokers["data"][0]["broker_id"], 2);
         until("it knows the topic", || get("/topics/t")["topic_name"] == "t");
-        let health = get("/health");
-        assert_eq!((&health["healthy"], &health["findings"]), (&json!(true), &json!([])));
+        until("no finding is left", || {
+            let health = get("/health");
+            health["healthy"] == true && health["findings"] == json!([])
+        });
         assert_eq!(get("/quorum")["leader_id"], 1, "node {}", node.id);
         assert_eq!(call(node, "GET", "/metrics", "").status, 200, "node {}", node.id);
     }

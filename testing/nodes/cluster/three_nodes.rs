@@ -5,7 +5,7 @@ use milena_cluster::quorum::QuorumState;
 use milena_harness::process::broker::{batch, create, fetch, fetch_request, records_of, until};
 use milena_harness::process::cluster::{Cluster, Node, describe, made, quorum, sorted_ids, topic};
 use milena_harness::rest_client::{call, cluster_path};
-use milena_harness::settings::HTTP;
+use milena_harness::settings::{HTTP, STABLE_LEADERS};
 use milena_protocol::error_code::ErrorCode;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
@@ -13,7 +13,7 @@ const NAMES: [&str; 3] = ["one", "two", "three"];
 /// All nodes describe the same cluster, and none sends clients away to find the controller.
 #[test]
 fn every_node_accepts_and_reports_the_same() {
-    let cluster = Cluster::live(3, &[]);
+    let cluster = Cluster::live(3, &[STABLE_LEADERS]);
     for (node, name) in cluster.nodes.iter().zip(NAMES) {
         let mut connection = node.connect();
         until("a topic is created", || {

@@ -15,7 +15,7 @@ use milena_harness::process::cluster::{Cluster, describe};
 use milena_harness::process::small_disk::SmallDisk;
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::http_get;
-use milena_harness::settings::HTTP;
+use milena_harness::settings::{HTTP, STABLE_LEADERS};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::run::Batches;
 use rustix::fs::FallocateFlags;
@@ -109,7 +109,7 @@ fn a_truncated_segment_takes_only_its_log_offline() {
 
 #[test]
 fn a_truncated_leader_hands_over_and_catches_up_without_a_restart() {
-    let mut cluster = Cluster::live(3, &[]);
+    let mut cluster = Cluster::live(3, &[STABLE_LEADERS]);
     cluster.create("orders", 1, 3, &[]);
     let state = |cluster: &Cluster| {
         let partition = cluster.partition("orders");

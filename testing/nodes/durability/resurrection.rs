@@ -12,7 +12,7 @@ use milena_harness::process::broker::{
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::{http_get, metric};
-use milena_harness::settings::HTTP;
+use milena_harness::settings::{HTTP, STABLE_LEADERS};
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
@@ -134,7 +134,7 @@ fn reassign(cluster: &Cluster, replicas: &[i32]) {
 
 /// Starts three nodes with the topic on all of them.
 fn start_cluster() -> Cluster {
-    let settings = [&SETTINGS[..], &[HTTP]].concat();
+    let settings = [&SETTINGS[..], &[HTTP, STABLE_LEADERS]].concat();
     let cluster = Cluster::live(3, &settings);
     cluster.create(TOPIC, 1, 3, &COMPACTED);
     cluster.until_in_sync(TOPIC, 3);

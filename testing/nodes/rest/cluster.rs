@@ -240,6 +240,7 @@ fn the_balancer_is_inspected_and_commanded_over_http() {
     assert!(rejected.body.contains("milena.version=3"), "{}", rejected.body);
 
     assert!(node.process().succeeds("cluster features upgrade milena.version=3"));
+    cluster.until_propagated();
     let succeeds =
         |method, path, body: Value| assert_eq!(request(node, method, path, &body).status, 204);
     let replicas =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_harness::group_client;
-use milena_harness::process::broker::{batch, create_replicated, now_ms, produce, until};
+use milena_harness::process::broker::{batch, create_replicated, now_ms, until};
 use milena_harness::process::cluster::{Cluster, Node};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_harness::settings::HTTP;
@@ -39,7 +39,7 @@ fn listed(node: &Node) -> (BTreeMap<String, i32>, Option<String>) {
 fn cluster() -> Cluster {
     let cluster = Cluster::live(3, &SETTINGS);
     cluster.until_created("read", 1, 1, &[]);
-    produce(&mut cluster.leader("read").connect(), "read", batch(&[now_ms(); 10]), -1);
+    cluster.write("read", batch(&[now_ms(); 10]));
     let body = json!({ "topic_name": "read", "to": { "type": "OFFSET", "offset": 4 } });
     for (group, node) in GROUPS.iter().zip(cluster.nodes.iter().cycle()) {
         let path = format!("{}/{group}/offsets:alter", groups_path(node));

@@ -35,6 +35,7 @@ fn filled_with(settings: &[&str]) -> Cluster {
     cluster.until_created("orders", 2, 2, &[]);
     submit(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=2%2C+3&rate=");
     until("they are on 2 and 3", || cluster.replicas("orders") == [[2, 3]; 2]);
+    cluster.until_propagated();
     for partition in topic(&mut cluster.connect(), "orders").partitions {
         let leader = cluster.nodes.iter().find(|node| node.id == partition.leader_id.0);
         let mut connection = leader.expect("a leader").connect();

@@ -22,6 +22,7 @@ fn every_node_shows_the_holder_of_a_lock_and_all_sessions() {
     let [holder_id, waiter_id] =
         [&holder, &waiter].map(|it| format!("{:#x}<", it.session.session_id));
 
+    cluster.until_propagated();
     for node in cluster.up() {
         let locks = call(node, "GET", "/console/locks", "").body;
         assert_contains(&locks, &["/&lt;b&gt;job", &holder_id, &format!(">{}<", held.czxid)]);

@@ -4,12 +4,12 @@ use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{alter, create_replicated, large, produce, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::{call, cluster_path};
-use milena_harness::settings::HTTP;
+use milena_harness::settings::{HTTP, STABLE_LEADERS};
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 fn cluster_with_topic(configs: &[(&str, &str)]) -> Cluster {
-    let cluster = Cluster::live(3, &[HTTP]);
+    let cluster = Cluster::live(3, &[HTTP, STABLE_LEADERS]);
     cluster.until_created("orders", 1, 3, configs);
     cluster
 }

@@ -26,6 +26,7 @@ fn start() -> Cluster {
     cluster.until_created("jobs", 1, 3, &[]);
     cluster.until_in_sync("jobs", 3);
     cluster.run("group seek workers --share --topic jobs --to beginning");
+    cluster.until_propagated();
     cluster
 }
 

@@ -92,6 +92,7 @@ fn a_group_deletion_that_is_committed_after_its_timeout_is_audited() {
     let cluster = Cluster::split(1, 3, FindBy::Voters, &settings);
     assert!(create(&mut cluster.connect(), "t", 1, &[]).is_none());
     until("the group exists", || cluster.succeeds("group seek g --topic t --to beginning"));
+    cluster.until_propagated();
     let leader = made(&mut cluster.connect(), "__consumer_offsets").partitions[0].leader_id.0;
     let (coordinator, followers): (Vec<_>, Vec<_>) =
         cluster.brokers().partition(|node| node.id == leader);

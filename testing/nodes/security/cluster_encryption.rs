@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use milena_auth::authority::Authority;
 use milena_harness::LOAD_PAUSE;
 use milena_harness::background::Background;
-use milena_harness::command::milena_at;
+use milena_harness::command::{milena_at, stdout_of};
 use milena_harness::process::Process;
 use milena_harness::process::broker::{in_parallel, until};
 use milena_harness::process::cluster::{free_ports, voters_setting};
@@ -126,9 +126,26 @@ impl ChangingCluster {
         }
     }
 
+    /// Creates the topic of a listener, and waits until every broker knows it.
+    fn create_topic(&self, listener: &str) {
+        let create = format!("topic create {listener} --partitions 1 --replicas 3");
+        stdout_of(&mut self.milena(&create, listener));
+        for port in self.ports(listener) {
+            let mut list = self.milena_via(&[*port], "topic list", listener);
+            until("the topic is known", || stdout_of(&mut list).contains(listener));
+        }
+    }
+
+    fn ports(&self, listener: &str) -> &[u16] {
+        if listener == "plain" { &self.plain } else { &self.encrypted }
+    }
+
     /// Builds a command that connects to the listener `plain` or `encrypted`.
     fn milena(&self, line: &str, listener: &str) -> Command {
-        let ports = if listener == "plain" { &self.plain } else { &self.encrypted };
+        self.milena_via(self.ports(listener), line, listener)
+    }
+
+    fn milena_via(&self, ports: &[u16], line: &str, listener: &str) -> Command {
         let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let mut command = milena_at(&addresses.join(","), line);
         command.arg("--command-config").arg(self.files.path().join(listener));
@@ -151,8 +168,7 @@ struct Traffic {
 
 impl Traffic {
     fn start(cluster: &ChangingCluster, listener: &str) -> Self {
-        let create = format!("topic create {listener} --partitions 1 --replicas 3");
-        assert!(cluster.milena(&create, listener).status().unwrap().success());
+        cluster.create_topic(listener);
         let consumer =
             Background::spawn(&mut cluster.milena(&format!("topic consume {listener}"), listener));
         let mut producer = cluster.milena(&format!("topic produce {listener}"), listener);
@@ -175,8 +191,10 @@ impl Traffic {
         self.end.send(()).unwrap();
         let count = self.writer.join().unwrap();
         assert!(self.producer.wait().unwrap().success());
-        until("all records are read", || self.consumer.stdout().matches('\n').count() >= count);
-        assert_eq!(self.consumer.ended(), None, "the consumer goes on");
+        until("all records are read", || {
+            self.consumer.ended().is_some() || self.consumer.stdout().matches('\n').count() >= count
+        });
+        assert_eq!(self.consumer.ended(), None, "the consumer goes on: {}", self.consumer.stderr());
         assert!(self.consumer.stdout().lines().eq((0..count).map(|number| number.to_string())));
     }
 }

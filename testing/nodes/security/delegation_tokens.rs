@@ -32,6 +32,7 @@ fn only_a_user_that_may_alter_the_cluster_expires_the_tokens_of_others() {
     let mut expire = || bob.call(&request, 2).unwrap().error_code;
     assert_eq!(expire(), ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH);
     cluster.run("acl add bob alter --cluster");
+    cluster.until_every_node_lists("acl list", "bob");
     assert_eq!(expire(), ErrorCode::NONE);
 }
 

@@ -16,7 +16,7 @@ use milena_protocol::api::metadata::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
-use super::broker::{create_replicated, in_parallel, produce, until, until_some};
+use super::broker::{create_replicated, in_parallel, produce, software, until, until_some};
 use super::new_mount::in_new_mount;
 use super::small_disk::SmallDisk;
 use super::{Connection, Process, moment, serve, with_small_topics};
@@ -430,6 +430,18 @@ impl Cluster {
     pub fn until_known(&self, name: &str) {
         for mut connection in self.brokers().map(Node::connect) {
             until("the topic is known", || topic(&mut connection, name).error_code.is_none());
+        }
+    }
+
+    /// Waits until every running broker has applied all metadata changes that were acknowledged so
+    /// far. A response only implies that for the active controller. No node may be paused.
+    pub fn until_propagated(&self) {
+        // The epoch of the features is the offset of the node's metadata.
+        let offset =
+            |node: &Node| node.connect().ask(&software("test", "1"), 4).finalized_features_epoch;
+        let newest = self.up().map(offset).max().expect("a running node");
+        for node in self.brokers() {
+            until("the newest metadata", || offset(node) >= newest);
         }
     }
 

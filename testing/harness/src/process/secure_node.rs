@@ -231,7 +231,10 @@ impl SteadyProducer {
             }
             sent
         });
-        until("a record", || !node.run(&format!("topic consume {topic} -e")).is_empty());
+        // The node may not know the topic yet.
+        node.until_outcome(&format!("topic consume {topic} -e"), |it| {
+            it.status.success() && !it.stdout.is_empty()
+        });
         Self { process, is_over, feeder }
     }
 

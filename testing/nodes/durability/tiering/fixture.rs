@@ -13,7 +13,7 @@ use milena_harness::process::broker::{
 };
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::metric;
-use milena_harness::settings::HTTP;
+use milena_harness::settings::{HTTP, STABLE_LEADERS};
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
@@ -48,6 +48,7 @@ impl Tiered {
             "milena.tier.upload.interval.ms=200",
             "remote.log.manager.task.interval.ms=100",
             HTTP,
+            STABLE_LEADERS,
         ];
         Self { cluster: Cluster::live(nodes, &[&settings, more].concat()), root }
     }
@@ -101,11 +102,13 @@ impl Tiered {
     #[track_caller]
     pub fn set(&self, configs: &[(&str, &str)]) {
         assert_eq!(self.alter(configs), ErrorCode::NONE);
+        self.cluster.until_propagated();
     }
 
     pub fn allow_overwrite(&self) {
         let overwrite = [("milena.tier.overwrite.bucket", "true")];
         assert_eq!(alter(&mut self.connect(), BROKER, "", &overwrite), ErrorCode::NONE);
+        self.cluster.until_propagated();
     }
 
     /// The node that leads `t` in the metadata.

@@ -30,6 +30,7 @@ fn http_status(node: &SecureNode, keystore: &str) -> String {
 async fn removal_ends_open_and_new_connections_on_every_node() {
     let controller = SecureNode::founder(&[]);
     let (other, removed) = (controller.invite(&BROKER), controller.invite(&BROKER));
+    other.await_healthy(3, 1);
     let keystore = removed.read("node.pem");
     let mut open = Vec::new();
     for node in [&controller, &other] {
