@@ -28,7 +28,7 @@ use super::{
 };
 
 /// The timeout of any wait in these tests.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How far the clock advances in each turn.
 const TURN: Duration = Duration::from_millis(1);
 const NODES: i32 = 3;

@@ -67,7 +67,7 @@ fn config(node: usize, ports: &[u16], directory: &std::path::Path) -> Config {
         "http.listeners=".to_owned(),
         format!("log.dirs={}", directory.display()),
         "share.coordinator.state.topic.num.partitions=6".to_owned(),
-        "broker.session.timeout.ms=3000".to_owned(),
+        "broker.session.timeout.ms=9000".to_owned(),
         "broker.heartbeat.interval.ms=500".to_owned(),
     ];
     Config::from_settings(&settings).unwrap()

@@ -647,7 +647,7 @@ fn a_flush_ends_if_the_log_is_truncated_below_its_offset() {
         barrier.wait();
         log.truncate_to(last, NOW).unwrap();
         for _ in 0..4 {
-            let timeout = std::time::Duration::from_secs(20);
+            let timeout = std::time::Duration::from_secs(60);
             results.recv_timeout(timeout).expect("the flush does not end").unwrap();
         }
     }

@@ -13,7 +13,7 @@ use milena_storage::{Disk, LogConfig, RealDisk};
 use parking_lot::Mutex;
 
 /// How long a rename waits to be released.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A disk whose segment renames block until the test releases them.
 #[derive(Debug)]

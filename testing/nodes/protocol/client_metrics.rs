@@ -158,6 +158,8 @@ fn a_collector_gets_what_clients_send() {
         let mut message = Vec::new();
         let mut part = [0; 4096];
         let end = requested.client_instance_id.to_string();
+        // The timeout finds the end of a request, so it begins with the first byte.
+        let _ = stream.peek(&mut part);
         stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
         while let Ok(count @ 1..) = stream.read(&mut part) {
             message.extend_from_slice(&part[..count]);

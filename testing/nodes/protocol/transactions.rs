@@ -208,7 +208,8 @@ fn the_next_producer_aborts_and_fences_the_one_before() {
 #[test]
 fn a_transaction_that_takes_too_long_is_aborted() {
     let mut broker = Broker::with_topic(&[]);
-    let producer = init(&mut broker, 100);
+    // The time runs from before the first append, which must still succeed.
+    let producer = init(&mut broker, 3_000);
     assert_eq!(write(&mut broker, producer, 0, 12), ErrorCode::NONE);
     until("it is aborted", || stable(&mut broker) == 2);
     assert_eq!(committed(&mut broker).aborted_transactions.unwrap_or_default().len(), 1);

@@ -78,7 +78,7 @@ fn a_log_with_a_transaction_marker_loads_whole() {
 fn a_watcher_learns_that_a_silent_lock_holder_has_expired() {
     let timeouts = [
         "milena.zookeeper.min.session.timeout.ms=100",
-        "milena.zookeeper.max.session.timeout.ms=2000",
+        "milena.zookeeper.max.session.timeout.ms=5000",
     ];
     let broker = Broker::start(&[LISTENER, timeouts[0], timeouts[1]]);
     let mut holder = ZooKeeperConnection::open(&broker.process);

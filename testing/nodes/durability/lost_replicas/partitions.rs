@@ -9,7 +9,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::batch::{HEADER_BYTES, LOG_OVERHEAD_BYTES};
 use milena_protocol::record::run::Batches;
 
-use super::support::{cut_power, delete_files, filled, split, until_recovered, *};
+use super::support::{SHORT_SESSIONS, cut_power, delete_files, filled, split, until_recovered, *};
 
 const UNCLEAN: (&str, &str) = ("unclean.leader.election.enable", "true");
 
@@ -90,7 +90,7 @@ fn the_only_replica_that_is_lost_with_its_own_marks_alone_fails_the_health_check
 
 #[test]
 fn the_only_replica_on_an_empty_disk_fails_the_health_check() {
-    let mut cluster = filled(split(1, &["broker.session.timeout.ms=3000"]), &[UNCLEAN]);
+    let mut cluster = filled(split(1, &SHORT_SESSIONS), &[UNCLEAN]);
     cluster.node(2).stop();
     empty_disk(&mut cluster, 2);
     cluster.node(2).start();
@@ -240,7 +240,7 @@ fn a_replica_that_takes_over_skips_what_the_leader_may_have_lost_with_its_write_
 
 /// Stops all brokers, and starts them again with an empty disk for broker 3, the last in sync.
 fn replace_disk_of_last_leader(min_isr: &str) -> Cluster {
-    let mut cluster = filled(split(2, &[min_isr, "broker.session.timeout.ms=3000"]), &[]);
+    let mut cluster = filled(split(2, &[min_isr, SHORT_SESSIONS[0], SHORT_SESSIONS[1]]), &[]);
     stop_brokers(&mut cluster, 3);
     empty_disk(&mut cluster, 3);
     cluster.node(2).start();
@@ -269,7 +269,7 @@ fn the_last_known_leader_on_an_empty_disk_hands_over_and_reports_what_it_alone_m
 
 #[test]
 fn a_disk_that_returns_after_its_replacement_was_written_to_is_reported() {
-    let mut cluster = filled(split(1, &["broker.session.timeout.ms=3000"]), &[UNCLEAN]);
+    let mut cluster = filled(split(1, &SHORT_SESSIONS), &[UNCLEAN]);
     cluster.node(2).stop();
     let disk = cluster.node(2).directory().to_owned();
     let away = tempfile::tempdir_in(disk.parent().unwrap()).unwrap();

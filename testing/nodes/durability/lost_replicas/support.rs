@@ -10,6 +10,9 @@ use milena_protocol::record::run::Batches;
 
 /// The number of records in each topic, one per batch.
 pub const RECORDS: i64 = 20;
+/// Sessions that end soon after a broker does, but not when one heartbeat is late.
+pub const SHORT_SESSIONS: [&str; 2] =
+    ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300"];
 
 /// Creates a topic on all brokers and writes [`RECORDS`] records.
 pub fn fill(cluster: &Cluster, name: &str, configs: &[(&str, &str)]) {

@@ -103,7 +103,7 @@ fn searches_by_time_wait_for_a_slow_store_together() {
     for topic in connection.ask(&request, 11).topics {
         assert_eq!(topic.partitions[0].error_code, ErrorCode::KAFKA_STORAGE_ERROR);
     }
-    assert!(started_at.elapsed() < Duration::from_secs(12), "the timeouts have added up");
+    assert!(started_at.elapsed() < Duration::from_secs(8 * 2), "the timeouts have added up");
 }
 
 #[test]

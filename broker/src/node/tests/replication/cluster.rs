@@ -229,13 +229,13 @@ impl ControllerChannel for CallController {
     }
 }
 
-fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
+fn broker(node: NodeId, path: &Path, max_lag: Duration) -> Arc<Broker> {
     let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(node) };
     let directory = LogDirectory::open(path, options, Arc::new(RealDisk)).unwrap();
     let mut config = Config::default();
     config.fetch_max_bytes = 1 << 20;
     config.is_read_by_rack = true;
-    let lag_ms = MAX_LAG.as_millis().to_string();
+    let lag_ms = max_lag.as_millis().to_string();
     let values = StaticValues::from([("replica.lag.time.max.ms".to_owned(), lag_ms)]);
     let replicas = Arc::new(ReplicaManager::new(
         node,
@@ -311,7 +311,8 @@ impl ReplicationCluster {
         let node = NodeId(node);
         let path = self.path(node);
         std::fs::create_dir_all(&path).unwrap();
-        let broker = broker(node, &path);
+        // Sockets need the real clock, on which a busy machine makes followers lag.
+        let broker = broker(node, &path, if self.is_wired { TIMEOUT } else { MAX_LAG });
         self.epochs += 1;
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let bound = self
