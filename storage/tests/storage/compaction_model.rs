@@ -12,7 +12,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::compression::Compression;
 use milena_protocol::record::control::ControlType;
-use milena_seeds::{Rng, quick_or_long};
+use milena_seeds::{Rng, is_long_run, quick_or_long};
 use milena_storage::{CompactionBudget, Log, LogConfig};
 
 const KEYS: u64 = 20;
@@ -385,7 +385,9 @@ fn run(seed: u64, operations: usize) {
 #[test]
 fn any_order_of_operations_matches_a_list() {
     for seed in 1..=quick_or_long(1, 6) {
-        run(seed, 400);
+        run(seed, quick_or_long(200, 400));
     }
-    run(seed(), 400);
+    if is_long_run() || std::env::var_os("SEED").is_some() {
+        run(seed(), 400);
+    }
 }

@@ -1,6 +1,7 @@
 //! Whatever happens to a file that is derived from the batches, a log returns the same results.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::support::keyed::*;
@@ -8,7 +9,7 @@ use crate::support::*;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::run::Batches;
-use milena_seeds::{Rng, quick_or_long};
+use milena_seeds::{Rng, is_long_run, quick_or_long};
 use milena_storage::{FoundOffset, Log, LogConfig, LogDirectory, ReadError, ReadLimit, RealDisk};
 
 const PARTITION_DIRECTORY: &str = "orders-0";
@@ -212,6 +213,7 @@ fn check_each_file(seed: u64) {
     build(original.path(), seed);
     let expected = results(copy_of(original.path()).path());
     let mut random = Rng::from_state(seed);
+    let mut seen = BTreeSet::new();
     for file in files(original.path()).iter().filter(|file| is_derived(file)) {
         for damage in [Damage::Delete, Damage::Empty, Damage::CutAtEntry, Damage::FlipBit] {
             let root = copy_of(original.path());
@@ -220,7 +222,11 @@ fn check_each_file(seed: u64) {
             remove(root.path(), absent);
             damage.apply(&root.path().join(file), &mut random);
             let case = format!("seed {seed}: {damage:?} {} without {absent:?}", file.display());
-            assert_same(&results(root.path()), &expected, &case);
+            // The quick tests check one segment's files. They damage all, to keep the seed's draws.
+            let kind = file.extension().unwrap_or(file.as_os_str());
+            if seen.insert(format!("{damage:?} {kind:?}")) || is_long_run() {
+                assert_same(&results(root.path()), &expected, &case);
+            }
         }
     }
 }

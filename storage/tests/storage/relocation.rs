@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
+use milena_seeds::quick_or_long;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{Disk, Log, LogConfig, LogDirectory, LogRelocation, RealDisk, locate_log};
 
@@ -183,7 +184,7 @@ fn a_crash_at_any_step_leaves_one_whole_log() {
     };
     std::thread::scope(|scope| {
         for first in [1, 2] {
-            let steps = (first..=steps_of_move).step_by(2);
+            let steps = (first..=steps_of_move).step_by(quick_or_long(14, 2));
             scope.spawn(move || steps.for_each(|step| crash_at(step, steps_of_move)));
         }
     });

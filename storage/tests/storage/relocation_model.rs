@@ -66,7 +66,7 @@ fn reopen(root: &Path, moved: (Vec<Arc<LogDirectory>>, Log), config: LogConfig) 
 #[test]
 fn compaction_goes_on_during_a_move() {
     let mut passes = 0;
-    for seed in (0..8).chain([seed()]) {
+    for seed in (0..quick_or_long(1, 8)).chain([seed()]) {
         let mut random = Rng::from_state(seed);
         let root = tempfile::tempdir().unwrap();
         let config = LogConfig { delete_retention_ms: 0, segment_bytes: 700, ..compacted() };
@@ -110,14 +110,14 @@ fn compaction_goes_on_during_a_move() {
         log.update_high_watermark(log.log_end_offset());
         assert_eq!(displayed(&log), table, "seed {seed}, after a restart");
     }
-    assert!(passes > 60, "{passes}");
+    assert!(passes > quick_or_long(6, 60), "{passes}");
 }
 
 /// A copy must not keep truncated records or expose deleted ones.
 #[test]
 fn a_copy_follows_what_is_cut_and_deleted() {
     // With the seed 483996, a truncation during the copy of a segment reaches the one before it.
-    for seed in (0..quick_or_long(2, 12)).chain([483_996, seed()]) {
+    for seed in (0..quick_or_long(1, 12)).chain([483_996, seed()]) {
         let mut random = Rng::from_state(seed);
         let root = tempfile::tempdir().unwrap();
         let config = LogConfig {

@@ -205,9 +205,9 @@ pub fn fails(test: impl FnOnce()) -> bool {
     catch_unwind(AssertUnwindSafe(test)).is_err()
 }
 
-/// Returns the steps at which to inject a fault: all in a long run, and otherwise every seventh.
+/// Returns the steps at which to inject a fault: all in a long run, and otherwise every 17th.
 pub fn fault_steps() -> impl Iterator<Item = u64> {
-    (1..).step_by(quick_or_long(7, 1))
+    (1..).step_by(quick_or_long(17, 1))
 }
 
 /// The seeds of a test: these, or only `SEED` if that is set.

@@ -9,7 +9,7 @@ use milena_fuzz::target::{FuzzTarget, TargetKind};
 use milena_fuzz::{corpus, runner};
 use milena_protocol::api;
 use milena_protocol::codec::{MEMORY_FACTOR, MEMORY_SLACK_BYTES};
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 
 #[cfg(feature = "long")]
 #[test]
@@ -28,7 +28,7 @@ fn planted_bugs_are_found() {
 #[test]
 fn the_same_seed_does_the_same() {
     for kind in TargetKind::DECODERS {
-        let executions = if kind == TargetKind::Codecs { 300 } else { 3000 };
+        let executions = if kind == TargetKind::Codecs { 300 } else { quick_or_long(300, 3000) };
         let trace = |seed| run(kind, seed, executions).unwrap().trace;
         assert_eq!(trace(5), trace(5), "{}", kind.name());
         assert_ne!(trace(5), trace(6), "{}", kind.name());

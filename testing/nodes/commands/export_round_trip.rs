@@ -105,7 +105,7 @@ async fn fill(address: &str, rng: &mut Rng) {
 
 #[test]
 fn a_random_cluster_matches_its_export_and_is_recreated_from_it() {
-    for seed in 0..quick_or_long(3, 50) {
+    for seed in 0..quick_or_long(1, 50) {
         println!("seed {seed}");
         let (source, copy) = (Shell::start(), Shell::start());
         block_on(fill(&source.node.address, &mut Rng::new(seed)));

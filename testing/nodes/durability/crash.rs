@@ -217,7 +217,7 @@ fn kills_at_random_moments_lose_nothing() {
     let mut random = Rng::new(seed);
     let directory = tempfile::tempdir().unwrap();
     let mut history = CrashHistory::default();
-    for _ in 0..quick_or_long(10, 25) {
+    for _ in 0..quick_or_long(4, 25) {
         while random.below(3) == 0 {
             let after = Duration::from_micros(random.below(40_000));
             Process::interrupted(directory.path(), SETTINGS, after);

@@ -3,10 +3,11 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_harness::process::Process;
-use milena_harness::process::broker::until;
+use milena_harness::process::broker::{in_parallel, until};
 use milena_protocol::api::create_delegation_token::CreateDelegationTokenRequest;
 use milena_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use milena_protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 
 use crate::security::revocation::cluster::{TestCluster, password_in};
 use crate::security::revocation::wire::{Kafka, Login};
@@ -40,6 +41,7 @@ fn only_a_user_that_may_alter_the_cluster_expires_the_tokens_of_others() {
 fn a_broker_expires_the_tokens_that_a_dedicated_controller_leaves() {
     // The removal of a user takes at most 1,000 tokens with it.
     const TOKEN_COUNT: usize = 1_001;
+    const CONNECTIONS: usize = 8;
     const KEY: &str = "delegation.token.secret.key=Xq3vT8nLw1ZbK6dYp0RsJ4mHc9GfE2uA7oNi5BtV";
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let settings = ["process.roles=controller", "node.id=1", KEY];
@@ -50,9 +52,17 @@ fn a_broker_expires_the_tokens_that_a_dedicated_controller_leaves() {
     let broker = Process::join(&controller.address, directories[1].path(), &settings);
     let alice = password_in("alice", &broker.run("user add alice --generate --json"));
     until("the broker knows alice", || Kafka::open(&broker, &alice).is_some());
-    let mut connection = Kafka::open(&broker, &alice).unwrap();
-    let mut create = || connection.call(&CreateDelegationTokenRequest::default(), 3).unwrap();
-    let tokens: Vec<_> = (0..TOKEN_COUNT).map(|_| create()).collect();
+    let tokens = Mutex::new(Vec::new());
+    // Concurrent requests share their commits.
+    in_parallel(0..CONNECTIONS, |first| {
+        let mut connection = Kafka::open(&broker, &alice).unwrap();
+        for _ in (first..TOKEN_COUNT).step_by(CONNECTIONS) {
+            let token = connection.call(&CreateDelegationTokenRequest::default(), 3).unwrap();
+            assert_eq!(token.error_code, ErrorCode::NONE);
+            tokens.lock().push(token);
+        }
+    });
+    let tokens = tokens.into_inner();
     let last = tokens.iter().max_by_key(|token| token.token_id.to_string()).unwrap();
     let (id, secret) = (last.token_id.to_string(), BASE64.encode(&*last.hmac));
     let token = Login::DelegationToken { id, secret };

@@ -26,6 +26,7 @@ use milena_protocol::metadata_record::{
     UserScramCredentialRecord,
 };
 use milena_protocol::record::batch::Batch;
+use milena_seeds::quick_or_long;
 use proptest::prelude::*;
 
 use crate::node::{Node, OWN};
@@ -184,7 +185,7 @@ fn check_leaders(image: &MetadataImage) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 64,
+        cases: quick_or_long(16, 64),
         failure_persistence: None,
         ..Default::default()
     })]

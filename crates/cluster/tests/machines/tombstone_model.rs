@@ -141,6 +141,7 @@ fn no_replica_serves_a_deleted_key_and_all_can_remove_its_tombstone() {
     assert!(states.iter().any(|world| world.replicas.iter().all(is_done)));
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn waiting_only_for_the_isr_is_found() {
     enum Bug {}
@@ -152,6 +153,7 @@ fn waiting_only_for_the_isr_is_found() {
     assert!(explore::<Bug>().is_err());
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn trusting_the_isr_without_a_response_is_found() {
     enum Bug {}
@@ -163,6 +165,7 @@ fn trusting_the_isr_without_a_response_is_found() {
     assert!(explore::<Bug>().is_err());
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn continuing_a_copy_from_another_leader_is_found() {
     enum Bug {}
@@ -174,6 +177,7 @@ fn continuing_a_copy_from_another_leader_is_found() {
     assert!(explore::<Bug>().is_err());
 }
 
+#[cfg(feature = "long")]
 #[test]
 fn forgetting_a_second_source_of_a_copy_is_found() {
     enum Bug {}

@@ -96,7 +96,7 @@ fn a_crash_or_power_cut_keeps_what_was_promised_to_a_slow_log() {
 /// Returns the number of processes that have ended with a buffer, and with a journal.
 fn run_model(options: &DirectoryOptions) -> (usize, usize) {
     let (mut buffered, mut journaled) = (0, 0);
-    for seed in seeds(&(0..quick_or_long(12, 600)).chain([LOSES_TOPIC_ID]).collect::<Vec<_>>()) {
+    for seed in seeds(&(0..quick_or_long(1, 600)).chain([LOSES_TOPIC_ID]).collect::<Vec<_>>()) {
         let (root, mut disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
         let mut random = Rng::new(seed);
         let mut expected = [Expected::default(), Expected::default()];

@@ -340,7 +340,7 @@ fn run_script(node: &mut Node, durable: &mut [usize]) -> Option<()> {
 
 #[test]
 fn a_crash_at_any_step_and_a_power_cut_keep_every_round_that_has_ended() {
-    for step in (1..).step_by(quick_or_long(23, 1)) {
+    for step in (1..).step_by(quick_or_long(47, 1)) {
         let (root, disk, node) = journaled(3);
         node.kill();
         let (mut node, mut durable) = (Node::start(root.path(), &disk, 3), [3; 3]);

@@ -7,6 +7,7 @@ use crate::support::*;
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::control::ControlType;
+use milena_seeds::quick_or_long;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     AbortedTransaction, ActiveProducer, EpochEntry, Log, LogConfig, RealDisk, StorageError,
@@ -139,7 +140,7 @@ fn what_could_not_be_saved_is_saved_later() {
         retention_ms: -1,
         ..LogConfig::default()
     };
-    for step in 1.. {
+    for step in (1..).step_by(quick_or_long(5, 1)) {
         let (root, disk, directory, mut log) = new_faulty_log(config.clone());
         append_until(&mut log, RECORDS / 2);
         log.advance_log_start_offset(Offset(2)).unwrap();

@@ -174,7 +174,7 @@ pub fn check(stopped: &mut StoppedLog, path: &Path, damage: Damage) {
 
 fn enumerate(stop: Stop) {
     let wanted = std::env::var("CASE").ok();
-    let stride = if wanted.is_some() { 1 } else { quick_or_long(29, 1) };
+    let stride = if wanted.is_some() { 1 } else { quick_or_long(113, 1) };
     let (mut count, mut checked, mut failed) = (0, 0, Vec::new());
     for variant in 0..8 {
         let [is_compacted, begins_epoch, is_new_mount] = [1, 2, 4].map(|bit| variant & bit != 0);

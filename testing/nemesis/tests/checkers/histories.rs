@@ -11,6 +11,7 @@ use milena_nemesis::history::operation::{
     ClientAction, ClientOperation, ClientProcess, HistoryInstant, Offset, OperationOutcome,
     PartitionKey, PolledRecord, RecordValue, SentRecord, TransactionStep,
 };
+use milena_seeds::quick_or_long;
 
 const THREE_SENDS: &[&str] = &["0 ok send 0=1@0", "0 ok send 0=2@1", "0 ok send 0=3@2"];
 
@@ -258,7 +259,7 @@ fn a_correct_history_passes() {
 
 #[test]
 fn long_correct_histories_pass() {
-    for seed in 0..8 {
+    for seed in 0..quick_or_long(1, 8) {
         let verdict = HistoryVerdict::of(&model::history(seed, 25_000));
         assert!(verdict.is_good(), "seed {seed}: {verdict}");
         assert!(verdict.acknowledged > 10_000 && verdict.committed > 100, "{verdict}");

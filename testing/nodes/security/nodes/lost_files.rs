@@ -245,7 +245,7 @@ async fn a_new_key_is_rejected_unless_it_is_the_admitted_one_and_the_admission_i
 
 #[test]
 fn a_running_node_restores_its_token_key() {
-    let voter = founder_with_ca(&[]);
+    let voter = founder_with_ca(&FREQUENT_CHECKS);
     let (path, key) = (voter.file(TOKEN_KEY), voter.read(TOKEN_KEY));
     std::fs::remove_file(&path).unwrap();
     until("the restored key", || std::fs::read_to_string(&path).is_ok_and(|it| it == key));

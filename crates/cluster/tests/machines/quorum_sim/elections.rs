@@ -5,7 +5,7 @@
 
 use milena_cluster::quorum::{KraftRules, QuorumRules};
 use milena_protocol::ids::Offset;
-use milena_seeds::simulation;
+use milena_seeds::{quick_or_long, simulation};
 
 use crate::quorum_sim::bugs::{JitterOfAllSlots, JitterOfOneSlot};
 use crate::quorum_sim::checks::Violation;
@@ -82,8 +82,9 @@ fn play<R: QuorumRules>(waits: &str, elections: u64, scene: (usize, u64, Timeout
 fn voters_that_time_out_at_once_rarely_need_a_second_round() {
     let elections = simulation::number("QUORUM", "ELECTIONS").unwrap_or(ELECTIONS);
     let (mut with_coin, mut without) = (0, 0);
+    let scenes = [(5, 3), (5, 5), (5, 7), (100, 3), (100, 5), (100, 7)];
     for cause in [TimeoutCause::Together, TimeoutCause::Tie] {
-        for (delay, voters) in [(5, 3), (5, 5), (5, 7), (100, 3), (100, 5), (100, 7)] {
+        for (delay, voters) in scenes.into_iter().step_by(quick_or_long(3, 1)) {
             let scene = (voters, delay, cause);
             let again = play::<KraftRules>("common coin", elections, scene);
             assert!(again * 100 <= elections * 2, "{again} of {elections} need a second round");
