@@ -1,7 +1,6 @@
 //! Whatever happens to a file that is derived from the batches, a log returns the same results.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::support::keyed::*;
@@ -166,9 +165,13 @@ fn is_derived(path: &Path) -> bool {
 }
 
 fn copy_of(root: &Path) -> tempfile::TempDir {
+    copy_files(root, files(root))
+}
+
+fn copy_files(root: &Path, files: Vec<PathBuf>) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     std::fs::create_dir(copy.path().join(PARTITION_DIRECTORY)).unwrap();
-    for file in files(root) {
+    for file in files {
         std::fs::copy(root.join(&file), copy.path().join(&file)).unwrap();
     }
     copy
@@ -216,15 +219,17 @@ fn check_each_file(seed: u64) {
     let mut seen = BTreeSet::new();
     for file in files(original.path()).iter().filter(|file| is_derived(file)) {
         for damage in [Damage::Delete, Damage::Empty, Damage::CutAtEntry, Damage::FlipBit] {
-            let root = copy_of(original.path());
+            // The quick tests check one file of each kind, but damage all to keep the seed's draws.
+            let kind = file.extension().unwrap_or(file.as_os_str());
+            let is_checked = seen.insert(format!("{damage:?} {kind:?}")) || is_long_run();
+            let copied = if is_checked { files(original.path()) } else { vec![file.clone()] };
+            let root = copy_files(original.path(), copied);
             // As it was left, after a reboot, or as Kafka and earlier releases leave it.
             let absent = &[TAIL_CHECKPOINT, "txncheck", "producers"][..random.below(4) as usize];
             remove(root.path(), absent);
             damage.apply(&root.path().join(file), &mut random);
             let case = format!("seed {seed}: {damage:?} {} without {absent:?}", file.display());
-            // The quick tests check one segment's files. They damage all, to keep the seed's draws.
-            let kind = file.extension().unwrap_or(file.as_os_str());
-            if seen.insert(format!("{damage:?} {kind:?}")) || is_long_run() {
+            if is_checked {
                 assert_same(&results(root.path()), &expected, &case);
             }
         }

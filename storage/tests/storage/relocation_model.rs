@@ -66,7 +66,7 @@ fn reopen(root: &Path, moved: (Vec<Arc<LogDirectory>>, Log), config: LogConfig) 
 #[test]
 fn compaction_goes_on_during_a_move() {
     let mut passes = 0;
-    for seed in (0..quick_or_long(1, 8)).chain([seed()]) {
+    for seed in (0..quick_or_long(2, 8)).chain([seed()]) {
         let mut random = Rng::from_state(seed);
         let root = tempfile::tempdir().unwrap();
         let config = LogConfig { delete_retention_ms: 0, segment_bytes: 700, ..compacted() };

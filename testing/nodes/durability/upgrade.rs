@@ -3,7 +3,7 @@
 //! `testing/upgrade/make_fixtures.py` made the archives of five brokers. Release 0.1.0 keeps
 //! group `billing` in partition 39 of `__consumer_offsets`, and Kafka in partition 9.
 
-use milena_harness::process::broker::until;
+use milena_harness::process::broker::{in_parallel, until};
 use milena_protocol::error_code::ErrorCode;
 
 use crate::durability::upgrade_support::Fixture;
@@ -77,7 +77,7 @@ fn transactions_that_are_open_across_the_migration_decide_their_offsets() {
 /// The copy then begins with a transaction of its own, which has to end.
 #[test]
 fn a_transaction_that_is_open_in_the_new_partition_decides_its_offset() {
-    for is_commit in [true, false] {
+    in_parallel([true, false], |is_commit| {
         let node = Fixture::single_node();
         let (before, producer) = (node.committed("billing"), node.init_producer("payments"));
         // A group of partition 9 in every release.
@@ -96,7 +96,7 @@ fn a_transaction_that_is_open_in_the_new_partition_decides_its_offset() {
         let all = node.run("topic consume __consumer_offsets -e -p 9 -f %S,%k\\n");
         let is_guard = |it: &str| it.starts_with("-1,") && it.contains("milena.keys.migrated");
         assert!(all.lines().any(is_guard), "the copy did not stop compaction");
-    }
+    });
 }
 
 #[test]
