@@ -59,7 +59,7 @@ async fn end_copied_transactions<M: CoordinatorMachine>(
             .read_to_end(&mut |entry| copies.iter_mut().for_each(|copy| copy.apply(entry)))
             .await;
         match read {
-            Ok(()) => copies.retain(|copy| !end_copy(shard, copy)),
+            Ok(()) => copies.retain(|copy| !end_copy(&migration.partition, shard, copy)),
             Err(reason) => log_retry(migration, &reason),
         }
         if copies.is_empty() {
@@ -70,13 +70,20 @@ async fn end_copied_transactions<M: CoordinatorMachine>(
 }
 
 /// Appends the marker of a copied transaction if its outcome is known. Returns whether it did.
-fn end_copy<M: CoordinatorMachine>(shard: &Arc<CoordinatorShard<M>>, copy: &SourceOutcome) -> bool {
+fn end_copy<M: CoordinatorMachine>(
+    partition: &Arc<Partition>,
+    shard: &Arc<CoordinatorShard<M>>,
+    copy: &SourceOutcome,
+) -> bool {
     let Some(is_commit) = copy.is_commit() else { return false };
     let producer = copy.copy();
     let marker =
         TxnMarker { producer, is_commit, coordinator_epoch: LeaderEpoch(0), is_raised: false };
     let append = |partition: &Partition| partition.append_marker(marker, WallClock.now());
-    shard.decide(producer, is_commit, append).is_ok()
+    let Ok(receipt) = shard.decide(producer, is_commit, append) else { return false };
+    // The high watermark waits for the marker's sync, and no request would start that.
+    partition.begin_sync(receipt.acknowledgement.end);
+    true
 }
 
 /// Deletes the keys that have left this partition, once their target no longer needs them.
