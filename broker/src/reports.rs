@@ -88,7 +88,7 @@ macro_rules! reports {
             match kind {
                 _ if view.sees_all() => Some(json),
                 $(StatusKind::$kind => {
-                    encode::<$query>(view, name, serde_json::from_str(&json).ok()?)
+                    encode::<$query>(view, name, <$query>::from_json(&json)?)
                 })*
             }
         }
@@ -184,7 +184,7 @@ fn encode<Q: ServedQuery>(
     if !view.sees_all() || Q::KIND == StatusKind::Health {
         Q::hide(view, name, &mut report)?;
     }
-    serde_json::to_string(&report).ok()
+    Q::to_json(&report)
 }
 
 /// Requests a report from any broker, including this one. The query runs as this node, so the

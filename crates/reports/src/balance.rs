@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
 use crate::format::node_ids::join_ids;
-use crate::status::{StatusKind, StatusQuery};
+use crate::status::{StatusKind, StatusQuery, json_report};
 
 /// The most moves that a report lists.
 const MAX_LISTED_MOVES: usize = 1000;
@@ -256,5 +256,5 @@ pub struct BalanceQuery;
 
 impl StatusQuery for BalanceQuery {
     const KIND: StatusKind = StatusKind::Balance;
-    type Report = BalanceReport;
+    json_report!(BalanceReport);
 }

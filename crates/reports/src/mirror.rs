@@ -9,7 +9,7 @@ use milena_cluster::mirror::progress::PartitionProgress;
 use milena_cluster::mirror::settings::LinkSettings;
 use serde::{Deserialize, Serialize};
 
-use crate::status::{StatusKind, StatusQuery};
+use crate::status::{StatusKind, StatusQuery, json_report};
 
 /// Requests a broker's view of one link, or of all if the name is empty.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +17,7 @@ pub struct MirrorsQuery<'a>(pub &'a str);
 
 impl StatusQuery for MirrorsQuery<'_> {
     const KIND: StatusKind = StatusKind::Mirrors;
-    type Report = NodeMirrors;
+    json_report!(NodeMirrors);
 
     fn name(&self) -> &str {
         self.0
@@ -106,7 +106,7 @@ pub struct MirrorProgressQuery<'a>(pub &'a str);
 
 impl StatusQuery for MirrorProgressQuery<'_> {
     const KIND: StatusKind = StatusKind::MirrorProgress;
-    type Report = OrdMap<String, Vec<PartitionProgress>>;
+    json_report!(OrdMap<String, Vec<PartitionProgress>>);
 
     fn name(&self) -> &str {
         self.0
@@ -147,7 +147,7 @@ impl SourceCheckQuery {
 
 impl StatusQuery for SourceCheckQuery {
     const KIND: StatusKind = StatusKind::MirrorCheck;
-    type Report = SourceCheck;
+    json_report!(SourceCheck);
 
     fn name(&self) -> &str {
         &self.0

@@ -11,8 +11,6 @@ use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeCon
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 /// The kinds of report. The numbers are part of the wire protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,13 +129,37 @@ impl StatusKind {
 /// A request for one kind of report.
 pub trait StatusQuery {
     const KIND: StatusKind;
-    type Report: Serialize + DeserializeOwned;
+    type Report;
+
+    fn from_json(json: &str) -> Option<Self::Report>;
+
+    fn to_json(report: &Self::Report) -> Option<String>;
 
     /// The topic, group or client that the report is about.
     fn name(&self) -> &str {
         ""
     }
 }
+
+/// Sets the report type of a [`StatusQuery`]. Its JSON code is then compiled once, instead of in
+/// every crate that sends or receives the report.
+#[macro_export]
+macro_rules! json_report {
+    ($report:ty) => {
+        type Report = $report;
+
+        #[inline(never)]
+        fn from_json(json: &str) -> Option<$report> {
+            serde_json::from_str(json).ok()
+        }
+
+        #[inline(never)]
+        fn to_json(report: &$report) -> Option<String> {
+            serde_json::to_string(report).ok()
+        }
+    };
+}
+pub(crate) use json_report;
 
 /// Requests a report from a broker. Returns `None` if the broker does not have it, as with Apache
 /// Kafka. Names that the caller may not describe are hidden.
@@ -160,7 +182,7 @@ pub async fn query_over<Q: StatusQuery>(
     } else {
         request_setting(connection, broker, Q::KIND, query.name()).await?
     };
-    Ok(serde_json::from_slice(&json).ok())
+    Ok(std::str::from_utf8(&json).ok().and_then(Q::from_json))
 }
 
 async fn request_report(

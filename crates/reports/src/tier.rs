@@ -3,7 +3,7 @@
 use milena_base::collections::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::status::{StatusKind, StatusQuery};
+use crate::status::{StatusKind, StatusQuery, json_report};
 
 /// Requests a broker's [`TierReport`]. It has none if neither it nor the cluster has a bucket.
 #[derive(Clone, Copy, Debug)]
@@ -11,7 +11,7 @@ pub struct TierQuery;
 
 impl StatusQuery for TierQuery {
     const KIND: StatusKind = StatusKind::Tier;
-    type Report = TierReport;
+    json_report!(TierReport);
 }
 
 /// Makes a broker upload the committed records of one topic or of all, and requests its
@@ -21,7 +21,7 @@ pub struct FlushQuery<'a>(pub Option<&'a str>);
 
 impl StatusQuery for FlushQuery<'_> {
     const KIND: StatusKind = StatusKind::TierFlush;
-    type Report = FlushReport;
+    json_report!(FlushReport);
 
     fn name(&self) -> &str {
         self.0.unwrap_or_default()

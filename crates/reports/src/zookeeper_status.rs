@@ -7,7 +7,7 @@ use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use crate::status::{self, StatusKind, StatusQuery};
+use crate::status::{self, StatusKind, StatusQuery, json_report};
 
 /// The state of the ZooKeeper service, as its leader sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ pub struct ZooKeeperQuery;
 
 impl StatusQuery for ZooKeeperQuery {
     const KIND: StatusKind = StatusKind::ZooKeeper;
-    type Report = ZooKeeperStatus;
+    json_report!(ZooKeeperStatus);
 }
 
 /// Requests the status from the service's leader. Returns `None` if no client has used the service

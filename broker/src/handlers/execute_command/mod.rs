@@ -27,7 +27,7 @@ pub async fn handle(
     mut context: RequestContext,
     request: ExecuteCommandRequest,
 ) -> ExecuteCommandResponse {
-    let Ok(command) = serde_json::from_str::<Command>(&request.command) else {
+    let Some(command) = Command::from_json(&request.command) else {
         return malformed("the command is malformed, or needs a later release of Milena");
     };
     if matches!(command, Command::RestoreTopic(_)) {

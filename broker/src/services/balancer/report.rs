@@ -23,7 +23,7 @@ pub struct LoadQuery;
 
 impl StatusQuery for LoadQuery {
     const KIND: StatusKind = StatusKind::Load;
-    type Report = BrokerLoad;
+    milena_reports::json_report!(BrokerLoad);
 }
 
 /// A round of the balancer, with what it was based on.

@@ -12,7 +12,7 @@ pub struct CaStatusQuery;
 
 impl StatusQuery for CaStatusQuery {
     const KIND: StatusKind = StatusKind::Ca;
-    type Report = CaStatus;
+    milena_reports::json_report!(CaStatus);
 }
 
 /// The state of the CA. It has no secrets.

@@ -22,6 +22,12 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns `None` for a malformed command, or one of a later release.
+    #[inline(never)]
+    pub fn from_json(json: &str) -> Option<Self> {
+        serde_json::from_str(json).ok()
+    }
+
     /// The broker that executes it; `None` if the active controller does.
     pub fn broker(&self) -> Option<NodeId> {
         match self {

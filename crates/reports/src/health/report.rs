@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use super::hidden_partition::HiddenPartition;
 use super::observations::NodeObservations;
-use crate::status::{self, StatusKind, StatusQuery};
+use crate::status::{self, StatusKind, StatusQuery, json_report};
 
 /// A transaction that stays open for longer than this blocks its consumers.
 const LONG_TRANSACTION: Duration = Duration::from_secs(120);
@@ -87,7 +87,7 @@ pub struct HealthQuery;
 
 impl StatusQuery for HealthQuery {
     const KIND: StatusKind = StatusKind::Health;
-    type Report = BrokerReport;
+    json_report!(BrokerReport);
 }
 
 /// Requests only the [`NodeObservations`] of a broker.
@@ -96,7 +96,7 @@ pub struct ObservationsQuery;
 
 impl StatusQuery for ObservationsQuery {
     const KIND: StatusKind = StatusKind::Observations;
-    type Report = NodeObservations;
+    json_report!(NodeObservations);
 }
 
 impl BrokerReport {

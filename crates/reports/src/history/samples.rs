@@ -6,7 +6,7 @@ use milena_base::collections::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::metric::Metric;
-use crate::status::{StatusKind, StatusQuery};
+use crate::status::{StatusKind, StatusQuery, json_report};
 
 /// Values that a broker has sampled at a regular interval.
 ///
@@ -59,7 +59,7 @@ pub struct NodeHistoryQuery;
 
 impl StatusQuery for NodeHistoryQuery {
     const KIND: StatusKind = StatusKind::NodeHistory;
-    type Report = Samples;
+    json_report!(Samples);
 }
 
 /// Requests a broker's samples of [`Metric::OF_TOPIC`] for the named topic.
@@ -68,7 +68,7 @@ pub struct TopicHistoryQuery<'a>(pub &'a str);
 
 impl StatusQuery for TopicHistoryQuery<'_> {
     const KIND: StatusKind = StatusKind::TopicHistory;
-    type Report = Samples;
+    json_report!(Samples);
 
     fn name(&self) -> &str {
         self.0
@@ -81,7 +81,7 @@ pub struct GroupHistoryQuery<'a>(pub &'a str);
 
 impl StatusQuery for GroupHistoryQuery<'_> {
     const KIND: StatusKind = StatusKind::GroupHistory;
-    type Report = Samples;
+    json_report!(Samples);
 
     fn name(&self) -> &str {
         self.0

@@ -32,7 +32,7 @@ pub struct TopicRatesQuery;
 
 impl StatusQuery for TopicRatesQuery {
     const KIND: StatusKind = StatusKind::TopicRates;
-    type Report = OrdMap<String, TopicRate>;
+    milena_reports::json_report!(OrdMap<String, TopicRate>);
 }
 
 /// Requests the size in bytes of the partitions that a broker leads, by topic.
@@ -41,7 +41,7 @@ pub struct TopicSizesQuery;
 
 impl StatusQuery for TopicSizesQuery {
     const KIND: StatusKind = StatusKind::TopicSizes;
-    type Report = OrdMap<String, u64>;
+    milena_reports::json_report!(OrdMap<String, u64>);
 }
 
 /// Requests the last ten minutes of the named topic's rates, which earlier releases have too.
@@ -50,7 +50,7 @@ pub struct RecentTopicRatesQuery<'a>(pub &'a str);
 
 impl StatusQuery for RecentTopicRatesQuery<'_> {
     const KIND: StatusKind = StatusKind::RecentTopicRates;
-    type Report = Vec<TopicRate>;
+    milena_reports::json_report!(Vec<TopicRate>);
 
     fn name(&self) -> &str {
         self.0

@@ -10,7 +10,7 @@ pub struct ClientsQuery;
 
 impl StatusQuery for ClientsQuery {
     const KIND: StatusKind = StatusKind::Clients;
-    type Report = Vec<ClientSummary>;
+    milena_reports::json_report!(Vec<ClientSummary>);
 }
 
 /// Requests all metrics of the clients with this client id or instance id.
@@ -19,7 +19,7 @@ pub struct ClientQuery<'a>(pub &'a str);
 
 impl StatusQuery for ClientQuery<'_> {
     const KIND: StatusKind = StatusKind::Client;
-    type Report = Vec<ClientDetails>;
+    milena_reports::json_report!(Vec<ClientDetails>);
 
     fn name(&self) -> &str {
         self.0
