@@ -3,11 +3,14 @@
 //! Build time follows the amount of generated code, which unlike time does not vary with the host.
 
 use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
 
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 use serde_json::Value;
+
+use crate::long_build::plain_cargo;
 
 /// Kilobytes of x86-64 code, including the crate's copies of generic functions. To raise one, lower
 /// another, or measure that the build times of CONTRIBUTING.md still hold.
@@ -31,13 +34,17 @@ const BUDGETS: &[(&str, u64)] = &[
     ("milena_zookeeper", 170),
 ];
 
-const TIMEOUT: Duration = Duration::from_secs(3600);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Prints a table, and fails if a crate exceeds its budget or has none.
 pub fn command(root: &Path) -> TaskResult {
-    eprintln!("building the release");
-    let cargo = ExternalProgram::new(env!("CARGO"), TIMEOUT).current_dir(root);
-    let messages = cargo.args(["build", "--release", "--message-format=json"]).run_for_stdout()?;
+    let mut cargo = plain_cargo(root);
+    cargo.args(["build", "--release", "--message-format=json-render-diagnostics"]);
+    let built = cargo.stderr(Stdio::inherit()).output().map_err(TaskError::context("cargo"))?;
+    if !built.status.success() {
+        return Err(TaskError::new("the release build has failed"));
+    }
+    let messages = String::from_utf8_lossy(&built.stdout);
     let mut libraries: Vec<_> = messages.lines().filter_map(library).collect();
     libraries.sort();
     let mut excess = Vec::new();
