@@ -188,7 +188,8 @@ fn a_node_that_hangs_is_named() {
     page(cluster.node(1), "/console/nodes");
     let leader = cluster.leader("orders").id;
     let hung = cluster.node(leader).pause();
-    let records = page(cluster.node(1), "/console/topics/orders/records");
+    // One record of the other partition can fill the page.
+    let records = page(cluster.node(1), "/console/topics/orders/records?partition=0");
     assert!(records.contains("does not respond"), "{records}");
     until("the overview", || !page(cluster.node(1), "/console").contains("is healthy"));
     for path in ["/console", "/console/nodes", &format!("/console/nodes/{leader}")] {

@@ -26,7 +26,7 @@ use milena_seeds::quick_or_long;
 use crate::background::Background;
 use crate::binary::milena;
 use crate::command::{CommandLine, joining, milena_at};
-use crate::poll::{POLL_PAUSE, TIMEOUT, until_some};
+use crate::poll::{POLL_PAUSE, TIMEOUT, until, until_some};
 use crate::settings::SMALL_INTERNAL_TOPICS;
 
 pub use milena_programs::node::{NodeProcess, add_serve_arguments};
@@ -132,6 +132,15 @@ impl Process {
     /// Pauses the process with SIGSTOP until it is resumed or killed.
     pub fn pause(&self) {
         self.signal("STOP");
+        // The other threads run on until the one that got the signal is scheduled.
+        let is_running = |thread: std::fs::DirEntry| {
+            let state = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            state.contains(") R ") || state.contains(") S ")
+        };
+        until("the process has stopped", || {
+            let threads = std::fs::read_dir(format!("/proc/{}/task", self.node.id()));
+            !threads.expect("the process is ours").flatten().any(is_running)
+        });
     }
 
     /// Resumes the process with SIGCONT.
