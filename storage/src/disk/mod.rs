@@ -17,7 +17,7 @@ pub mod state_file;
 mod unsupported;
 pub(crate) mod verified_writes;
 
-pub use fault::{FaultDisk, InjectedFault};
+pub use fault::{DiskCalls, DiskStall, FaultDisk, InjectedFault};
 pub use mount_identity::MountIdentity;
 pub(crate) use operations::BATCH_BYTES;
 pub use operations::{DirectoryEntry, Disk, DiskInodes, DiskSpace, OpenMode};

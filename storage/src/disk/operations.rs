@@ -149,9 +149,9 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     }
     /// Called when a state file is found damaged, so that the operator can be notified.
     fn report_damaged_file(&self, _file: &DamagedFile) {}
-    /// Called before `bytes` are copied into a mapping. Returns how many may be copied; fewer than
-    /// all simulates a crash in the middle of the copy.
-    fn admit_mapped_write(&self, bytes: usize) -> usize {
+    /// Called before `bytes` are copied into the mapping that contains `address`. Returns how many
+    /// may be copied; fewer than all simulates a crash in the middle of the copy.
+    fn admit_mapped_write(&self, _address: usize, bytes: usize) -> usize {
         bytes
     }
 }

@@ -135,7 +135,7 @@ impl Disk for SimulatedDisk {
         self.disk.mount_identity(path)
     }
 
-    fn admit_mapped_write(&self, bytes: usize) -> usize {
-        self.disk.admit_mapped_write(bytes)
+    fn admit_mapped_write(&self, address: usize, bytes: usize) -> usize {
+        self.disk.admit_mapped_write(address, bytes)
     }
 }

@@ -110,7 +110,7 @@ impl<D: Disk> Disk for WatchedDisk<D> {
         );
     }
 
-    fn admit_mapped_write(&self, bytes: usize) -> usize {
-        self.0.admit_mapped_write(bytes)
+    fn admit_mapped_write(&self, address: usize, bytes: usize) -> usize {
+        self.0.admit_mapped_write(address, bytes)
     }
 }

@@ -13,8 +13,11 @@
 //! | [`FaultDisk::cut_power_torn`] | are lost in part | everything |
 //!
 //! Reads always see the page cache, direct ones too.
+//!
+//! A step can also block its thread: see [`FaultDisk::hang`].
 
 mod medium;
+mod stalls;
 #[cfg(test)]
 mod tests;
 
@@ -24,11 +27,14 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use medium::{Medium, Survivors};
 use milena_base::sort::StableSort;
 use parking_lot::Mutex;
 use rustix::io::Errno;
+use stalls::{CallTarget, StallLength, Stalls};
+pub use stalls::{DiskCalls, DiskStall};
 
 use super::mount_identity::MountIdentity;
 use super::operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
@@ -55,6 +61,7 @@ pub enum InjectedFault {
 #[derive(Clone, Debug, Default)]
 pub struct FaultDisk {
     state: Arc<Mutex<FaultState>>,
+    stalls: Arc<Stalls>,
 }
 
 #[derive(Debug, Default)]
@@ -125,6 +132,21 @@ impl FaultDisk {
     pub fn fail_in(&self, n: u64, fault: InjectedFault) {
         let mut state = self.state.lock();
         state.fault = Some((state.steps + n, fault));
+    }
+
+    /// Blocks these calls on everything below `directory`, until the result is dropped.
+    pub fn hang(&self, directory: &Path, calls: DiskCalls) -> DiskStall {
+        self.stalls.add(directory, calls, StallLength::Unlimited)
+    }
+
+    /// As [`Self::hang`], but ends by itself after `span`.
+    pub fn pause(&self, directory: &Path, calls: DiskCalls, span: Duration) -> DiskStall {
+        self.stalls.add(directory, calls, StallLength::Until(Instant::now() + span))
+    }
+
+    /// As [`Self::hang`], but blocks each call only for `latency`.
+    pub fn delay(&self, directory: &Path, calls: DiskCalls, latency: Duration) -> DiskStall {
+        self.stalls.add(directory, calls, StallLength::Each(latency))
     }
 
     /// Cancels the pending fault.
@@ -207,7 +229,8 @@ impl FaultDisk {
         state.identity = Some(MountIdentity { mount_id, ..state.identity(root) });
     }
 
-    fn step(&self) -> io::Result<StepAdmission> {
+    fn step(&self, kind: DiskCalls, target: CallTarget<'_>) -> io::Result<StepAdmission> {
+        self.stalls.wait(kind, target);
         let mut state = self.state.lock();
         if state.crashed {
             return Err(Errno::IO.into());
@@ -235,8 +258,8 @@ impl FaultDisk {
     }
 
     /// Takes a step that cannot be partially applied.
-    fn whole_step(&self) -> io::Result<()> {
-        match self.step()? {
+    fn whole_step(&self, kind: DiskCalls, target: CallTarget<'_>) -> io::Result<()> {
+        match self.step(kind, target)? {
             StepAdmission::Complete | StepAdmission::Short => Ok(()),
             StepAdmission::Partial => Err(Errno::IO.into()),
         }
@@ -258,7 +281,7 @@ impl Disk for FaultDisk {
         if matches!(mode, OpenMode::Read | OpenMode::Write) {
             return RealDisk.open(path, mode);
         }
-        self.whole_step()?;
+        self.whole_step(DiskCalls::System, CallTarget::Path(path))?;
         let is_new = !path.exists();
         let file = RealDisk.open(path, mode)?;
         let (inode, mut state) = (file.metadata()?.ino(), self.state.lock());
@@ -276,7 +299,7 @@ impl Disk for FaultDisk {
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
-        let admission = self.step()?;
+        let admission = self.step(DiskCalls::System, CallTarget::File(file))?;
         let written = match admission {
             StepAdmission::Complete => bytes,
             StepAdmission::Partial | StepAdmission::Short => bytes.split_at(bytes.len() / 2).0,
@@ -290,7 +313,7 @@ impl Disk for FaultDisk {
     }
 
     fn allocate(&self, file: &File, start: u64, end: u64) -> io::Result<()> {
-        self.whole_step()?;
+        self.whole_step(DiskCalls::System, CallTarget::File(file))?;
         {
             let mut state = self.state.lock();
             if let Some(usable) = state.usable_bytes {
@@ -305,14 +328,14 @@ impl Disk for FaultDisk {
     }
 
     fn set_len(&self, file: &File, len: u64) -> io::Result<()> {
-        self.whole_step()?;
+        self.whole_step(DiskCalls::System, CallTarget::File(file))?;
         RealDisk.set_len(file, len)?;
         self.state.lock().medium.truncate(file.metadata()?.ino(), len as usize);
         Ok(())
     }
 
     fn sync_data(&self, file: &File) -> io::Result<()> {
-        self.whole_step()?;
+        self.whole_step(DiskCalls::Syncs, CallTarget::File(file))?;
         let mut state = self.state.lock();
         let (inode, cache) = read_cache(file)?;
         let is_due =
@@ -326,7 +349,7 @@ impl Disk for FaultDisk {
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        self.whole_step()?;
+        self.whole_step(DiskCalls::Syncs, CallTarget::Path(path))?;
         self.state.lock().medium.sync_directory(path)
     }
 
@@ -345,24 +368,24 @@ impl Disk for FaultDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.whole_step()?;
+        self.whole_step(DiskCalls::System, CallTarget::Path(from))?;
         RealDisk.rename(from, to)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.whole_step()?;
+        self.whole_step(DiskCalls::System, CallTarget::Path(path))?;
         RealDisk.remove_file(path)
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
-        self.whole_step()?;
+        self.whole_step(DiskCalls::System, CallTarget::Path(path))?;
         RealDisk.create_directory(path)?;
         self.state.lock().medium.create(std::fs::metadata(path)?.ino());
         Ok(())
     }
 
     fn remove_directory(&self, path: &Path) -> io::Result<()> {
-        self.whole_step()?;
+        self.whole_step(DiskCalls::System, CallTarget::Path(path))?;
         RealDisk.remove_directory(path)
     }
 
@@ -380,8 +403,8 @@ impl Disk for FaultDisk {
         Some(self.state.lock().identity(path))
     }
 
-    fn admit_mapped_write(&self, bytes: usize) -> usize {
-        match self.step() {
+    fn admit_mapped_write(&self, address: usize, bytes: usize) -> usize {
+        match self.step(DiskCalls::All, CallTarget::Address(address)) {
             Ok(StepAdmission::Complete | StepAdmission::Short) => bytes,
             Ok(StepAdmission::Partial) => bytes / 2,
             Err(_) => 0,

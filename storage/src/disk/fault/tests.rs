@@ -156,3 +156,43 @@ fn each_event_changes_its_part_of_the_identity() {
         assert_eq!(changes, expected);
     }
 }
+
+#[test]
+fn a_hang_blocks_only_its_calls_in_its_directory() {
+    let (it, other) = (Fixture::new(), Fixture::new());
+    let call = |kind, file: &File, map: &mut MapWriter| match kind {
+        DiskCalls::Syncs => it.disk.sync_data(file).unwrap(),
+        DiskCalls::System => it.disk.write_at(file, &[1], PAGE as u64).unwrap(),
+        DiskCalls::All => map.append(&it.disk, [&[1], &[]]).unwrap(),
+    };
+    let [mut map, mut other_map] = [&it, &other].map(|it| {
+        let mut map = MapWriter::open(&it.file, PAGE, 0).unwrap();
+        map.reserve(&it.disk, &it.file, PAGE).unwrap();
+        map
+    });
+    let kinds = [DiskCalls::Syncs, DiskCalls::System, DiskCalls::All];
+    for (hung, kind) in kinds.into_iter().flat_map(|hung| kinds.map(|kind| (hung, kind))) {
+        std::thread::scope(|scope| {
+            let hang = it.disk.hang(it.root.path(), hung);
+            let caller = scope.spawn(|| call(kind, &it.file, &mut map));
+            call(kind, &other.file, &mut other_map);
+            if kind <= hung {
+                hang.wait_for(1);
+                assert_eq!((hang.waiting(), caller.is_finished()), (1, false));
+                drop(hang);
+            }
+            caller.join().unwrap();
+        });
+    }
+}
+
+#[test]
+fn a_delay_applies_to_each_call_and_a_pause_ends_by_itself() {
+    let (it, span) = (Fixture::new(), Duration::from_millis(20));
+    for (stall, waits) in [FaultDisk::delay, FaultDisk::pause].into_iter().zip([2, 1]) {
+        let began_at = Instant::now();
+        let _stall = stall(&it.disk, it.root.path(), DiskCalls::Syncs, span);
+        it.sync().and_then(|()| it.sync()).unwrap();
+        assert!(began_at.elapsed() >= span * waits);
+    }
+}

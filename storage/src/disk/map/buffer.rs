@@ -212,6 +212,11 @@ impl FreeSlot {
 }
 
 impl SlotWriter {
+    /// The address of the slot's first byte.
+    pub(crate) fn address(&self) -> usize {
+        self.slot.map.slots.raw.as_ptr().addr() + self.slot.start()
+    }
+
     /// The number of bytes that still fit.
     pub(crate) fn room(&self) -> usize {
         self.slot.map.slot_bytes - self.slot.filled().load(Ordering::Relaxed)

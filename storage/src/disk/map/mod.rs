@@ -460,7 +460,7 @@ impl MapWriter {
         if end > self.allocated {
             return Err(MapError::CapacityExceeded);
         }
-        let admitted = disk.admit_mapped_write(len);
+        let admitted = disk.admit_mapped_write(self.map.raw.as_ptr().addr() + start, len);
         let first = parts[0].len().min(admitted);
         let second = parts[1].len().min(admitted - first);
         // SAFETY: `start..end` is below `allocated`, hence inside the mapping and backed by file

@@ -97,7 +97,7 @@ impl Chunk {
         let mut writer = self.writer.lock();
         let Some(writer) = writer.as_mut() else { return Ok(false) };
         let len = parts[0].len() + parts[1].len();
-        if disk.admit_mapped_write(len) < len {
+        if disk.admit_mapped_write(writer.address(), len) < len {
             return Err(MapError::Io(io::Error::other("the copy is incomplete")));
         }
         writer.append(parts).map(|()| true)

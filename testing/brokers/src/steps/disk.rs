@@ -166,8 +166,8 @@ impl Disk for SteppedDisk {
         self.disk.mount_identity(path)
     }
 
-    fn admit_mapped_write(&self, bytes: usize) -> usize {
+    fn admit_mapped_write(&self, address: usize, bytes: usize) -> usize {
         self.counter.note_write();
-        self.disk.admit_mapped_write(bytes)
+        self.disk.admit_mapped_write(address, bytes)
     }
 }
