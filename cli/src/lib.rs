@@ -57,7 +57,7 @@ use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
 use milena_client::settings::ProfileName;
 use milena_http::StartupServer;
 use milena_runtime::config::ConfigSources;
-use milena_runtime::system::{descriptors, service_manager};
+use milena_runtime::system::{descriptors, service_manager, workers};
 
 use crate::acl::AclCommand;
 use crate::bench::BenchCommand;
@@ -463,10 +463,7 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
     logging::init(line.log_format.into(), line.log_level.as_deref())
         .map_err(|error| text(&error))?;
     descriptors::raise_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| text(&error))?;
+    let runtime = workers::runtime_builder().build().map_err(|error| text(&error))?;
     // The process exits with its tasks running: nothing on disk depends on their end, and one that
     // blocks in place would panic at its next timer after a shutdown.
     let runtime = ManuallyDrop::new(runtime);

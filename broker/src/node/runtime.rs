@@ -5,13 +5,13 @@
 //! [`TimerKeeper`] therefore stays until it is the last thread.
 
 use std::io;
-use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::{available_parallelism, sleep};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use tokio::runtime::{Builder, Runtime};
+use milena_runtime::system::workers::runtime_builder;
+use tokio::runtime::Runtime;
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -23,13 +23,7 @@ pub(crate) fn build(timeout: Duration) -> io::Result<Runtime> {
 /// Keeps the number of the runtime's threads in `threads`.
 fn build_counting(threads: Arc<AtomicUsize>, timeout: Duration) -> io::Result<Runtime> {
     let (started, stopped) = (threads.clone(), threads.clone());
-    let mut builder = Builder::new_multi_thread();
-    if available_parallelism().map_or(1, NonZero::get) == 1 {
-        // Another worker must drop the remaining tasks, for which a thread may be waiting.
-        builder.worker_threads(2);
-    }
-    let runtime = builder
-        .enable_all()
+    let runtime = runtime_builder()
         .on_thread_start(move || _ = started.fetch_add(1, Ordering::SeqCst))
         .on_thread_stop(move || _ = stopped.fetch_sub(1, Ordering::SeqCst))
         .build()?;

@@ -11,6 +11,7 @@ use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::blocking;
 use milena_runtime::system::clock::SteadyClock;
+use milena_runtime::system::disk_gate::DiskGate;
 use milena_storage::GroupCommit;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -50,6 +51,9 @@ pub struct ReplicaContext {
     throttles: ReplicationQuotas,
     digest: PartitionEventDigest,
     tier_changes: TierChanges,
+    directories: Vec<Uuid>,
+    /// One for each directory, and a last one for any other.
+    gates: Vec<DiskGate>,
     pub(super) group_commit: Arc<GroupCommit>,
     /// Whether a transaction may write to a topic with `flush.messages=1`.
     pub(super) has_synced_topic: AtomicBool,
@@ -69,7 +73,7 @@ pub struct IsrChanges {
 impl ReplicaContext {
     /// Creates the context for a broker that is not registered yet. Throttled rates are measured
     /// over `windows`.
-    pub fn new(node: NodeId, windows: QuotaWindows) -> Self {
+    pub fn new(node: NodeId, windows: QuotaWindows, directories: Vec<Uuid>) -> Self {
         Self {
             node,
             clock: SteadyClock::default(),
@@ -86,6 +90,8 @@ impl ReplicaContext {
             throttles: ReplicationQuotas::new(windows),
             digest: PartitionEventDigest::default(),
             tier_changes: TierChanges::default(),
+            gates: DiskGate::for_directories(directories.len() + 1),
+            directories,
             group_commit: GroupCommit::new(|job| drop(blocking::spawn_boxed(job))),
             has_synced_topic: AtomicBool::new(false),
         }
@@ -93,6 +99,20 @@ impl ReplicaContext {
 
     pub fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// The gate through which tasks use a data directory.
+    pub fn gate(&self, directory: Uuid) -> &DiskGate {
+        &self.gates[self.gate_index(directory)]
+    }
+
+    /// The gates of all data directories.
+    pub fn gates(&self) -> &[DiskGate] {
+        &self.gates
+    }
+
+    pub(super) fn gate_index(&self, directory: Uuid) -> usize {
+        self.directories.iter().take_while(|id| **id != directory).count()
     }
 
     /// The clock of leaders and followers.

@@ -13,6 +13,7 @@ use milena_cluster::replica::{
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset, ProducerId};
+use milena_runtime::system::disk_gate::DiskGate;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::Log;
 
@@ -32,6 +33,8 @@ thread_local! {
 #[derive(Debug)]
 pub(super) struct ReplicaState {
     pub(super) log: Log,
+    /// The gate of the log's directory.
+    pub(super) gate: DiskGate,
     pub(super) role: ReplicaRole,
     pub(super) transactions: TransactionGate,
     pub(super) acks: PendingAcks,
@@ -47,13 +50,14 @@ pub(super) struct ReplicaState {
 
 impl ReplicaState {
     /// Creates the state for a newly opened log, as a follower without a leader.
-    pub(super) fn new(log: Log) -> Self {
+    pub(super) fn new(log: Log, gate: DiskGate) -> Self {
         let mut stable = StableOffsetTracker::new(log.first_open_transaction_offset());
         stable.publish(log.high_watermark());
         Self {
             follower_sync: FollowerSync::new(log.log_end_offset()),
             replacement_from: None,
             log,
+            gate,
             role: ReplicaRole::Following(FollowerState::default()),
             transactions: TransactionGate::default(),
             acks: PendingAcks::default(),
@@ -176,7 +180,7 @@ impl ReplicaState {
                     proposal,
                 }),
                 LeaderOutput::AdvanceHighWatermark(high_watermark) => {
-                    self.log.update_high_watermark(high_watermark);
+                    self.gate.run(|| self.log.update_high_watermark(high_watermark));
                     has_moved = true;
                 }
             }

@@ -1,9 +1,48 @@
 //! Runs work that blocks, such as IO on a disk, without holding up the connections of a thread.
 
-use tokio::runtime::RuntimeFlavor;
+use std::cell::Cell;
+
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::erased::Erased;
+
+thread_local! {
+    /// Whether this thread is in a [`BlockingScope`].
+    static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this thread may wait for a disk. A worker of a runtime with several threads may not,
+/// except in the functions of this module and in a disk gate's section.
+pub fn may_block() -> bool {
+    !is_in_task() || !has_workers()
+}
+
+/// Whether this thread runs a task, outside of any [`BlockingScope`].
+pub(super) fn is_in_task() -> bool {
+    !MAY_BLOCK.get() && tokio::task::try_id().is_some()
+}
+
+fn has_workers() -> bool {
+    Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
+}
+
+/// Permits this thread to block, until it is dropped.
+pub(super) struct BlockingScope {
+    outer: bool,
+}
+
+impl BlockingScope {
+    pub(super) fn enter() -> Self {
+        Self { outer: MAY_BLOCK.replace(true) }
+    }
+}
+
+impl Drop for BlockingScope {
+    fn drop(&mut self) {
+        MAY_BLOCK.set(self.outer);
+    }
+}
 
 /// Runs blocking work on the current thread, while other threads of the runtime take over its
 /// connections. A runtime with one thread, as in tests, simply blocks.
@@ -16,10 +55,8 @@ pub fn run_blocking_in_place<T>(run: impl FnOnce() -> T) -> T {
 /// Not generic, so that `block_in_place` is compiled once.
 fn hand_off_and_run(run: &mut dyn FnMut()) {
     super::deferred_wakes::flush();
-    match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(run),
-        _ => run(),
-    }
+    let _scope = BlockingScope::enter();
+    if has_workers() { tokio::task::block_in_place(run) } else { run() }
 }
 
 /// Runs work on the blocking thread pool. In a simulation, which has one thread and an instant
@@ -36,7 +73,10 @@ pub fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> Joi
     if milena_client::simulation::is_active() {
         return super::tasks::spawn(async move { run() });
     }
-    tokio::task::spawn_blocking(run)
+    tokio::task::spawn_blocking(|| {
+        let _scope = BlockingScope::enter();
+        run()
+    })
 }
 
 /// Runs work with [`run_blocking_in_place`] if it is costly, and directly otherwise.

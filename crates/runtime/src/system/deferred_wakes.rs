@@ -15,6 +15,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::{stranded_tasks, tasks};
+
 /// Further wake-ups of a poll are not delayed.
 const MAX_DEFERRED: usize = 16;
 /// The most tasks that run in sequence. Tokio runs three before it involves another thread.
@@ -31,6 +33,8 @@ thread_local! {
 struct CurrentPoll {
     began_at: Instant,
     woken: Vec<Arc<Task>>,
+    /// How many of them [`expose`] has recorded.
+    exposed: usize,
 }
 
 struct Task {
@@ -76,7 +80,7 @@ struct PollGuard;
 
 impl Drop for PollGuard {
     fn drop(&mut self) {
-        let Some(CurrentPoll { began_at, mut woken }) = POLL.take() else { return };
+        let Some(CurrentPoll { began_at, mut woken, .. }) = POLL.take() else { return };
         if (2..=MAX_CHAINED).contains(&woken.len()) && began_at.elapsed() < SHORT_POLL {
             let first = woken.remove(0);
             if let Some(successors) = &mut *first.successors.lock() {
@@ -101,7 +105,7 @@ pub async fn scope<F: Future + Unpin>(mut future: F) -> F::Output {
     let waker = Waker::from(Arc::clone(&task.0));
     poll_fn(|_| {
         let woken = task.0.successors.lock().take().unwrap_or_default();
-        POLL.set(Some(CurrentPoll { began_at: Instant::now(), woken }));
+        POLL.set(Some(CurrentPoll { began_at: Instant::now(), woken, exposed: 0 }));
         let _poll = PollGuard;
         let polled = Pin::new(&mut future).poll(&mut Context::from_waker(&waker));
         *task.0.successors.lock() = Some(Vec::new());
@@ -117,11 +121,20 @@ pub fn flush() {
     }
 }
 
+/// Lets another thread deliver the wake-ups that are delayed so far, in case this one blocks.
+pub(super) fn expose() {
+    POLL.with_borrow_mut(|poll| {
+        let Some(CurrentPoll { woken, exposed, .. }) = poll else { return };
+        woken.iter().skip(*exposed).for_each(|task| stranded_tasks::remember(&task.waker));
+        *exposed = woken.len();
+    });
+}
+
 /// Lets other tasks run if this one has not waited for a while.
 pub async fn yield_if_busy() {
     let is_busy = |poll: &CurrentPoll| poll.began_at.elapsed() >= LONGEST_POLL;
     if POLL.with_borrow(|poll| poll.as_ref().is_some_and(is_busy)) {
-        tokio::task::yield_now().await;
+        tasks::yield_now().await;
     }
 }
 

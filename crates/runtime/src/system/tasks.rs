@@ -1,14 +1,30 @@
 //! Spawns tasks.
 
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::task::Poll;
 
-use tokio::task::JoinHandle;
+use tokio::task::{AbortHandle, JoinHandle, JoinSet};
+
+use super::stranded_tasks::{self, Tracked};
 
 /// Spawns a task on the current runtime.
 ///
 /// `tokio::spawn` is compiled anew, with its task machinery, for every type of future. Boxing the
 /// future costs one allocation per task and leaves one copy per output type.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    let future: Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(future);
-    tokio::spawn(future)
+    tokio::spawn(Tracked::new(Box::pin(future)))
+}
+
+/// As [`spawn`], in a set.
+pub fn spawn_in<T: Send + 'static>(
+    set: &mut JoinSet<T>,
+    future: impl Future<Output = T> + Send + 'static,
+) -> AbortHandle {
+    set.spawn(Tracked::new(Box::pin(future)))
+}
+
+/// Lets other tasks run. Unlike with Tokio's function, this one resumes even if they block.
+pub async fn yield_now() {
+    stranded_tasks::remember(&poll_fn(|context| Poll::Ready(context.waker().clone())).await);
+    tokio::task::yield_now().await;
 }

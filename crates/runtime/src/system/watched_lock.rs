@@ -11,7 +11,7 @@ use super::thread_work::{self, Work, WorkKind};
 
 /// A lock is normally held for microseconds. A thread that waits longer than this hands its other
 /// tasks to another thread.
-const USUAL_WAIT: Duration = Duration::from_millis(20);
+const USUAL_WAIT: Duration = Duration::from_millis(2);
 
 /// A lock that is held for this long is stuck: work that visits many locks skips it.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
@@ -26,6 +26,8 @@ pub struct WatchedLock<T> {
     number: u32,
     /// A thread has waited for [`STUCK_AFTER`] in vain, and none has had the lock since.
     is_stuck: AtomicBool,
+    /// The same for [`USUAL_WAIT`].
+    is_slow: AtomicBool,
     value: Mutex<T>,
 }
 
@@ -36,7 +38,8 @@ impl<T> WatchedLock<T> {
     /// Creates an unlocked mutex.
     pub fn new(value: T) -> Self {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        Self { number, is_stuck: AtomicBool::new(false), value: Mutex::new(value) }
+        let (is_stuck, is_slow) = Default::default();
+        Self { number, is_stuck, is_slow, value: Mutex::new(value) }
     }
 
     /// The lock's number, unique within this process.
@@ -48,9 +51,7 @@ impl<T> WatchedLock<T> {
     /// running.
     pub fn lock(&self, work: Work) -> WatchedGuard<'_, T> {
         let guard = self.value.try_lock().unwrap_or_else(|| {
-            thread_work::begin(WorkKind::Lock, Work::Wait, self.number);
-            let soon = self.value.try_lock_for(USUAL_WAIT);
-            soon.unwrap_or_else(|| run_blocking_in_place(|| self.value.lock()))
+            self.lock_soon().unwrap_or_else(|| run_blocking_in_place(|| self.value.lock()))
         });
         self.watched(guard, work)
     }
@@ -58,15 +59,23 @@ impl<T> WatchedLock<T> {
     /// As [`Self::lock`], but gives up after a second. From then on it gives up immediately, until
     /// the holder releases the lock.
     pub fn lock_unless_stuck(&self, work: Work) -> Option<WatchedGuard<'_, T>> {
+        self.lock_unless_stuck_or(work, || false)
+    }
+
+    /// As [`Self::lock_unless_stuck`], but waits only briefly if the holder's disk is stalled.
+    pub fn lock_unless_stuck_or(
+        &self,
+        work: Work,
+        is_stalled: impl FnOnce() -> bool,
+    ) -> Option<WatchedGuard<'_, T>> {
         if let Some(guard) = self.try_lock(work) {
             return Some(guard);
         }
         if self.is_stuck.load(Ordering::Relaxed) {
             return None;
         }
-        thread_work::begin(WorkKind::Lock, Work::Wait, self.number);
-        let soon = self.value.try_lock_for(USUAL_WAIT);
-        let guard = soon.or_else(|| run_blocking_in_place(|| self.value.try_lock_for(STUCK_AFTER)));
+        let wait = || run_blocking_in_place(|| self.value.try_lock_for(STUCK_AFTER));
+        let guard = self.lock_soon().or_else(|| if is_stalled() { None } else { wait() });
         if guard.is_none() {
             self.is_stuck.store(true, Ordering::Relaxed);
             thread_work::end(WorkKind::Lock);
@@ -79,8 +88,25 @@ impl<T> WatchedLock<T> {
         Some(self.watched(self.value.try_lock()?, work))
     }
 
+    /// Whether any thread holds the lock.
+    pub fn is_held(&self) -> bool {
+        self.value.is_locked()
+    }
+
+    /// Waits briefly, unless another thread has done so in vain: many such waits would add up.
+    fn lock_soon(&self) -> Option<MutexGuard<'_, T>> {
+        thread_work::begin(WorkKind::Lock, Work::Wait, self.number);
+        if self.is_slow.load(Ordering::Relaxed) {
+            return None;
+        }
+        let guard = self.value.try_lock_for(USUAL_WAIT);
+        self.is_slow.store(guard.is_none(), Ordering::Relaxed);
+        guard
+    }
+
     fn watched<'a>(&self, guard: MutexGuard<'a, T>, work: Work) -> WatchedGuard<'a, T> {
         self.is_stuck.store(false, Ordering::Relaxed);
+        self.is_slow.store(false, Ordering::Relaxed);
         thread_work::begin(WorkKind::Lock, work, self.number);
         WatchedGuard(guard)
     }

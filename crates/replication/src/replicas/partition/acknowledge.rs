@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use milena_cluster::replica::LeaderInput;
 use milena_cluster::replica::sync_duty::SyncReason;
@@ -64,6 +65,8 @@ impl Partition {
                 self.synced();
             }
         }
+        let unblocked = self.wait_for_disk(Self::is_blocked, || Duration::MAX).await;
+        unblocked.map_err(NotAcknowledged::Rejected)?;
         let verdict = {
             let mut state = self.state.lock(Work::Acknowledge);
             let leader = state.leader().map_err(NotAcknowledged::Rejected)?;

@@ -10,7 +10,8 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_runtime::system::thread_work::Work;
 use milena_storage::{
-    ActiveProducer, AppendContext, AppendError, AppendOrigin, ContentCheck, Log, single_batch,
+    ActiveProducer, AdmittedBatch, AppendContext, AppendError, AppendOrigin, ContentCheck, Log,
+    single_batch,
 };
 
 use super::super::partition_waiters::PartitionWaiters;
@@ -181,11 +182,22 @@ impl Partition {
         appender: &Appender,
         check: Option<ContentCheck<'_>>,
     ) -> Result<AppendReceipt, ProduceError> {
-        let (origin, bytes) = (appender.origin(), batch.total_bytes());
-        let must_sync = self.must_sync(&batch, || origin != AppendOrigin::BumpedEpochMarker);
-        let transaction = transaction_of(&batch, origin);
         // Without the lock: checking a batch takes longer than copying it.
-        let admitted = self.reader.admit(batch, origin, now, check);
+        let admitted = self.reader.admit(batch, appender.origin(), now, check);
+        self.gate().run(|| self.append_admitted(&batch, admitted, acks, now, appender))
+    }
+
+    fn append_admitted(
+        &self,
+        batch: &Batch<'_>,
+        admitted: Result<AdmittedBatch<'_>, AppendError>,
+        acks: i16,
+        now: Timestamp,
+        appender: &Appender,
+    ) -> Result<AppendReceipt, ProduceError> {
+        let (origin, bytes) = (appender.origin(), batch.total_bytes());
+        let must_sync = self.must_sync(batch, || origin != AppendOrigin::BumpedEpochMarker);
+        let transaction = transaction_of(batch, origin);
         let mut state = self.state.lock(Work::Append);
         let leader = state.leader()?;
         let leader_epoch = leader.leader_epoch();

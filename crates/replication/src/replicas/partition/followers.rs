@@ -33,7 +33,7 @@ impl Partition {
     /// NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the fetch is for
     /// another leader or epoch, or predates the latest registration of the follower's broker.
     pub fn fetched_by(&self, fetch: FollowerFetch) -> Result<(), ErrorCode> {
-        let Some(mut state) = self.state.lock_unless_stuck(Work::ServeFollower) else {
+        let Some(mut state) = self.lock_unless_stuck(Work::ServeFollower) else {
             return Ok(());
         };
         let leader = state.leader()?;
@@ -51,7 +51,7 @@ impl Partition {
 
     /// Whether acknowledgements wait for this follower, in which case it is never throttled.
     pub fn gates_high_watermark(&self, follower: NodeId) -> bool {
-        let state = self.state.lock_unless_stuck(Work::ServeFollower);
+        let state = self.lock_unless_stuck(Work::ServeFollower);
         state.is_some_and(|state| state.leader().is_ok_and(|it| it.is_waited_for(follower)))
     }
 
@@ -62,7 +62,7 @@ impl Partition {
         fetch_offset: Offset,
         choose: impl FnOnce(&[ReadReplica]) -> Option<NodeId>,
     ) -> Option<NodeId> {
-        let state = self.state.lock_unless_stuck(Work::ServeFollower)?;
+        let state = self.lock_unless_stuck(Work::ServeFollower)?;
         let replicas = state.leader().ok()?.read_replicas(fetch_offset);
         drop(state);
         choose(&replicas)
@@ -77,7 +77,7 @@ impl Partition {
 
     /// Ticks the leader and returns its next deadline.
     pub fn tick(&self) -> Option<MonotonicTime> {
-        self.step_leader(self.state.lock_unless_stuck(Work::ServeFollower)?, LeaderInput::Tick)
+        self.step_leader(self.lock_unless_stuck(Work::ServeFollower)?, LeaderInput::Tick)
     }
 
     fn step_leader(
@@ -128,7 +128,7 @@ impl Partition {
     /// The partition as its leader sees it; none where this broker does not lead it, or its lock
     /// is stuck.
     pub fn lead_view(&self) -> Option<LeadView> {
-        let state = self.state.lock_unless_stuck(Work::ServeFollower)?;
+        let state = self.lock_unless_stuck(Work::ServeFollower)?;
         let leader = state.leader().ok()?;
         let end = state.log.log_end_offset();
         let lag = |offset: Offset| end.0.saturating_sub(offset.0).max(0);

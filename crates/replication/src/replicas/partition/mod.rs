@@ -9,6 +9,7 @@
 //! | `role_changes` | becomes leader or follower, or retires |
 //! | `append` | appends batches of clients and coordinators |
 //! | `acknowledge` | decides when an append is acknowledged |
+//! | `disk_waits` | keeps threads away from a disk that does not respond |
 //! | `inherited` | ends transactions of earlier leaders that have lost their markers |
 //! | `log_sync` | syncs the log for steps that rely on it |
 //! | `followers` | serves the replicas that follow this leader |
@@ -20,7 +21,7 @@
 //! | `mirror` | appends the batches of another cluster, and cuts a diverged tail |
 //! | `relocation` | switches to a log in another directory |
 
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use milena_protocol::codec::Text;
@@ -51,6 +52,7 @@ mod acknowledge;
 mod append;
 mod completeness;
 pub mod deletion;
+mod disk_waits;
 mod follow;
 pub mod followers;
 mod footprint;
@@ -84,6 +86,8 @@ struct LogPlace {
 pub struct Partition {
     identity: PartitionIdentity,
     place: RwLock<LogPlace>,
+    /// The index of its directory's gate in the context.
+    gate_index: AtomicUsize,
     context: Arc<ReplicaContext>,
     leadership: Leadership,
     throttle: PartitionThrottle,
@@ -127,11 +131,12 @@ impl Partition {
         let is_durable = AtomicBool::new(log.config().flush_messages == 1);
         let validates_schemas = AtomicBool::new(log.config().schema_validation.is_some());
         let may_lack_records = log.incomplete().is_some();
-        let state = ReplicaState::new(log);
         let directory = identity.directory_id;
+        let state = ReplicaState::new(log, context.gate(directory).clone());
         Self {
             identity,
             place: RwLock::new(LogPlace { directory, announced: directory }),
+            gate_index: AtomicUsize::new(context.gate_index(directory)),
             leadership: Leadership::default(),
             throttle: PartitionThrottle::new(Arc::clone(&context)),
             tier: TierLink::default(),
@@ -160,8 +165,8 @@ impl Partition {
 
         let (topic, topic_id, index) = (log.topic().into(), log.topic_id(), log.partition());
         let identity = PartitionIdentity { topic, topic_id, index, directory_id };
-        let partition =
-            Self::host(identity, log, Arc::new(ReplicaContext::new(NodeId(1), Default::default())));
+        let context = ReplicaContext::new(NodeId(1), Default::default(), vec![directory_id]);
+        let partition = Self::host(identity, log, Arc::new(context));
         let standing = PartitionEpochState {
             leader_epoch: LeaderEpoch(0),
             partition_epoch: 0,

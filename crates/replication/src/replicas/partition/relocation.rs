@@ -1,5 +1,7 @@
 //! Switches a partition to its log copy in another directory.
 
+use std::sync::atomic::Ordering;
+
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_runtime::system::thread_work::Work;
 use milena_storage::{LogRelocation, MoveError};
@@ -23,6 +25,8 @@ impl Partition {
             return Ok(false);
         }
         self.place.write().directory = directory;
+        self.gate_index.store(self.context.gate_index(directory), Ordering::Relaxed);
+        state.gate = self.gate().clone();
         Ok(true)
     }
 }

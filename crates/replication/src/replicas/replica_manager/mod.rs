@@ -110,7 +110,8 @@ impl ReplicaManager {
         let resolver = configs.resolver(&image);
         let max_lag = resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS);
         let fetchers = resolver.broker(broker_keys::NUM_REPLICA_FETCHERS);
-        let shared = ReplicaContext::new(node, quota_windows(&resolver));
+        let ids = directories.iter().map(|directory| directory.id()).collect();
+        let shared = ReplicaContext::new(node, quota_windows(&resolver), ids);
         shared.throttles().set_limits(throttled_rates(&resolver));
         Self {
             node,
