@@ -45,6 +45,9 @@ use super::txn_marker_batch::TxnMarkerBatch;
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// How long a marker may wait to be committed before it counts as failed.
 pub const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
+/// A marker for a disk that has stalled for longer is retried later, because the markers for other
+/// disks share its request.
+const MAX_DISK_STALL: Duration = Duration::from_millis(200);
 /// How long a leader may still read requests from a connection that has broken.
 const LATE_REQUESTS: Duration = Duration::from_secs(30);
 /// The first transaction version in which a marker has a higher epoch than the producer (KIP-890).
@@ -329,6 +332,7 @@ pub(super) async fn append_marker_with(
     (producer, is_commit): (ProducerIdentity, bool),
     append: impl FnOnce(&Partition) -> Result<AppendReceipt, ProduceError>,
 ) -> Result<AppendReceipt, ErrorCode> {
+    partition.wait_for_disk(Partition::must_wait, || MAX_DISK_STALL).await?;
     if *partition.topic() != *OFFSETS_TOPIC {
         return append(partition).map_err(|error| produce_code(&error));
     }

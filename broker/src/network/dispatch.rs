@@ -432,6 +432,7 @@ fn begin_produce(
             }))
         }
         outcome @ (ProduceOutcome::Requesting(_)
+        | ProduceOutcome::Blocked(_)
         | ProduceOutcome::Deferred(_)
         | ProduceOutcome::Congested(..)) => {
             let broker = broker.clone();

@@ -51,6 +51,8 @@ pub struct CoordinatorShard<M: CoordinatorMachine> {
     changed: Notify,
     /// Signals that the coordinator has stopped, which drops the effects that await a commit.
     stopped: Notify,
+    /// Set under the lock. Readers need none, since its holder may wait for the disk.
+    is_stopped: AtomicBool,
     is_sync_delayed: AtomicBool,
     context: ShardContext<M>,
     clock: WallClock,
@@ -76,7 +78,6 @@ struct ShardState<M: CoordinatorMachine> {
     appended: AckRequirement,
     /// When the timer fires next.
     next_timer_at: Option<MonotonicTime>,
-    is_stopped: bool,
 }
 
 /// An output that waits until the records before it are committed.
@@ -103,10 +104,10 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                 next_ticket: 0,
                 appended,
                 next_timer_at: None,
-                is_stopped: false,
             }),
             changed: Notify::new(),
             stopped: Notify::new(),
+            is_stopped: AtomicBool::new(false),
             is_sync_delayed: AtomicBool::new(false),
             context,
             clock: WallClock,
@@ -127,7 +128,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     }
 
     pub fn is_stopped(&self) -> bool {
-        self.state.lock().is_stopped
+        self.is_stopped.load(Ordering::SeqCst)
     }
 
     /// Handles a request. Returns the response once its records are committed.
@@ -136,6 +137,9 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     /// NOT_COORDINATOR if the coordinator has stopped, else the reason why its records were not
     /// written.
     pub async fn call(self: &Arc<Self>, request: M::Request) -> Result<M::Reply, ErrorCode> {
+        // Without a limit, because callers leave a failed request to the next coordinator.
+        let unblocked = self.partition.wait_for_disk(Partition::is_blocked, || Duration::MAX).await;
+        unblocked.map_err(coordinator_code)?;
         let (sender, receiver) = oneshot::channel();
         let is_deferred = self.handle(request, Some(sender))?;
         // A join waits for the other members, a transaction for the markers of the one before.
@@ -159,7 +163,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     ) -> Result<bool, ErrorCode> {
         let _stage = stages::begin("decide");
         let mut state = self.state.lock();
-        if state.is_stopped {
+        if self.is_stopped() {
             return Err(ErrorCode::NOT_COORDINATOR);
         }
         let ticket = RequestTicket(state.next_ticket);
@@ -187,7 +191,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         append: impl FnOnce(&Partition) -> Result<AppendReceipt, E>,
     ) -> Result<AppendReceipt, E> {
         let mut state = self.state.lock();
-        if state.is_stopped || !self.is_current() {
+        if self.is_stopped() || !self.is_current() {
             return Err(ErrorCode::NOT_COORDINATOR.into());
         }
         let placed = append(&self.partition)?;
@@ -202,7 +206,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     }
 
     fn stop(&self, state: &mut ShardState<M>) {
-        state.is_stopped = true;
+        self.is_stopped.store(true, Ordering::SeqCst);
         // Dropping the senders fails the requests.
         state.waiting.clear();
         self.changed.notify_one();
@@ -223,7 +227,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
 
     fn run(self: &Arc<Self>, step: impl FnOnce(&mut M, ClockReading, &mut CoordinatorOutputs<M>)) {
         let mut state = self.state.lock();
-        if state.is_stopped {
+        if self.is_stopped() {
             return;
         }
         let mut outputs = Vec::new();
@@ -236,7 +240,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     }
 
     fn execute(self: &Arc<Self>, state: &mut ShardState<M>, outputs: CoordinatorOutputs<M>) {
-        assert!(!state.is_stopped, "a stopped coordinator has outputs");
+        assert!(!self.is_stopped(), "a stopped coordinator has outputs");
         let mut rejected = None;
         let mut releases = Vec::new();
         for output in outputs {
@@ -343,7 +347,10 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                 }
             };
             match outcome.or_else(tolerate_isr_shrink) {
-                Ok(()) => shard.release_all(releases),
+                Ok(()) => {
+                    shard.partition.unblocked().await;
+                    shard.release_all(releases);
+                }
                 Err(error) => {
                     let partition = &shard.partition;
                     warn!(%partition, %error, "a coordinator's records are not committed");
@@ -373,9 +380,9 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     /// Releases outputs whose records are committed. A coordinator that has stopped drops its
     /// effects, because the next one finds the records in the log and executes them.
     fn release_all(self: &Arc<Self>, releases: Vec<DeferredOutput<M>>) {
-        let state = self.state.lock();
+        let _state = self.state.lock();
         let counts = |release: &DeferredOutput<M>| {
-            !state.is_stopped || matches!(release, DeferredOutput::Reply(..))
+            !self.is_stopped() || matches!(release, DeferredOutput::Reply(..))
         };
         releases.into_iter().filter(counts).for_each(|release| self.release_one(release));
     }
@@ -423,7 +430,7 @@ async fn run_timers<M: CoordinatorMachine>(shard: Arc<CoordinatorShard<M>>) {
     loop {
         let next_at = {
             let mut state = shard.state.lock();
-            if state.is_stopped {
+            if shard.is_stopped() {
                 assert!(state.waiting.is_empty(), "a request waits for a stopped coordinator");
                 return;
             }

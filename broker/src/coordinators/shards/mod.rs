@@ -14,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_replication::replicas::event_digest::PartitionEvent;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::blocking;
+use milena_runtime::system::{blocking, tasks};
 use milena_runtime::telemetry::stages;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -199,12 +199,19 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     /// Stops the coordinators of partitions that this broker does not lead any more, or leads in a
     /// new epoch. Their clients look for the new coordinator.
     pub fn resign(&self) {
-        self.slots.lock().retain(|_, (_, slot)| {
-            let Some(shard) = slot.get().filter(|shard| !shard.is_current()) else { return true };
+        for shard in self.loaded().into_iter().filter(|shard| !shard.is_current()) {
             shard.partition().notify(PartitionEvent::CoordinatorEnded);
-            shard.end();
-            false
-        });
+            if shard.partition().is_blocked() {
+                // Its slot stays, so that no successor is loaded before its last append.
+                tasks::spawn(async move {
+                    shard.partition().unblocked().await;
+                    shard.end();
+                });
+            } else {
+                shard.end();
+            }
+        }
+        self.slots.lock().retain(|_, (_, slot)| slot.get().is_none_or(|it| !it.is_stopped()));
     }
 
     /// Returns the slot for a partition's coordinator. Evicts a coordinator that has stopped,
@@ -214,20 +221,25 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         index: PartitionIndex,
         partition: &Arc<Partition>,
     ) -> (KeyPlacement, ShardSlot<M>) {
-        let mut slots = self.slots.lock();
-        let current = self.placement();
-        let (placement, slot) = slots.entry(index).or_default();
-        let mut is_stale = std::mem::replace(placement, current) != current;
-        if let Some(shard) = slot.get() {
-            if is_stale || !Arc::ptr_eq(shard.partition(), partition) || !shard.is_current() {
+        loop {
+            let mut slots = self.slots.lock();
+            let current = self.placement();
+            let (placement, slot) = slots.entry(index).or_default();
+            let has_moved = *placement != current;
+            if let Some(shard) = slot.get().filter(|shard| !shard.is_stopped())
+                && (has_moved || !Arc::ptr_eq(shard.partition(), partition) || !shard.is_current())
+            {
+                let shard = Arc::clone(shard);
+                // This may wait for its disk, and the other coordinators must not.
+                drop(slots);
                 shard.end();
+                continue;
             }
-            is_stale = shard.is_stopped();
+            if has_moved || slot.get().is_some_and(|shard| shard.is_stopped()) {
+                (*placement, *slot) = (current, ShardSlot::default());
+            }
+            return (current, Arc::clone(slot));
         }
-        if is_stale {
-            *slot = ShardSlot::default();
-        }
-        (current, Arc::clone(slot))
     }
 
     async fn load(

@@ -3,12 +3,14 @@
 //! Topics are given by name up to version 12 and by id from 13. Each partition has one batch. A
 //! transaction's first batch in a partition is verified with the coordinator; meanwhile the request
 //! keeps its position in the connection's order. So it does while the schema registry catches up,
-//! for a batch with a schema id that this node does not know.
+//! for a batch with a schema id that this node does not know, and while a partition's disk is
+//! blocked.
 //!
 //! Unlike in Apache Kafka, a batch that follows one which this connection temporarily rejected does
 //! not count as a sequence gap: see `milena_cluster::replica::rejected_batches`.
 
 pub mod batches;
+mod blocked_partitions;
 mod client_recovery;
 mod schema_checks;
 pub mod transaction_verification;
@@ -65,6 +67,8 @@ pub enum ProduceOutcome {
     Waiting(PendingAppends),
     /// Nothing is appended yet: the transaction must first be verified with its coordinator.
     Requesting(UnverifiedProduce),
+    /// Nothing is appended yet: a disk does not respond.
+    Blocked(Box<BlockedProduce>),
     /// Some batches are not appended yet: the schema registry must first catch up.
     Deferred(Box<DeferredProduce>),
     /// The batches are appended to a log whose disk has fallen behind. The connection's next
@@ -74,7 +78,10 @@ pub enum ProduceOutcome {
 
 impl ProduceOutcome {
     /// Appends the deferred batches, so that the caller's next request cannot overtake them.
-    pub async fn without_deferred(self) -> Self {
+    pub async fn without_deferred(mut self) -> Self {
+        if let Self::Blocked(blocked) = self {
+            self = blocked.wait_and_append().await;
+        }
         match self {
             Self::Deferred(deferred) => deferred.catch_up_and_append().await,
             outcome => outcome,
@@ -87,6 +94,7 @@ impl ProduceOutcome {
             self = match self {
                 Self::Done(response) => return response,
                 Self::Waiting(waiting) => return waiting.acknowledged().await,
+                Self::Blocked(blocked) => blocked.wait_and_append().await,
                 Self::Requesting(unverified) => unverified.verify_and_append().await,
                 Self::Deferred(deferred) => deferred.catch_up_and_append().await,
                 Self::Congested(delay, outcome) => {
@@ -104,6 +112,13 @@ pub struct UnverifiedProduce {
     broker: Arc<Broker>,
     context: RequestContext,
     verification: VerificationRequest,
+    request: ProducedBatches,
+}
+
+/// A request that waits for a disk.
+pub struct BlockedProduce {
+    broker: Arc<Broker>,
+    context: RequestContext,
     request: ProducedBatches,
 }
 
@@ -169,6 +184,27 @@ pub fn begin(
     request: ProduceRequest,
 ) -> ProduceOutcome {
     let request = ProducedBatches::parse(request, context.version);
+    if blocked_partitions::any(broker, context, &request) {
+        let (broker, context) = (broker.clone(), context.clone());
+        return ProduceOutcome::Blocked(Box::new(BlockedProduce { broker, context, request }));
+    }
+    append_if_verified(broker, context, request)
+}
+
+impl BlockedProduce {
+    async fn wait_and_append(self: Box<Self>) -> ProduceOutcome {
+        let Self { broker, context, mut request } = *self;
+        blocked_partitions::wait(&broker, &context, &mut request).await;
+        append_if_verified(&broker, &context, request)
+    }
+}
+
+#[inline]
+fn append_if_verified(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    request: ProducedBatches,
+) -> ProduceOutcome {
     match transaction_verification::status(broker, context, &request) {
         VerificationStatus::Cleared(verified) => append(broker, context, request, verified, None),
         VerificationStatus::Rejected(code) => {
