@@ -35,8 +35,15 @@ impl Disk for RealDisk {
             OpenMode::Write => options.write(true),
             OpenMode::CreateNew => options.write(true).create_new(true),
             OpenMode::Replace => options.write(true).create(true).truncate(true),
+        };
+        // Updating the access time can wait for the disk, even within `mmap`.
+        match options.custom_flags(libc::O_NOATIME).open(path) {
+            // Only the file's owner may prevent it.
+            Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
+                options.custom_flags(0).open(path)
+            }
+            opened => opened,
         }
-        .open(path)
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<File> {

@@ -358,7 +358,7 @@ impl LogState {
                 }
                 appended => appended,
             }
-        } else if incoming.total_bytes() >= WRITE_FROM_BYTES || writer.avoids_mapped_writes {
+        } else if incoming.total_bytes() >= WRITE_FROM_BYTES || !writer.takes_mapped_writes() {
             let file = environment.check_io("open a segment", segment.file(environment))?;
             writer.append_by_write(disk, &file, parts)
         } else {

@@ -227,8 +227,10 @@ impl LogState {
 
     /// Notes whether the log grows by so little that pages should be faulted in one at a time.
     pub(crate) fn set_slow(&self, is_slow: bool) {
-        let map = self.tail.try_lock().and_then(|it| Some(Arc::clone(it.writer.as_ref()?.map())));
-        map.inspect(|map| map.set_slow(is_slow));
+        // Under the lock, so that no append waits in a fault on the mapping that this changes.
+        if let Some(writer) = self.tail.try_lock().as_ref().and_then(|it| it.writer.as_ref()) {
+            writer.map().set_slow(is_slow);
+        }
     }
 
     /// Has the kernel begin to write the active segment, before a sync waits for that.

@@ -21,7 +21,7 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use memmap2::{Advice, MmapOptions, MmapRaw};
+use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
 
 use super::registry::Registration;
 use super::views::PAGE_BYTES;
@@ -174,10 +174,29 @@ impl FreeSlot {
         u64::from_le(self.0.word().load(Ordering::Acquire)) == FREE_WORD
     }
 
-    /// Makes the slot's pages present and writable. Blocks; best effort.
-    pub(crate) fn populate(&self) {
-        let range = self.range();
-        let _ = self.0.map.slots.raw.advise_range(Advice::PopulateWrite, range.start, range.len());
+    /// Brings the slot's pages into memory, and makes them writable. Blocks; best effort.
+    pub(crate) fn populate(&mut self) {
+        let (raw, range) = (&self.0.map.slots.raw, self.range());
+        if raw.advise_range(Advice::PopulateRead, range.start, range.len()).is_ok() {
+            // A store would split a huge page that is mapped for reading.
+            let unmap = UncheckedAdvice::DontNeed;
+            // SAFETY: the mapping is shared, so the next access finds the same bytes.
+            let _ = unsafe { raw.unchecked_advise_range(unmap, range.start, range.len()) };
+        }
+        self.make_writable();
+    }
+
+    /// Takes the faults that follow a write-back of the slot or its entry. Blocks.
+    pub(crate) fn make_writable(&mut self) {
+        // After a fault, the table's file may still describe the slot's bytes.
+        if !self.0.map.is_intact() {
+            return;
+        }
+        self.0.store_word(FREE_WORD);
+        for position in self.range().step_by(PAGE_BYTES) {
+            // SAFETY: the byte is inside the slot, to which nothing else refers while it is free.
+            unsafe { self.0.map.slots.raw.as_mut_ptr().add(position).write_volatile(0) };
+        }
     }
 
     /// Shows the slot in place of the window of `segment` at `position`, and stores `description`

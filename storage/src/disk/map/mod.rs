@@ -15,6 +15,11 @@
 //! A failing disk, a full copy-on-write file system or a program that ignores the lock can still
 //! take pages away. The map is then permanently marked as faulted, and those pages read as zeros
 //! (`sigbus`). So a result is valid only if the map is still intact after the read or write.
+//!
+//! No thread may wait for a disk while it holds the kernel's lock of the address space, or every
+//! `mmap` of the process would wait too. Making a page writable can wait, and holds that lock under
+//! `MADV_POPULATE_WRITE` or if the same fault had to load the page. So a page is read before it is
+//! written. For the same reason, a mapping is not changed while a store to it may be waiting.
 
 pub(crate) mod arenas;
 pub(crate) mod budget;
@@ -261,7 +266,7 @@ impl SegmentMap {
         }
     }
 
-    /// Makes the pages of an allocated range present and writable. Blocks; best effort.
+    /// Makes the pages of an allocated range present. Blocks; best effort.
     ///
     /// The kernel locks the process's memory map during the call, which blocks threads that need to
     /// change it, so pages are requested in small steps.
@@ -273,7 +278,7 @@ impl SegmentMap {
             let step = POPULATE_STEP_BYTES.min(range.end - start);
             // After a failure (an old kernel, or a trimmed file) the writer takes the page faults
             // itself.
-            if self.raw.advise_range(Advice::PopulateWrite, start, step).is_err() {
+            if self.raw.advise_range(Advice::PopulateRead, start, step).is_err() {
                 return;
             }
         }
@@ -391,6 +396,12 @@ impl MapWriter {
         self.map.fault_position().is_none()
     }
 
+    /// Whether small batches may be copied into the map. Not while the write buffer may remap it.
+    #[inline]
+    pub(crate) fn takes_mapped_writes(&self) -> bool {
+        !self.avoids_mapped_writes && self.map.residency.buffered_from().is_none()
+    }
+
     pub(crate) fn map(&self) -> &Arc<SegmentMap> {
         &self.map
     }
@@ -463,6 +474,10 @@ impl MapWriter {
         let admitted = disk.admit_mapped_write(self.map.raw.as_ptr().addr() + start, len);
         let first = parts[0].len().min(admitted);
         let second = parts[1].len().min(admitted - first);
+        // See the module docs.
+        for page in start / PAGE_BYTES..end.div_ceil(PAGE_BYTES) {
+            self.map.touch(start.max(page * PAGE_BYTES));
+        }
         // SAFETY: `start..end` is below `allocated`, hence inside the mapping and backed by file
         // blocks; it is beyond `published`, so there is no reference to it, and this is the only
         // writer. The sources are ordinary slices that cannot overlap unpublished bytes of a map.

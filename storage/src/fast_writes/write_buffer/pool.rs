@@ -347,7 +347,7 @@ impl WriteBuffer {
         let has_room = self.has_space(self.options.buffer_bytes.saturating_mul(SHARE_OF_SPACE));
         let has_grown = match next {
             None => has_room && self.create(),
-            Some((files, slot)) => {
+            Some((files, mut slot)) => {
                 let (start, end) = (slot.range().start as u64, slot.range().end as u64);
                 let is_allocated =
                     has_room && self.disk.allocate(&files.chunks, start, end).is_ok();

@@ -145,12 +145,9 @@ impl LogState {
             tail.pace.took(writer.allocated() - allocated, now);
             self.report_size((writer.allocated() - position) as u64);
         }
-        // Populated pages are dirty, so those that are not filled before the next sync would be
-        // written twice, and fault again.
         let soon_filled = (tail.pace.ahead_bytes / AHEAD.as_secs() as usize).min(LARGEST_CHUNK);
         if bytes < WRITE_FROM_BYTES
-            && !writer.avoids_mapped_writes
-            && !tail.buffering.has_chunk()
+            && writer.takes_mapped_writes()
             && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, soon_filled)
         {
             let map = Arc::downgrade(writer.map());
