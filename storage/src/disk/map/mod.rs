@@ -370,7 +370,8 @@ impl MapWriter {
     /// Maps `capacity` bytes of a file, which may be much shorter. The first `published` bytes are
     /// its contents; bytes beyond them must read as zeros.
     pub(crate) fn open(file: &File, capacity: usize, published: usize) -> io::Result<Self> {
-        let len = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
+        let metadata = file.metadata()?;
+        let len = usize::try_from(metadata.len()).unwrap_or(usize::MAX);
         if published > len || published > capacity {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
@@ -380,6 +381,7 @@ impl MapWriter {
         let raw =
             MmapOptions::new().len(capacity.max(1)).map_raw(file).inspect_err(budget::lower)?;
         let map = SegmentMap::new(raw, published, true);
+        map.identity.get_or_init(|| Some((metadata.dev(), metadata.ino())));
         map.probe_page_cache(file);
         map.watch_for_truncation(file);
         // The file may have holes beyond the published end; `reserve` allocates them.

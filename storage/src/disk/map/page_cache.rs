@@ -1,8 +1,10 @@
 //! Queries and fills the page cache for a mapped file.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
 use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 
@@ -29,10 +31,19 @@ static SYSTEM_PAGE_BYTES: LazyLock<usize> = LazyLock::new(|| {
 static FAULTS_READ_BLOCKS: LazyLock<bool> =
     LazyLock::new(|| *SYSTEM_PAGE_BYTES == 4096 && kernel_version::is_at_least((5, 18)));
 
+thread_local! {
+    /// The device, owners and mode of the last file for which [`reports_evictions`] held.
+    static ACCURATE_FOR: Cell<Option<(u64, [u32; 3])>> = const { Cell::new(None) };
+}
+
 impl SegmentMap {
     /// Enables [`is_cached`](Self::is_cached), if the system reports accurately on the mapped file.
     pub(crate) fn probe_page_cache(&self, file: &File) {
-        self.reports_evictions.store(reports_evictions(file), Ordering::Relaxed);
+        let access = file.metadata().ok().map(|it| (it.dev(), [it.uid(), it.gid(), it.mode()]));
+        if access.is_some() && (ACCURATE_FOR.get() == access || reports_evictions(file)) {
+            ACCURATE_FOR.set(access);
+            self.reports_evictions.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Whether all published bytes of a range can be read without the disk. False if the system
