@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::disk::{Disk, OpenMode};
 
@@ -29,6 +29,7 @@ pub(crate) struct FileId(u64);
 pub(crate) struct DescriptorCache {
     shards: Box<[Shard; SHARDS]>,
     /// The number of open files. Locked before a shard, whenever a file is added or removed.
+    /// Not held while a file is closed, which frees the blocks of an unlinked one.
     count: Mutex<usize>,
     budget: AtomicUsize,
     next_id: AtomicU64,
@@ -97,17 +98,17 @@ impl DescriptorCache {
         let used_at = self.clock.fetch_add(2, Ordering::Relaxed) + 1;
         let replaced = self.shard(id).lock().insert(id, CachedFile { file, used_at });
         *count += usize::from(replaced.is_none());
-        self.evict_excess(&mut count);
+        self.evict_excess(count);
     }
 
     /// Sets the maximum number of open files.
     pub(crate) fn set_budget(&self, budget: usize) {
         self.budget.store(budget.max(MIN_OPEN_FILES), Ordering::Relaxed);
-        self.evict_excess(&mut self.count.lock());
+        self.evict_excess(self.count.lock());
     }
 
     /// Closes the least recently used files if the cache is over budget.
-    fn evict_excess(&self, count: &mut usize) {
+    fn evict_excess(&self, mut count: MutexGuard<'_, usize>) {
         let budget = self.budget.load(Ordering::Relaxed);
         if *count <= budget {
             return;
@@ -120,10 +121,10 @@ impl DescriptorCache {
         }
         assert_eq!(ages.len(), *count, "the number of open files");
         ages.select_nth_unstable_by_key(excess - 1, |(used_at, id)| (*used_at, id.0));
-        for (_, id) in ages.into_iter().take(excess) {
-            let closed = self.shard(id).lock().remove(&id);
-            *count -= usize::from(closed.is_some());
-        }
+        let remove = |(_, id)| self.shard(id).lock().remove(&id);
+        let closed: Vec<_> = ages.into_iter().take(excess).filter_map(remove).collect();
+        *count -= closed.len();
+        drop((count, closed));
     }
 
     /// Closes a file, once its borrowers are done.
@@ -131,6 +132,7 @@ impl DescriptorCache {
         let mut count = self.count.lock();
         let closed = self.shard(id).lock().remove(&id);
         *count -= usize::from(closed.is_some());
+        drop((count, closed));
     }
 
     /// Returns the number of open files.

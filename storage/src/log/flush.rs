@@ -175,10 +175,10 @@ impl LogState {
         let _no_truncation = self.journaling.try_read()?;
         let (segment, from) = self.durable_bytes.lock().clone()?;
         self.ensure_available().ok()?;
+        let confirmed = self.durable_mark.lock().map(|mark| mark.epoch);
         let (mark, active, map) = {
             // Recovery cuts a last batch whose new epoch no synced file confirms.
             let tail = Some(self.tail.lock()).filter(|tail| !tail.epochs_changed)?;
-            let confirmed = self.durable_mark.lock().map(|mark| mark.epoch);
             let mark = Some(tail.mark).filter(|mark| Some(mark.epoch) == confirmed)?;
             (mark, self.active(), Arc::clone(tail.writer.as_ref()?.map()))
         };

@@ -1,7 +1,8 @@
 //! Keeps a log's marks current. `environment/marks` says what they promise.
 //!
 //! The written mark is stored under the lock `tail`. The durable mark is a written one whose bytes
-//! were synced since, and is stored under the lock `durable_mark`.
+//! were synced since, and is stored under the lock `durable_mark`. That store faults after each
+//! sync and may wait for the disk, so background threads do not hold `tail` meanwhile.
 
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
@@ -60,18 +61,31 @@ impl LogState {
 
     /// Records that everything up to a former written mark is durable.
     pub(crate) fn raise_durable_mark(&self, mark: LogMark) {
-        let mut durable = self.durable_mark.lock();
+        self.raise_locked_mark(&mut self.durable_mark.lock(), mark);
+    }
+
+    fn raise_locked_mark(&self, durable: &mut Option<LogMark>, mark: LogMark) {
         let rank = |mark: LogMark| (mark.end, mark.committed, mark.followed_epoch);
         if durable.is_none_or(|known| rank(known) < rank(mark)) {
-            self.store_durable_mark(&mut durable, mark);
+            self.store_durable_mark(durable, mark);
         }
     }
 
     /// Copies what has changed without an append, such as the high watermark, to the durable mark.
     pub(crate) fn refresh_durable_mark(&self) {
-        let tail = self.tail.lock();
-        if tail.mark.end <= self.durable_end() {
-            self.raise_durable_mark(tail.mark);
+        loop {
+            let tail = self.tail.lock();
+            let mark = tail.mark;
+            if mark.end > self.durable_end() {
+                return;
+            }
+            // Taken before `tail` is released, so that no truncation comes in between.
+            let durable = self.durable_mark.try_lock();
+            drop(tail);
+            match durable {
+                Some(mut durable) => return self.raise_locked_mark(&mut durable, mark),
+                None => drop(self.durable_mark.lock()),
+            }
         }
     }
 

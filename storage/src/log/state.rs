@@ -445,6 +445,8 @@ impl LogState {
         self.without_sync(|| {
             let _saving = self.saving.lock();
             let _tail = self.tail.lock();
+            // Work that began under `tail` may still be running.
+            drop(self.durable_mark.lock());
             // A failure has taken the directory offline, or only leaves entries that the next
             // process rejects, because the files differ from them.
             let _ = self.environment.settle(&self.key());

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_protocol::partition::TopicPartition;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 
 use super::chunk::{BufferedSegment, CLOSED, Chunk, OPEN, WRITTEN};
 use super::files::{self, BufferFiles};
@@ -59,6 +59,8 @@ pub(crate) struct WriteBuffer {
     changed: Condvar,
     /// Held while the files are created, grown or removed. Comes before `pool`.
     resizing: Mutex<()>,
+    /// Held for reading while a slot is neither free nor a chunk yet. Comes before `resizing`.
+    attaching: RwLock<()>,
 }
 
 #[derive(Debug, Default)]
@@ -130,6 +132,7 @@ impl WriteBuffer {
             pool: Mutex::default(),
             changed: Condvar::new(),
             resizing: Mutex::default(),
+            attaching: RwLock::default(),
         }
     }
 
@@ -179,6 +182,7 @@ impl WriteBuffer {
         map: &Arc<SegmentMap>,
         address: &SegmentAddress<'_>,
     ) -> Option<Arc<Chunk>> {
+        let _attaching = self.attaching.try_read()?;
         let mut pool = self.pool.lock();
         (pool.wanted_at, pool.should_grow) = (Some(Instant::now()), true);
         self.changed.notify_one();
@@ -192,12 +196,14 @@ impl WriteBuffer {
             self.release(&oldest).ok()?;
             pool = self.pool.lock();
         }
-        // Checked under the lock, so that `shut_down` sees every chunk.
         let is_usable = self.is_available() && !pool.is_draining && !pool.has_faulted();
         let slot = is_usable.then(|| pool.free.pop())??;
+        drop(pool);
         let position = address.position as usize;
         let description = files::describe(slot.range().start, address);
-        match slot.attach(map, position, &description) {
+        let attached = slot.attach(map, position, &description);
+        let mut pool = self.pool.lock();
+        match attached {
             Ok(halves) => {
                 let chunk = Arc::new(Chunk::new(Arc::clone(segment), position, halves));
                 pool.chunks.push_back(Arc::clone(&chunk));
@@ -310,6 +316,7 @@ impl WriteBuffer {
     /// Writes everything, and removes the files. Blocks. The buffer is created again on demand
     /// while it is allowed.
     pub(crate) fn shut_down(&self) -> Result<(), StorageError> {
+        let _no_new_chunks = self.attaching.write();
         self.release_each(|_| true)?;
         let _resizing = self.resizing.lock();
         let mut pool = self.pool.lock();
