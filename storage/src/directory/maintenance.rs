@@ -5,7 +5,7 @@
 //! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records, or journals them (`slow_logs`); writes the checkpoints every fifth second |
 //! | save | every second, or on a log's request | measures the free space, unlinks, bounds recovery, parks and releases idle logs |
 //! | write | when a chunk of the write buffer is full | writes it to its segment |
-//! | pages | when a log grows | populates pages and creates the next segment's file ahead of the writer |
+//! | pages | when a log grows | allocates space, populates pages and creates the next segment's file ahead of the writer |
 //! | read | when a reader is sequential | loads and verifies the batches ahead of it |
 //!
 //! Failures need no handling here: they take the directory offline, and all callers see that.
@@ -477,13 +477,16 @@ impl LogRegistry {
         }
     }
 
-    /// Prepares the pages or segment that a writer will need soon.
+    /// Prepares the space, pages or segment that a writer will need soon.
     pub(crate) fn make_ready(&self, request: PageRequest) {
         match request {
             PageRequest::Populate(PopulateRequest { map, range }) => {
                 if let Some(map) = map.upgrade() {
                     map.populate(range);
                 }
+            }
+            PageRequest::Space(log) => {
+                self.by_numbers(&[log]).iter().for_each(|state| state.allocate_ahead());
             }
             PageRequest::Segment(log) => {
                 self.by_numbers(&[log]).iter().for_each(|state| state.prepare_segment());

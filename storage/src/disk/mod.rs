@@ -21,5 +21,6 @@ pub use fault::{DiskCalls, DiskStall, FaultDisk, InjectedFault};
 pub use mount_identity::MountIdentity;
 pub(crate) use operations::BATCH_BYTES;
 pub use operations::{DirectoryEntry, Disk, DiskInodes, DiskSpace, OpenMode};
+pub(crate) use real::allocates_by_writing;
 pub use real::{RealDisk, create_data_directory};
 pub(crate) use unsupported::is_unsupported;

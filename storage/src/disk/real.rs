@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
@@ -100,6 +101,7 @@ impl Disk for RealDisk {
                 Ok(()) => return Ok(()),
                 Err(Errno::INTR) => {}
                 Err(error) if is_unsupported(&error.into()) => {
+                    LACKS_FALLOCATE.store(true, Ordering::Relaxed);
                     return write_zeros(file, start, end);
                 }
                 Err(error) => return Err(error.into()),
@@ -190,6 +192,13 @@ impl Disk for RealDisk {
 /// are left unchanged.
 pub fn create_data_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
+}
+
+static LACKS_FALLOCATE: AtomicBool = AtomicBool::new(false);
+
+/// Whether an allocation of this process had to write zeros, which must not overlap with appends.
+pub(crate) fn allocates_by_writing() -> bool {
+    LACKS_FALLOCATE.load(Ordering::Relaxed)
 }
 
 /// Allocates blocks by writing zeros, for file systems without `fallocate`. A network file system

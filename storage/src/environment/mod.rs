@@ -237,6 +237,8 @@ pub(crate) enum SyncCall {
 pub(crate) enum PageRequest {
     /// Pages of the active segment.
     Populate(PopulateRequest),
+    /// More space in the active segment of a log.
+    Space(LogNumber),
     /// The next segment of a log.
     Segment(LogNumber),
 }

@@ -143,6 +143,7 @@ impl LogState {
             tail.bytes_since_index = 0;
         }
         tail.bytes_since_index += bytes;
+        tail.pace.note_batch(bytes);
         if self.epochs.read().latest().is_none_or(|latest| latest < incoming.leader_epoch)
             && self.epochs.write().assign(incoming.leader_epoch, incoming.base_offset)
         {
@@ -313,7 +314,7 @@ impl LogState {
             if outcome == WriteOutcome::Written {
                 return Ok(());
             }
-            tail.writer = None;
+            self.close_writer(tail);
             segment.note_failed_write();
             // After a fault the next attempt uses system calls, which return the cause.
             if outcome == WriteOutcome::NoSpace {

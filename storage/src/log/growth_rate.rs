@@ -6,38 +6,62 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::disk::map::MapWriter;
+use crate::space::RunwayClaim;
 
 /// How far ahead a busy log preallocates space.
 pub(crate) const AHEAD: Duration = Duration::from_secs(10);
-/// The maximum ratio between successive allocations, because a burst is a poor predictor.
+/// The maximum ratio of a prediction to the bytes that it rests on, because a burst may not last.
 const STEP_GROWTH: usize = 8;
+/// The number of batches that a log has space for, however slow it is.
+const BATCHES_AHEAD: usize = 4;
 
-/// A log's growth rate, estimated from the time it took to fill its last allocation.
+/// A log's growth rate, estimated from what it has appended between two allocations.
 #[derive(Debug)]
 pub(crate) struct GrowthPace {
-    /// When the last allocation was made; its size follows.
-    pub(crate) taken_at: Instant,
-    pub(crate) taken_bytes: usize,
+    measured_at: Instant,
+    appended_bytes: usize,
+    batch_bytes: usize,
     /// The number of bytes that the log is expected to grow by in [`AHEAD`].
     pub(crate) ahead_bytes: usize,
+    /// With less allocated space left, the log requests more. 0 from then until it has more.
+    pub(crate) low_bytes: usize,
+    pub(crate) claim: Option<RunwayClaim>,
 }
 
 impl GrowthPace {
     pub(crate) fn new() -> Self {
-        Self { taken_at: Instant::now(), taken_bytes: 0, ahead_bytes: 0 }
+        Self {
+            measured_at: Instant::now(),
+            appended_bytes: 0,
+            batch_bytes: 0,
+            ahead_bytes: 0,
+            low_bytes: 0,
+            claim: None,
+        }
     }
 
-    /// Records that the last allocation is full, and returns the expected growth in [`AHEAD`].
-    pub(crate) fn filled(&mut self, now: Instant) -> usize {
-        let lasted = now.saturating_duration_since(self.taken_at).as_secs_f64();
-        let paced = self.taken_bytes as f64 * AHEAD.as_secs_f64() / lasted.max(1e-6);
-        self.ahead_bytes = (paced as usize).min(self.taken_bytes.saturating_mul(STEP_GROWTH));
+    #[inline]
+    pub(crate) fn note_batch(&mut self, bytes: usize) {
+        self.appended_bytes += bytes;
+        self.batch_bytes = bytes;
+    }
+
+    /// Updates and returns the expected growth in [`AHEAD`].
+    pub(crate) fn measure(&mut self, now: Instant) -> usize {
+        let bytes = std::mem::take(&mut self.appended_bytes);
+        if bytes > 0 {
+            let lasted = now.saturating_duration_since(self.measured_at).as_secs_f64();
+            let paced = bytes as f64 * AHEAD.as_secs_f64() / lasted.max(1e-6);
+            let most = bytes.saturating_mul(STEP_GROWTH).max(self.ahead_bytes);
+            self.ahead_bytes = (paced as usize).min(most).max(self.batch_bytes * BATCHES_AHEAD);
+        }
+        self.measured_at = now;
         self.ahead_bytes
     }
 
-    pub(crate) fn took(&mut self, bytes: usize, now: Instant) {
-        self.taken_at = now;
-        self.taken_bytes = bytes;
+    /// Notes that the file has grown by `bytes`. It grows again when six of ten seconds are left.
+    pub(crate) fn note_allocation(&mut self, bytes: usize) {
+        self.low_bytes = bytes / 10 * 6;
     }
 }
 
@@ -68,14 +92,15 @@ mod tests {
     /// A burst must not allocate a gigabyte, and a steady log must not stall every few seconds.
     #[test]
     fn the_pace_of_a_log_decides_how_much_it_takes_ahead() {
-        let began = Instant::now();
-        let second = Duration::from_secs(1);
-        let mut pace = GrowthPace { taken_at: began, taken_bytes: 1 << 20, ahead_bytes: 0 };
-        let most = pace.filled(began + second / 1000);
-        assert_eq!(most, 8 << 20, "at most eight times the last step");
-        pace.took(8 << 20, began);
-        assert_eq!(pace.filled(began + 2 * second), 40 << 20);
-        pace.took(8 << 20, began);
-        assert_eq!(pace.filled(began + 80 * second), 1 << 20);
+        let mut pace = GrowthPace::new();
+        let mut append = |mebibytes: usize, millis| {
+            (0..mebibytes << 4).for_each(|_| pace.note_batch(64 << 10));
+            pace.measure(pace.measured_at + Duration::from_millis(millis))
+        };
+        assert_eq!(append(1, 1), 8 << 20, "at most eight times a burst");
+        assert_eq!(append(8, 2000), 40 << 20);
+        assert_eq!(append(1, 250), 40 << 20, "a short sample confirms the rate");
+        assert_eq!(append(8, 80_000), 1 << 20);
+        assert_eq!(append(1, 800_000), 256 << 10, "four batches");
     }
 }

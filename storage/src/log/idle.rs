@@ -66,6 +66,11 @@ impl LogState {
             return Ok(None);
         }
         self.save()?;
+        // Unlinking takes long, so `tail` is held for it only if there is no other way.
+        if let Some(_alone) = self.replacing.try_lock().filter(|_| !self.is_deleted()) {
+            let next = std::mem::take(&mut self.tail.lock().next);
+            self.remove_prepared(next);
+        }
         let mut tail = self.tail.lock();
         self.ensure_available()?;
         if !self.is_idle(idle_seconds) {
@@ -74,6 +79,7 @@ impl LogState {
         self.environment.write_buffer.release_segment(self.active().file_id)?;
         tail.buffering.close(&self.environment);
         self.drop_prepared(&mut tail);
+        tail.pace.claim = None;
         // The sync thread will no longer age the newest bytes.
         self.active().end_fresh_bytes();
         Ok(Some(tail))
@@ -84,20 +90,30 @@ impl LogState {
         let mut tail = self.tail.lock();
         tail.writer = None;
         tail.next = NextSegment::default();
+        tail.pace.claim = None;
         for segment in self.segments.load().iter() {
             segment.unmap_idle(self.environment.seconds(), 0);
         }
     }
 
-    fn release(&self, mut tail: MutexGuard<'_, LogTail>) -> Result<(), StorageError> {
+    fn release<'a>(&'a self, mut tail: MutexGuard<'a, LogTail>) -> Result<(), StorageError> {
         let (environment, active) = (&self.environment, self.active());
         tail.writer = None;
         if !tail.is_trimmed && !self.config.load().preallocate {
             let file = environment.check_io("trim a segment", active.file(environment))?;
             active.ensure_not_truncated(environment, &file)?;
-            environment
-                .check_io("trim a segment", environment.disk.set_len(&file, active.size()))?;
+            let (resizing, size) = (self.resizing.lock(), active.size());
             tail.is_trimmed = true;
+            drop(tail);
+            let trimmed = environment.disk.set_len(&file, size);
+            drop(resizing);
+            tail = self.tail.lock();
+            tail.is_trimmed &= trimmed.is_ok();
+            environment.check_io("trim a segment", trimmed)?;
+            // An append, a roll or a truncation has made the log active again.
+            if !tail.is_trimmed || self.active().file_id != active.file_id || !self.is_idle(0) {
+                return Ok(());
+            }
         }
         active.unmap_idle(environment.seconds(), 0);
         active.release_index_memory();

@@ -125,7 +125,7 @@ impl LogState {
             {
                 return Ok(());
             }
-            let _no_trim_or_append = (self.saving.lock(), self.tail.lock());
+            let _no_trim_or_append = (self.saving.lock(), self.tail.lock(), self.resizing.lock());
             // The write buffer must not write to the same folio meanwhile.
             environment.write_buffer.release_segment(segment.file_id).map_err(io::Error::other)?;
             writer.force(&bytes, piece.start)

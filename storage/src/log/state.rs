@@ -73,6 +73,9 @@ pub(crate) struct LogState {
     pub(crate) epochs: RwLock<LeaderEpochHistory>,
     epochs_file: Mutex<()>,
     pub(crate) tail: Mutex<LogTail>,
+    /// Held by a background thread that extends or trims the active segment's file. It takes this
+    /// under `tail`, and then releases `tail`.
+    pub(crate) resizing: Mutex<()>,
     pub(crate) replacing: Mutex<()>,
     /// Held while the log is compacted.
     pub(crate) compacting: Mutex<()>,
@@ -218,6 +221,7 @@ impl LogState {
             manifest: beginning.manifest,
             epochs_file: Mutex::new(()),
             tail: Mutex::new(beginning.tail),
+            resizing: Mutex::default(),
             replacing: Mutex::default(),
             compacting: Mutex::default(),
             saving: Mutex::new(beginning.saving),
@@ -447,6 +451,7 @@ impl LogState {
             let _tail = self.tail.lock();
             // Work that began under `tail` may still be running.
             drop(self.durable_mark.lock());
+            drop(self.resizing.lock());
             // A failure has taken the directory offline, or only leaves entries that the next
             // process rejects, because the files differ from them.
             let _ = self.environment.settle(&self.key());

@@ -201,6 +201,8 @@ impl LogState {
     fn finalize_segment(&self, segment: &Arc<Segment>) -> io::Result<()> {
         let environment = &self.environment;
         let file = segment.file(environment)?;
+        // An allocation from before the roll would extend the file again.
+        drop(self.resizing.lock());
         environment.disk.set_len(&file, segment.size())?;
         environment.disk.sync_data(&file).map_err(health::as_data_loss)?;
         // From here on recovery trusts the indexes, so they must be as durable as the log.

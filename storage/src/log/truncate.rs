@@ -169,7 +169,7 @@ impl LogState {
             let segments = self.segments.load_full();
             let keep = Self::segment_index(&segments, end);
             let Some(cut) = segments.get(keep).cloned() else { return Ok(()) };
-            tail.writer = None;
+            self.close_writer(&mut tail);
             let file = self.environment.check_io("open a segment", cut.file(&self.environment))?;
             self.check_space_for_copy(&cut)?;
             let end = self.end_before_hole(&cut, end);
@@ -285,7 +285,7 @@ impl LogState {
                 self.lower_checkpoints(start, Some(start))?;
             }
             self.update_manifest(|entries| entries.clear())?;
-            tail.writer = None;
+            self.close_writer(&mut tail);
             let segments = self.segments.load_full();
             for segment in segments.iter().rev() {
                 self.retry_on_exhaustion(|| self.discard(segment))?;

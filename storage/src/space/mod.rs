@@ -5,12 +5,14 @@
 //! | `state` | fine, low or full, and the time until full |
 //! | `reserve` | the free space that each purpose must leave to the others |
 //! | `reserve_files` | space that other programs cannot take |
+//! | `runway` | each log's share of the space that is allocated ahead |
 //! | `segment_limit` | the segment size at which retention can free space |
 //! | `monitor` | the owner of all that, which measures the disk |
 
 mod monitor;
 mod reserve;
 mod reserve_files;
+mod runway;
 mod segment_limit;
 mod state;
 
@@ -18,4 +20,5 @@ pub use monitor::MetadataReserve;
 pub(crate) use monitor::SpaceMonitor;
 pub(crate) use reserve::Purpose;
 pub(crate) use reserve_files::ReserveFile;
+pub(crate) use runway::RunwayClaim;
 pub use state::{DirectorySpace, Shortage, SpaceState};

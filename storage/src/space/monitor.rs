@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::reserve::Purpose;
 use super::reserve_files::ReserveFile;
+use super::runway::RunwayDemand;
 use super::segment_limit::{MIN_SEGMENTS, SegmentLimit};
 use super::state::{self, DirectorySpace, Measurement, Shortage, SpaceState, SpaceTracker};
 use crate::disk::verified_writes::is_full;
@@ -43,6 +44,7 @@ pub(crate) struct SpaceMonitor {
     /// What the coordinators may still use below their floor: the space of their reserve file.
     coordinator_bytes: AtomicU64,
     segment_limit: SegmentLimit,
+    pub(crate) runways: RunwayDemand,
     /// Held during system calls, and while the listener runs.
     measuring: Mutex<Measuring>,
     current: Mutex<DirectorySpace>,
@@ -66,6 +68,7 @@ impl SpaceMonitor {
             compacted_segment_bytes: AtomicU64::new(0),
             coordinator_bytes: AtomicU64::new(0),
             segment_limit: SegmentLimit::new(),
+            runways: RunwayDemand::default(),
             measuring: Mutex::new(Measuring { tracker, probed_at: None }),
             current: Mutex::default(),
             listener: OnceLock::new(),

@@ -285,6 +285,14 @@ impl SegmentMap {
     }
 }
 
+/// Allocates the blocks of a range that is not empty, for a [`MapWriter`]. Blocks.
+pub(crate) fn allocate(disk: &dyn Disk, file: &File, range: Range<usize>) -> io::Result<()> {
+    disk.allocate(file, range.start as u64, range.end as u64)?;
+    // `is_intact` touches this page. A page fault would read far more than the one page.
+    let _ = file.read_at(&mut [0], range.end as u64 - 1);
+    Ok(())
+}
+
 /// Has the kernel begin to write a file's dirty pages. Only a later sync reports the outcome.
 pub(crate) fn start_write_back(file: &File) {
     // SAFETY: the call takes no pointer, and `file` keeps the descriptor open.
@@ -456,12 +464,15 @@ impl MapWriter {
     pub(crate) fn reserve(&mut self, disk: &dyn Disk, file: &File, end: usize) -> io::Result<()> {
         let end = end.min(self.map.raw.len());
         if end > self.allocated {
-            disk.allocate(file, self.allocated as u64, end as u64)?;
+            allocate(disk, file, self.allocated..end)?;
             self.allocated = end;
-            // `is_intact` touches this page. A page fault would read far more than the one page.
-            let _ = file.read_at(&mut [0], end as u64 - 1);
         }
         Ok(())
+    }
+
+    /// Notes that another thread has [allocated](allocate) the file's blocks up to `end`.
+    pub(crate) fn note_allocated(&mut self, end: usize) {
+        self.allocated = end.clamp(self.allocated, self.capacity());
     }
 
     /// Copies `parts` after the published bytes and publishes them together.

@@ -1,11 +1,13 @@
 //! Preallocation: space for the next seconds of records, and the file of the next segment.
 //!
-//! A file system that gives a file blocks may first have to read where it has free ones, behind
-//! everything that waits to be written to the disk. That takes up to a second under load, and the
-//! append that needs the blocks waits. So a log that takes much gets space for ten seconds at once
-//! (`log/growth_rate.rs`), and the file of its next segment is made by a thread of the directory. A
-//! log that takes little grows in small steps. What was not used is given back when the segment is
-//! sealed or the idle log is released. Nothing is taken ahead from the reserve.
+//! Allocating waits for the file's direct writes and for the file system's journal. So a thread of
+//! the directory adds space for ten seconds of records (`log/growth_rate.rs`) while six are left,
+//! and creates the file of the next segment. An append allocates only if it finds no space: the
+//! first one, in a sudden burst, or on a nearly full disk. What was not used is given back when the
+//! segment is sealed or the idle log is released. Nothing is taken ahead from the reserve.
+//!
+//! That thread and an append may allocate the same range. Whoever shortens the file waits for the
+//! lock `resizing` first.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,13 +17,13 @@ use std::time::Instant;
 use milena_protocol::ids::Offset;
 
 use crate::config::LogConfig;
-use crate::disk::OpenMode;
-use crate::disk::map::MapWriter;
+use crate::disk::map::{self, MapWriter};
 use crate::disk::paths::with_suffix;
+use crate::disk::{OpenMode, allocates_by_writing};
 use crate::environment::{PageRequest, PopulateRequest};
 use crate::error::StorageError;
 use crate::log::append::WRITE_FROM_BYTES;
-use crate::log::growth_rate::{AHEAD, NextSegment, PreparedSegment};
+use crate::log::growth_rate::{AHEAD, GrowthPace, NextSegment, PreparedSegment};
 use crate::log::state::{LogState, LogTail};
 use crate::segment::{Segment, SegmentFileKind};
 use crate::space::Purpose;
@@ -31,8 +33,8 @@ use crate::space::Purpose;
 const SMALLEST_CHUNK: usize = 64 << 10;
 const LARGEST_CHUNK: usize = 8 << 20;
 /// The file size from which allocation follows the log's growth rate.
-const PACED_FROM_BYTES: usize = 1 << 20;
-/// A log preallocates at most the free space divided by this.
+const PACED_FROM_BYTES: usize = 256 << 10;
+/// The logs' next steps share the free space divided by this.
 const SHARE_OF_SPACE: u64 = 16;
 /// The minimum segment size for which the next segment is created in advance.
 const PREPARED_FROM_BYTES: usize = 16 << 20;
@@ -108,6 +110,8 @@ impl LogState {
         let writer = match &mut tail.writer {
             Some(writer) => writer,
             empty => {
+                // The idle file may still be trimmed, or extended for the previous writer.
+                drop(self.resizing.lock());
                 let mapped_bytes = (config.segment_bytes as usize).max(end);
                 let writer = segment.open_writer(environment, &self.key(), mapped_bytes)?;
                 tail.is_trimmed = false;
@@ -116,25 +120,16 @@ impl LogState {
             }
         };
         let allocated = writer.allocated();
-        let chunk = (allocated / 4).clamp(SMALLEST_CHUNK, LARGEST_CHUNK);
-        let low_bytes = chunk.min(tail.pace.taken_bytes) / 4;
-        let is_ample = end <= allocated && (allocated - end >= low_bytes || allocated >= capacity);
-        if !is_ample {
-            let (now, free) = (Instant::now(), environment.available_bytes(Purpose::Records)?);
-            let paced = tail.pace.filled(now);
-            let step = match () {
-                () if config.preallocate => capacity,
-                () if allocated >= PACED_FROM_BYTES => share_of(free, paced.max(chunk)),
-                () => share_of(free, chunk),
-            };
-            let wanted = (end.max(allocated) + step).next_multiple_of(4096).min(capacity);
+        if end > allocated {
+            let free = environment.available_bytes(Purpose::Records)?;
+            self.measure_growth(&mut tail.pace);
+            let step = self.growth_step(allocated, tail.pace.ahead_bytes, free);
+            let wanted = (end + step).next_multiple_of(4096).min(capacity);
             let grown = match (wanted - allocated.min(wanted)) as u64 <= free {
                 true => self.allocate(writer, segment, wanted),
                 false => Err(StorageError::Full),
             };
             match grown {
-                // It is not an error if only the preallocation failed.
-                Err(error) if !error.is_offline() && end <= allocated => {}
                 Err(StorageError::Full) => {
                     let needed = end.next_multiple_of(4096).min(capacity);
                     environment.claim_space(purpose, (needed - allocated) as u64)?;
@@ -142,8 +137,11 @@ impl LogState {
                 }
                 grown => grown?,
             }
-            tail.pace.took(writer.allocated() - allocated, now);
+            tail.pace.note_allocation(writer.allocated() - end);
             self.report_size((writer.allocated() - position) as u64);
+        } else if allocated - end < tail.pace.low_bytes && allocated < capacity {
+            tail.pace.low_bytes = 0;
+            environment.maintenance.request_pages(PageRequest::Space(self.number));
         }
         let soon_filled = (tail.pace.ahead_bytes / AHEAD.as_secs() as usize).min(LARGEST_CHUNK);
         if bytes < WRITE_FROM_BYTES
@@ -157,6 +155,71 @@ impl LogState {
         }
         self.look_ahead(tail, capacity, end);
         Ok(())
+    }
+
+    fn measure_growth(&self, pace: &mut GrowthPace) {
+        let bytes = pace.measure(Instant::now());
+        pace.claim = Some(self.environment.space.runways.claim(bytes));
+    }
+
+    /// Returns the bytes to add to a file that has `allocated` and wants `ahead_bytes` more.
+    fn growth_step(&self, allocated: usize, ahead_bytes: usize, free_bytes: u64) -> usize {
+        let config = self.config.load();
+        let chunk = share_of(free_bytes, (allocated / 4).clamp(SMALLEST_CHUNK, LARGEST_CHUNK));
+        match () {
+            () if config.preallocate => config.segment_bytes as usize,
+            () if allocated < PACED_FROM_BYTES => chunk,
+            () => chunk.max(self.fair_share(free_bytes, ahead_bytes)),
+        }
+    }
+
+    fn fair_share(&self, free_bytes: u64, bytes: usize) -> usize {
+        self.environment.space.runways.grant(bytes, share_of(free_bytes, usize::MAX))
+    }
+
+    /// Extends the active segment's file while appends continue, if that is still requested.
+    /// Blocks. After a failure, the append that needs the space allocates it.
+    pub(crate) fn allocate_ahead(&self) {
+        let environment = &self.environment;
+        let Ok(free) = environment.available_bytes(Purpose::Records) else { return };
+        let mut tail = self.tail.lock();
+        let is_wanted = tail.pace.low_bytes == 0 && !tail.is_parked && !allocates_by_writing();
+        if !is_wanted || self.ensure_available().is_err() {
+            return;
+        }
+        self.measure_growth(&mut tail.pace);
+        let Some(writer) = tail.writer.as_ref().filter(|it| it.is_intact()) else { return };
+        let (start, map) = (writer.allocated(), Arc::downgrade(writer.map()));
+        let step = self.growth_step(start, tail.pace.ahead_bytes, free);
+        let capacity = writer.capacity().min(self.segment_limit(&self.config.load()) as usize);
+        let end = (start + step).next_multiple_of(4096).min(capacity);
+        if end <= start || (end - start) as u64 > free {
+            return;
+        }
+        let Ok(file) = self.active().file(environment) else { return };
+        let resizing = self.resizing.lock();
+        drop(tail);
+        // Extending a file that another program has truncated would hide the loss.
+        let allocate = || map::allocate(&*environment.disk, &file, start..end);
+        let has_grown = file.metadata().is_ok_and(|it| it.len() >= start as u64)
+            && environment.check_io("allocate", allocate()).is_ok();
+        drop((resizing, file));
+        let tail = &mut *self.tail.lock();
+        if has_grown
+            && !self.is_deleted()
+            && let Some(writer) = &mut tail.writer
+            && Arc::as_ptr(writer.map()) == map.as_ptr()
+        {
+            writer.note_allocated(end);
+            tail.pace.note_allocation(step);
+            self.report_size((writer.allocated() - writer.map().published()) as u64);
+        }
+    }
+
+    /// Drops the writer, and waits until no other thread changes the length of its file.
+    pub(crate) fn close_writer(&self, tail: &mut LogTail) {
+        tail.writer = None;
+        drop(self.resizing.lock());
     }
 
     fn allocate(
@@ -216,7 +279,7 @@ impl LogState {
     ) -> Option<PreparedSegment> {
         let environment = &self.environment;
         let disk = &*environment.disk;
-        let bytes = share_of(environment.available_bytes(Purpose::Records).ok()?, bytes);
+        let bytes = self.fair_share(environment.available_bytes(Purpose::Records).ok()?, bytes);
         let bytes = Some(bytes.min(capacity)).filter(|bytes| *bytes > 0)?;
         let file = disk.open(&path, OpenMode::Replace).ok()?;
         let map = || -> io::Result<MapWriter> {
@@ -255,15 +318,19 @@ impl LogState {
         environment.descriptors.insert(segment.file_id, prepared.file);
         segment.attach_map(prepared.writer.map());
         self.mark_names_dirty();
-        let now = Instant::now();
-        tail.pace.filled(now);
-        tail.pace.took(prepared.writer.allocated(), now);
+        self.measure_growth(&mut tail.pace);
+        tail.pace.note_allocation(prepared.writer.allocated());
         Ok(Some((Arc::new(segment), prepared.writer)))
     }
 
     /// Removes the prepared file and returns whether there was one.
     pub(crate) fn drop_prepared(&self, tail: &mut LogTail) -> bool {
-        match std::mem::take(&mut tail.next) {
+        self.remove_prepared(std::mem::take(&mut tail.next))
+    }
+
+    /// As [`Self::drop_prepared`], for a caller that holds `replacing` instead of `tail`.
+    pub(crate) fn remove_prepared(&self, next: NextSegment) -> bool {
+        match next {
             NextSegment::Prepared(prepared) => {
                 // A leftover file is removed when the log is next opened.
                 let _ = self.environment.disk.remove_file(&prepared.path);

@@ -6,7 +6,7 @@ use milena_protocol::record::{BatchBuilder, BatchOptions};
 use super::*;
 use crate::config::LogConfig;
 use crate::directory::{DirectoryOptions, LogDirectory};
-use crate::disk::FaultDisk;
+use crate::disk::{DiskCalls, FaultDisk};
 use crate::log::writer::Log;
 use crate::{AppendContext, AppendOrigin};
 
@@ -22,8 +22,12 @@ fn open(root: &Path, disk: &FaultDisk) -> (LogDirectory, Log) {
 }
 
 fn append(log: &mut Log) -> Result<(), crate::AppendError> {
+    append_bytes(log, 1 << 20)
+}
+
+fn append_bytes(log: &mut Log, bytes: usize) -> Result<(), crate::AppendError> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
-    batch.append(Timestamp(1), None, Some(&[7; 1 << 20]), &[]);
+    batch.append(Timestamp(1), None, Some(&vec![7; bytes]), &[]);
     let batch = batch.build().unwrap();
     let context = AppendContext {
         leader_epoch: LeaderEpoch(0),
@@ -109,4 +113,65 @@ fn no_pages_are_populated_for_a_slow_log() {
     let state = &log.state;
     state.make_room(&mut state.tail.lock(), &state.active(), 0, 1000, Purpose::Records).unwrap();
     assert!(state.environment.maintenance.take_page_requests().is_empty());
+}
+
+fn file_bytes(log: &Log) -> u64 {
+    SegmentFileKind::Log.path(log.path(), Offset::ZERO).metadata().unwrap().len()
+}
+
+#[test]
+fn only_the_first_append_of_a_steady_log_allocates() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, mut log) = open(root.path(), &FaultDisk::new());
+    append_bytes(&mut log, 16_000).unwrap();
+    for batch in 1..200 {
+        let before = file_bytes(&log);
+        append_bytes(&mut log, 16_000).unwrap();
+        assert_eq!(file_bytes(&log), before, "batch {batch} has extended the file");
+        let requests = log.state.environment.maintenance.take_page_requests();
+        if requests.iter().any(|it| matches!(it, PageRequest::Space(_))) {
+            log.state.allocate_ahead();
+        }
+    }
+}
+
+/// Runs `change` beside `resize`, whose call of the disk hangs until `change` has begun. Returns
+/// the log, which had requested space.
+fn race(root: &Path, resize: fn(&LogState), change: fn(&mut Log)) -> (LogDirectory, Log) {
+    let disk = FaultDisk::new();
+    let (directory, mut log) = open(root, &disk);
+    (0..40).for_each(|_| append_bytes(&mut log, 1000).unwrap());
+    log.flush().and_then(|()| log.state.save()).unwrap();
+    let state = Arc::clone(&log.state);
+    std::thread::scope(|scope| {
+        let hang = disk.hang(&state.active().path(SegmentFileKind::Log), DiskCalls::System);
+        scope.spawn(|| resize(&state));
+        hang.wait_for(1);
+        assert!(!state.tail.is_locked(), "appends and commits wait for the disk");
+        let changing = scope.spawn(|| change(&mut log));
+        while !state.tail.is_locked() && !changing.is_finished() {
+            std::thread::yield_now();
+        }
+    });
+    log.check_invariants();
+    (directory, log)
+}
+
+#[test]
+fn a_late_allocation_does_not_extend_a_truncated_file() {
+    let root = tempfile::tempdir().unwrap();
+    let truncate = |log: &mut Log| log.truncate_to(Offset(5), Timestamp(1)).unwrap();
+    let (_directory, log) = race(root.path(), LogState::allocate_ahead, truncate);
+    assert_eq!(file_bytes(&log), log.state.size_bytes());
+}
+
+#[test]
+fn an_append_during_the_trim_of_an_idle_log_is_kept_and_synced() {
+    let root = tempfile::tempdir().unwrap();
+    let release = |state: &LogState| assert!(state.release_if_idle(0).unwrap());
+    let (directory, log) = race(root.path(), release, |log| append_bytes(log, 1000).unwrap());
+    directory.maintain().unwrap();
+    assert_eq!(log.flushed_offset(), Offset(41));
+    drop((log, directory));
+    assert_eq!(open(root.path(), &FaultDisk::new()).1.log_end_offset(), Offset(41));
 }
