@@ -186,7 +186,7 @@ impl LogState {
             return Ok(false);
         }
         let config = self.config.load();
-        if size + bytes as u64 > u64::from(self.segment_limit(&config))
+        if size + bytes as u64 > self.roll_bytes(tail, &config)
             || incoming.last_offset.0 - segment.base_offset.0 > i64::from(i32::MAX)
         {
             return Ok(true);

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_protocol::partition::TopicPartition;
-use parking_lot::{Condvar, Mutex, RwLock};
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 use super::chunk::{BufferedSegment, CLOSED, Chunk, OPEN, WRITTEN};
 use super::files::{self, BufferFiles};
@@ -30,6 +30,11 @@ use crate::space::{Purpose, SpaceMonitor};
 const MIN_CHUNKS: usize = 16;
 /// The size of the free slots that are kept ready, besides one for each open chunk.
 const SPARE_BYTES: usize = 8 << 20;
+/// There are also slots for the appends of this many ticks, because the buffer cannot grow while
+/// the disk pauses.
+const RUNWAY_TICKS: usize = 6;
+/// The most bytes of those that are kept writable. The kernel writes them back twice a minute.
+const WRITABLE_BYTES: usize = 32 << 20;
 /// A chunk is released at this multiple of [`WriteOptions::chunk_time`]. The kernel writes the
 /// buffer's own file back too, so a slow load should use little of it.
 const LIFETIME_FACTOR: u32 = 3;
@@ -51,6 +56,7 @@ pub(crate) struct WriteBuffer {
     is_supported: AtomicBool,
     is_paused: AtomicBool,
     has_files: AtomicBool,
+    has_backlog: AtomicBool,
     is_congested: AtomicBool,
     is_paced: AtomicBool,
     /// Comes after `pool`.
@@ -78,6 +84,10 @@ struct Pool {
     wanted_at: Option<Instant>,
     /// Whether a log asked for a chunk since the buffer last had enough free slots.
     should_grow: bool,
+    /// The number of chunks that were opened since the last tick.
+    opened_count: usize,
+    /// The number of slots that last for [`RUNWAY_TICKS`] at the rate before the last tick.
+    runway_slots: usize,
     /// Whether the files are about to be removed, so that no chunk may be opened.
     is_draining: bool,
     is_stopping: bool,
@@ -97,6 +107,11 @@ impl Pool {
         let is_unread =
             |it: &&Arc<Chunk>| it.status() == WRITTEN && !it.segment.reads.has_readers();
         self.chunks.iter().find(is_unread).cloned()
+    }
+
+    /// The number of free slots that the runway needs. Appends reuse written chunks too.
+    fn free_runway_slots(&self) -> usize {
+        self.runway_slots.saturating_sub(self.count(WRITTEN))
     }
 
     fn has_faulted(&self) -> bool {
@@ -126,6 +141,7 @@ impl WriteBuffer {
             is_supported: AtomicBool::new(options.buffer_bytes >= MIN_CHUNKS * options.chunk_bytes),
             is_paused: AtomicBool::new(false),
             has_files: AtomicBool::new(false),
+            has_backlog: AtomicBool::new(false),
             is_congested: AtomicBool::new(false),
             is_paced: AtomicBool::new(false),
             pacer: Mutex::default(),
@@ -170,6 +186,11 @@ impl WriteBuffer {
         self.pacer.lock().take_turn(bytes, now)
     }
 
+    /// Whether a full chunk waits for the disk.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.has_backlog.load(Ordering::Relaxed)
+    }
+
     /// The number of bytes in chunks, written or not.
     pub(crate) fn used_bytes(&self) -> usize {
         self.pool.lock().chunks.len() * self.options.chunk_bytes
@@ -207,6 +228,7 @@ impl WriteBuffer {
             Ok(halves) => {
                 let chunk = Arc::new(Chunk::new(Arc::clone(segment), position, halves));
                 pool.chunks.push_back(Arc::clone(&chunk));
+                pool.opened_count += 1;
                 pool.partitions.insert(segment.partition.clone());
                 Some(chunk)
             }
@@ -226,6 +248,7 @@ impl WriteBuffer {
 
     fn update_congestion(&self, pool: &Pool) {
         let closed = pool.count(CLOSED);
+        self.has_backlog.store(closed > 0, Ordering::Relaxed);
         self.is_congested.store(closed > pool.capacity() / 4, Ordering::Relaxed);
         let backlog = closed as f64 / (pool.capacity() - pool.count(OPEN)).max(1) as f64;
         self.is_paced.store(self.pacer.lock().set_backlog(backlog), Ordering::Relaxed);
@@ -343,7 +366,8 @@ impl WriteBuffer {
         let _resizing = self.resizing.lock();
         let mut pool = self.pool.lock();
         let is_complete = pool.files.is_some() && pool.unallocated.is_empty();
-        let spare_slots = SPARE_BYTES.div_ceil(self.options.chunk_bytes);
+        let spare_slots =
+            SPARE_BYTES.div_ceil(self.options.chunk_bytes).max(pool.free_runway_slots());
         pool.should_grow &=
             !is_complete && !pool.has_faulted() && pool.free.len() < pool.count(OPEN) + spare_slots;
         if !std::mem::take(&mut pool.should_grow) || !self.is_available() {
@@ -429,7 +453,24 @@ impl WriteBuffer {
             return self.shut_down();
         }
         let lifetime = self.options.chunk_time.saturating_mul(LIFETIME_FACTOR);
-        self.release_each(|chunk| chunk.opened_at.elapsed() >= lifetime)
+        self.release_each(|chunk| chunk.opened_at.elapsed() >= lifetime)?;
+        self.prepare_runway();
+        Ok(())
+    }
+
+    /// Measures the rate of appends, and makes the next free slots writable. The first store after
+    /// a write-back faults, and may then wait for the file system's journal.
+    fn prepare_runway(&self) {
+        let _resizing = self.resizing.lock();
+        let mut pool = self.pool.lock();
+        pool.runway_slots = std::mem::take(&mut pool.opened_count) * RUNWAY_TICKS;
+        for depth in 0..pool.free_runway_slots().min(WRITABLE_BYTES / self.options.chunk_bytes) {
+            let Some(index) = pool.free.len().checked_sub(depth + 1) else { return };
+            let mut slot = pool.free.remove(index);
+            MutexGuard::unlocked(&mut pool, || slot.make_writable());
+            let index = index.min(pool.free.len());
+            pool.free.insert(index, slot);
+        }
     }
 
     /// Does all that the thread would do now, except measuring the disk.

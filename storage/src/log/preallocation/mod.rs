@@ -38,6 +38,8 @@ const PACED_FROM_BYTES: usize = 256 << 10;
 const SHARE_OF_SPACE: u64 = 16;
 /// The minimum segment size for which the next segment is created in advance.
 const PREPARED_FROM_BYTES: usize = 16 << 20;
+/// A buffered log rolls at most this much before its segment is full, and at most a third of it.
+const EARLY_ROLL_BYTES: usize = 32 << 20;
 /// The suffix of a segment's file that has no records and no offset yet.
 const PREPARED_SUFFIX: &str = ".tmp";
 
@@ -47,6 +49,18 @@ impl LogState {
     pub(crate) fn segment_limit(&self, config: &LogConfig) -> u32 {
         let limit = self.environment.space.segment_limit_bytes();
         config.segment_bytes.min(u32::try_from(limit).unwrap_or(u32::MAX))
+    }
+
+    /// Returns the size that the next batch must not make the active segment exceed. A roll renames
+    /// a file, so a buffered log rolls some seconds early while the disk keeps up. The rest of the
+    /// segment is for when it does not.
+    #[inline]
+    pub(crate) fn roll_bytes(&self, tail: &LogTail, config: &LogConfig) -> u64 {
+        let limit = self.segment_limit(config) as usize;
+        let is_early = matches!(tail.next, NextSegment::Prepared(_))
+            && tail.buffering.has_chunk()
+            && !self.environment.write_buffer.has_backlog();
+        (if is_early { limit - EARLY_ROLL_BYTES.min(limit / 3) } else { limit }) as u64
     }
 
     /// Reports to the directory how large the log is, with `added_bytes` in its active segment.

@@ -1,4 +1,5 @@
 use std::path::Path;
+use std::time::Duration;
 
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
@@ -13,7 +14,8 @@ use crate::{AppendContext, AppendOrigin};
 const SEGMENT_BYTES: usize = PREPARED_FROM_BYTES;
 
 fn open(root: &Path, disk: &FaultDisk) -> (LogDirectory, Log) {
-    let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+    let mut options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+    options.writes.chunk_time = Duration::from_secs(3600);
     let directory = LogDirectory::open(root, options, Arc::new(disk.clone())).unwrap();
     let config = LogConfig { segment_bytes: SEGMENT_BYTES as u32, ..LogConfig::default() };
     let id = Uuid::from_u128(9 << 64);
@@ -174,4 +176,41 @@ fn an_append_during_the_trim_of_an_idle_log_is_kept_and_synced() {
     assert_eq!(log.flushed_offset(), Offset(41));
     drop((log, directory));
     assert_eq!(open(root.path(), &FaultDisk::new()).1.log_end_offset(), Offset(41));
+}
+
+/// A log that has just filled two chunks of the write buffer within a tick.
+fn open_buffered(root: &Path, disk: &FaultDisk, segment_bytes: usize) -> (LogDirectory, Log) {
+    let (directory, mut log) = open(root, disk);
+    directory.set_fast_writes(true);
+    log.set_config(LogConfig { segment_bytes: segment_bytes as u32, ..LogConfig::default() });
+    for batches in [3, 4] {
+        (0..batches).for_each(|_| append(&mut log).unwrap());
+        log.state.environment.write_buffer.maintain().unwrap();
+    }
+    (directory, log)
+}
+
+#[test]
+fn a_buffered_log_has_slots_for_five_seconds_without_the_disk() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, mut log) = open_buffered(root.path(), &FaultDisk::new(), 1 << 30);
+    append(&mut log).unwrap();
+    log.state.environment.write_buffer.maintain().unwrap();
+    for batch in 0..20 {
+        append(&mut log).unwrap();
+        assert!(log.state.tail.lock().buffering.has_chunk(), "batch {batch} has found no slot");
+    }
+}
+
+#[test]
+fn a_buffered_log_rolls_early_but_not_while_the_disk_is_behind() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, mut log) = open_buffered(root.path(), &FaultDisk::new(), SEGMENT_BYTES);
+    log.state.tail.lock().next = NextSegment::Requested(4 << 20);
+    log.state.prepare_segment();
+    (0..6).for_each(|_| append(&mut log).unwrap());
+    assert_eq!(log.state.segments.load().len(), 1, "it has rolled with a backlog");
+    log.state.environment.write_buffer.maintain().unwrap();
+    append(&mut log).unwrap();
+    assert_eq!(log.state.segments.load().len(), 2, "it has not rolled without a backlog");
 }
