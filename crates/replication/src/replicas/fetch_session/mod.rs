@@ -226,7 +226,7 @@ impl FetchSessionCache {
         session.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         session.used_at = now;
         session.want_all(&mut requested.wanted);
-        requested.forgotten.iter().for_each(|key| session.forget(key));
+        session.forget_all(&requested.forgotten);
         // Deferred changes cost less when a waiting fetch takes them, so that comes first.
         session.activate_changed(2 * OFFSETS_DELAY, now, |_| ());
         session.activate_swept(requested.max_sweep_interval, now);

@@ -27,6 +27,8 @@ pub(super) const OFFSETS_DELAY: Duration = Duration::from_millis(200);
 /// A response reports at most this many deferred changes, unless its fetch has timed out or the
 /// next review is due.
 const MAX_DUE: usize = 128;
+/// A session may keep this many free slots for later partitions.
+const KEPT_FREE_SLOTS: usize = 256;
 
 /// A partition as a request names it: by name up to version 12, by id from 13 on.
 #[derive(Clone, Debug, Eq)]
@@ -309,14 +311,32 @@ impl FetchSession {
         slot
     }
 
-    pub(super) fn forget(&mut self, key: &FetchPartitionKey) {
-        if let Some(slot) = self.slot_of.remove(key)
-            && let Some(cached) = self.slots.get_mut(slot)
-        {
-            *cached = None;
-            self.free_slots.push(slot);
+    pub(super) fn forget_all(&mut self, keys: &[FetchPartitionKey]) {
+        for key in keys {
+            if let Some(slot) = self.slot_of.remove(key)
+                && let Some(cached) = self.slots.get_mut(slot)
+            {
+                *cached = None;
+                self.free_slots.push(slot);
+            }
+        }
+        // A follower's session outlives large topics.
+        if !keys.is_empty() && self.free_slots.len() > self.slot_of.len().max(KEPT_FREE_SLOTS) {
+            self.release_free_slots();
         }
         assert_eq!(self.slot_of.len() + self.free_slots.len(), self.slots.len(), "a slot is lost");
+    }
+
+    /// Releases the memory of the slots after the last partition.
+    fn release_free_slots(&mut self) {
+        let end = self.slots.iter().rposition(Option::is_some).map_or(0, |last| last + 1);
+        if end <= self.slots.len() / 2 {
+            self.slots.truncate(end);
+            self.free_slots.retain(|slot| *slot < end);
+            self.slots.shrink_to_fit();
+            self.free_slots.shrink_to_fit();
+            self.slot_of.shrink_to_fit();
+        }
     }
 
     /// The number of partitions that the session holds memory for.

@@ -44,6 +44,18 @@ fn all_sessions_together_have_a_bound_of_partitions() {
     assert!(matches!(sessions.resolve(requested(0, 0, &[1]), now), Ok(FetchContext::Full(..))));
 }
 
+#[test]
+fn a_session_releases_the_memory_of_many_forgotten_partitions() {
+    let sessions = FetchSessionCache::new(1);
+    let session = open(&sessions, &(0..1_000).collect::<Vec<_>>());
+    let (id, forgotten) = (session.lock().id(), (2..1_000).map(key).collect());
+    let request = FetchSessionRequest { forgotten, ..requested(id, 1, &[]) };
+    sessions.resolve(request, Instant::now()).unwrap();
+    sessions.resolve(requested(id, 2, &[7]), Instant::now()).unwrap();
+    assert_eq!(sessions.usage.lock().partitions, 3);
+    assert_eq!(indexes(&session.lock().active_partitions()), [0, 1, 7]);
+}
+
 fn requested(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionRequest {
     let wanted = partitions.iter().map(|p| wanted(*p, 0)).collect();
     FetchSessionRequest {
