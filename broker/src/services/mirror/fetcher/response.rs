@@ -175,7 +175,7 @@ impl ResponseStep<'_> {
     /// Returns whether all batches were appended.
     fn append(&mut self, records: &[u8], at: MirrorAppend, last: Option<BatchHeader>) -> bool {
         let partition = &self.copy.partition;
-        let append = || partition.append_mirrored(records, at, self.now);
+        let append = || partition.gate().run(|| partition.append_mirrored(records, at, self.now));
         let appended = run_in_place_if(at.restart_at.is_some(), append);
         if partition.is_durable() {
             partition.begin_sync(partition.reader().offsets().log_end_offset);

@@ -18,7 +18,7 @@ use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_protocol::partition::TopicPartition;
 use milena_replication::peers::SourceConnector;
 use milena_replication::replicas::planted::MirrorBug;
-use milena_runtime::system::blocking;
+use milena_runtime::system::{blocking, tasks};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -166,7 +166,8 @@ impl Router {
     fn lane(&mut self, leader: NodeId, slot: usize) -> Arc<LaneInbox> {
         let start = || {
             let inbox = Arc::<LaneInbox>::default();
-            self.tasks.spawn(Box::pin(Lane::new(self.link.clone(), leader, inbox.clone()).run()));
+            let lane = Lane::new(self.link.clone(), leader, inbox.clone());
+            tasks::spawn_in(&mut self.tasks, lane.run());
             inbox
         };
         self.lanes.entry((leader, slot)).or_insert_with(start).clone()
