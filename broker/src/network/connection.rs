@@ -11,6 +11,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -396,6 +397,7 @@ impl<'a> ClientConnection<'a> {
         ends_with_session: bool,
     ) -> Result<ResponseAction, DisconnectReason> {
         let mut watch = ends_with_client;
+        self.peer.has_next_request.store(!self.buffer.is_empty(), Ordering::Relaxed);
         loop {
             tokio::select! {
                 biased;
@@ -406,7 +408,10 @@ impl<'a> ClientConnection<'a> {
                 closed = self.stream.closed_or_readable(), if watch => match closed {
                     Ok(true) | Err(_) => return Err(DisconnectReason::ByPeer),
                     // The next request has come, and waits for its turn.
-                    Ok(false) => watch = false,
+                    Ok(false) => {
+                        watch = false;
+                        self.peer.has_next_request.store(true, Ordering::Relaxed);
+                    }
                 },
             }
         }

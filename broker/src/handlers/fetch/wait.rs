@@ -1,5 +1,9 @@
 //! Decides when a fetch completes: immediately, or after its partitions' offsets have advanced.
 
+use std::future::poll_fn;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_replication::replicas::fetch_session::{FetchSession, SentOffsets, WatchedLists};
 use milena_replication::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
@@ -118,6 +122,7 @@ impl FetchOperation {
             };
             let has_moved = tokio::select! {
                 biased;
+                () = poll_fn(|_| self.poll_interruption()) => return WaitEnd::Timeout,
                 changed = idle_changed => return WaitEnd::Changed(changed),
                 moved = task_timer::timeout_at(until, waiting.moved()) => moved.is_some(),
             };
@@ -125,6 +130,14 @@ impl FetchOperation {
                 return WaitEnd::Timeout;
             }
         }
+    }
+
+    /// A follower with a new partition to fetch ends the wait by sending another request. This
+    /// needs no waker, because the connection polls its handler when one arrives.
+    fn poll_interruption(&self) -> Poll<()> {
+        let is_interrupted = matches!(self.fetcher, FetcherKind::Follower(..))
+            && self.context.peer.has_next_request.load(Ordering::Relaxed);
+        if is_interrupted { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn has_records(&self, partition: &Partition, wanted: PartitionFetchParams) -> bool {

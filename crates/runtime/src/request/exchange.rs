@@ -51,6 +51,9 @@ pub struct ConnectionPeer {
     pub named_software: OnceLock<ClientSoftware>,
     /// The connection's throttling state.
     pub muted: Arc<Mute>,
+    /// Whether another request has arrived behind the one that is being handled. After setting
+    /// this, the connection polls the handler again.
+    pub has_next_request: Arc<AtomicBool>,
     /// The batches that the client must retry.
     pub rejected_batches: SharedRejections,
 }
@@ -118,6 +121,7 @@ impl ConnectionPeer {
             share_sessions: OnceLock::new(),
             named_software: OnceLock::new(),
             muted: Arc::default(),
+            has_next_request: Arc::default(),
             rejected_batches: SharedRejections::default(),
         }
     }
