@@ -18,6 +18,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 use milena_replication::peers::PeerPurpose;
+use milena_replication::replicas::fetcher::network::FETCH_INTERRUPTION;
 use milena_runtime::request::{ClientSoftware, ListenerScope, RequestContext, api_table};
 
 use crate::broker::Broker;
@@ -62,7 +63,13 @@ pub fn handle(
             let _ = context.peer.named_software.set(software);
         }
     }
-    advertised(broker, context.peer.scope, context.version)
+    let mut response = advertised(broker, context.peer.scope, context.version);
+    // Tools would show it as a feature that can be upgraded.
+    if PeerPurpose::is_fetcher_client_id(&context.client_id) {
+        let name = FETCH_INTERRUPTION.into();
+        response.supported_features.push(SupportedFeature { name, min_version: 1, max_version: 1 });
+    }
+    response
 }
 
 /// The APIs of a listener and the features of the cluster, for a response in this version.

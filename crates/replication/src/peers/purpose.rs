@@ -92,6 +92,11 @@ impl PeerPurpose {
             || client_id == Self::REACHABILITY_CLIENT_ID
     }
 
+    /// Whether a client id is that of a follower's fetcher.
+    pub fn is_fetcher_client_id(client_id: &str) -> bool {
+        client_id.starts_with("broker-") && client_id.ends_with("-fetcher")
+    }
+
     pub(super) fn connection_options(self, config: &Config) -> ConnectionOptions {
         let timeout = self.response_timeout(config);
         let mut options = ConnectionOptions {

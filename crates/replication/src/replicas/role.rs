@@ -84,9 +84,9 @@ pub enum NextFetch {
     Later {
         /// The earliest time for the fetch.
         at: MonotonicTime,
-        /// Whether an in-flight fetch of other partitions is cancelled at that time.
-        is_urgent: bool,
     },
+    /// Once the log is synced, because the fetch would acknowledge it.
+    AfterSync,
     /// Not before the throttle allows it; other partitions are still fetched.
     Withheld {
         /// When the throttle allows it, unless other partitions use up the quota.
@@ -99,9 +99,6 @@ pub enum NextFetch {
 /// The initial backoff after an error; it doubles with each further one. A leader often learns of
 /// its election a moment after its followers.
 const FIRST_FETCH_BACKOFF: Duration = Duration::from_millis(10);
-
-/// The number of short backoffs, for errors that are likely to clear soon.
-const URGENT_RETRIES: u32 = 6;
 
 impl FollowerState {
     /// Starts following with the current log, or waits if there is no leader.
@@ -171,9 +168,7 @@ impl FollowerState {
     pub(super) fn next(&self, now: MonotonicTime) -> NextFetch {
         match (self.failed, self.ask, self.paused_until) {
             (Some(_), ..) | (_, None, _) => NextFetch::Never,
-            (_, _, Some(at)) if now < at => {
-                NextFetch::Later { at, is_urgent: self.troubles <= URGENT_RETRIES }
-            }
+            (_, _, Some(at)) if now < at => NextFetch::Later { at },
             (_, Some(ask), _) => NextFetch::Now(ReplicaFetch { retries: self.troubles, ..ask }),
         }
     }

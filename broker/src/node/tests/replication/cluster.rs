@@ -4,6 +4,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
@@ -41,8 +42,9 @@ use milena_runtime::limits::ClientLimits;
 use milena_runtime::metadata::MetadataCache;
 use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
 use milena_runtime::telemetry::metrics::Metrics;
-use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
+use milena_storage::{DirectoryOptions, Disk, LogDirectory, RealDisk, RecordValidation};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use crate::broker::Broker;
@@ -71,6 +73,10 @@ pub struct SimulatedNetwork {
     fetches: Mutex<OrdMap<NodeId, usize>>,
     /// How often each node has connected to a leader.
     connections: Mutex<OrdMap<NodeId, usize>>,
+    /// The number of fetch sessions that each node has started.
+    sessions: Mutex<OrdMap<NodeId, usize>>,
+    /// Whether fetches cannot be interrupted, as with Apache Kafka.
+    pub has_foreign_leaders: AtomicBool,
 }
 
 pub struct ReplicationCluster {
@@ -85,6 +91,7 @@ pub struct InProcessChannel {
     world: Arc<SimulatedNetwork>,
     from: NodeId,
     to: NodeId,
+    interrupted: Notify,
 }
 
 struct CallNetwork {
@@ -125,6 +132,10 @@ impl SimulatedNetwork {
         self.connections.lock().get(&NodeId(node)).copied().unwrap_or_default()
     }
 
+    pub fn sessions(&self, node: i32) -> usize {
+        self.sessions.lock().get(&NodeId(node)).copied().unwrap_or_default()
+    }
+
     pub fn image(&self) -> MetadataImage {
         self.controller.lock().image().clone()
     }
@@ -155,7 +166,12 @@ impl LeaderConnector for CallNetwork {
 
     async fn connect(&self, leader: NodeId) -> Result<InProcessChannel, LeaderUnreachable> {
         *self.world.connections.lock().entry(self.from).or_default() += 1;
-        let call = InProcessChannel { world: Arc::clone(&self.world), from: self.from, to: leader };
+        let call = InProcessChannel {
+            world: Arc::clone(&self.world),
+            from: self.from,
+            to: leader,
+            interrupted: Notify::new(),
+        };
         call.broker().map(|_| call)
     }
 }
@@ -173,7 +189,21 @@ impl InProcessChannel {
 impl LeaderChannel for InProcessChannel {
     async fn fetch(&self, request: &FetchRequest) -> Result<FetchResponse, LeaderUnreachable> {
         *self.world.fetches.lock().entry(self.from).or_default() += 1;
-        let mut response = fetch(self.broker()?, request.clone()).await;
+        *self.world.sessions.lock().entry(self.from).or_default() +=
+            usize::from(request.session_epoch == 0);
+        let context = context(ApiKey::Fetch, FETCH_VERSION);
+        let peer = Arc::clone(&context.peer);
+        let mut handled =
+            Box::pin(handlers::fetch::handle(self.broker()?, context, request.clone()));
+        let mut response = loop {
+            tokio::select! {
+                biased;
+                outcome = &mut handled => break outcome.response,
+                () = self.interrupted.notified() => {
+                    peer.has_next_request.store(true, Ordering::Relaxed);
+                }
+            }
+        };
         let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
         for partition in partitions {
             let Some(records) = partition.records.as_mut().filter(|it| !it.0.is_empty()) else {
@@ -188,6 +218,14 @@ impl LeaderChannel for InProcessChannel {
             }
         }
         self.broker().map(|_| response)
+    }
+
+    fn interrupt(&self, _: &FetchRequest) -> bool {
+        let is_supported = !self.world.has_foreign_leaders.load(Ordering::Relaxed);
+        if is_supported {
+            self.interrupted.notify_waiters();
+        }
+        is_supported
     }
 }
 
@@ -229,20 +267,14 @@ impl ControllerChannel for CallController {
     }
 }
 
-fn broker(node: NodeId, path: &Path, max_lag: Duration) -> Arc<Broker> {
-    let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(node) };
-    let directory = LogDirectory::open(path, options, Arc::new(RealDisk)).unwrap();
+fn broker(node: NodeId, directories: Vec<Arc<LogDirectory>>, max_lag: Duration) -> Arc<Broker> {
     let mut config = Config::default();
     config.fetch_max_bytes = 1 << 20;
     config.is_read_by_rack = true;
     let lag_ms = max_lag.as_millis().to_string();
     let values = StaticValues::from([("replica.lag.time.max.ms".to_owned(), lag_ms)]);
-    let replicas = Arc::new(ReplicaManager::new(
-        node,
-        values.clone(),
-        RecordValidation::Records,
-        vec![Arc::new(directory)],
-    ));
+    let replicas =
+        Arc::new(ReplicaManager::new(node, values.clone(), RecordValidation::Records, directories));
     let image = MetadataImage::default();
     let resolver = ConfigResolver { node, static_values: &values, image: &image };
     let limits = Arc::new(ClientLimits::new(
@@ -281,6 +313,8 @@ impl ReplicationCluster {
             damaged: Mutex::new(0),
             fetches: Mutex::default(),
             connections: Mutex::default(),
+            sessions: Mutex::default(),
+            has_foreign_leaders: AtomicBool::new(false),
         };
         let mut cluster = Self {
             root: tempfile::tempdir().unwrap(),
@@ -308,11 +342,22 @@ impl ReplicationCluster {
     }
 
     pub fn start(&mut self, node: i32) {
+        self.start_with(node, None);
+    }
+
+    /// Starts a broker, which has a second data directory if there is a disk for it.
+    pub fn start_with(&mut self, node: i32, second_disk: Option<Arc<dyn Disk>>) {
         let node = NodeId(node);
         let path = self.path(node);
         std::fs::create_dir_all(&path).unwrap();
+        let open = |path: &Path, disk| {
+            let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(node) };
+            Arc::new(LogDirectory::open(path, options, disk).unwrap())
+        };
+        let mut directories = vec![open(&path, Arc::new(RealDisk) as Arc<dyn Disk>)];
+        directories.extend(second_disk.map(|disk| open(&path.with_extension("second"), disk)));
         // Sockets need the real clock, on which a busy machine makes followers lag.
-        let broker = broker(node, &path, if self.is_wired { TIMEOUT } else { MAX_LAG });
+        let broker = broker(node, directories, if self.is_wired { TIMEOUT } else { MAX_LAG });
         self.epochs += 1;
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let bound = self
@@ -411,9 +456,14 @@ impl ReplicationCluster {
         self.world.cut_off.lock().insert(NodeId(node));
     }
 
+    /// Reconnects a partitioned node, whose metadata stays behind.
+    pub fn reconnect(&self, node: i32) {
+        self.world.cut_off.lock().remove(&NodeId(node));
+    }
+
     /// Reconnects a partitioned node and brings its metadata up to date.
     pub fn heal(&self, node: i32) {
-        self.world.cut_off.lock().remove(&NodeId(node));
+        self.reconnect(node);
         let (broker, image) = (self.broker(node), self.world.image());
         let changes = MetadataChanges::between(&broker.metadata.image_owned(), &image);
         publish(&broker, &image, &changes);

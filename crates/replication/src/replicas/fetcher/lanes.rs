@@ -2,8 +2,11 @@
 //! leader, a share of its partitions, and one task with one connection that fetches them together.
 //!
 //! Partitions whose records must all be on stable storage have lanes of their own, because a lane's
-//! next fetch waits for its syncs. So have the replicas that the balancer is copying, or
-//! acknowledgements would wait behind their large responses.
+//! next fetch waits for its syncs. So have the replicas outside the ISR, or acknowledgements would
+//! wait behind their large responses. Each data directory has its own lanes, because a task waits
+//! for the disk that it appends to.
+//!
+//! A change is only queued for the lane's task, so it waits for neither a task nor a partition.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -21,11 +24,13 @@ use super::super::partition::Partition;
 pub struct LaneKey {
     /// The broker that is fetched from.
     pub leader: NodeId,
+    /// The data directory that is appended to.
+    pub directory: Uuid,
     /// The number of the lane, below `num.replica.fetchers`.
     pub index: u32,
     /// Whether records are synced before they are acknowledged.
     pub is_durable: bool,
-    /// Whether its replicas are new, and not in the ISR yet.
+    /// Whether its replicas are outside the ISR.
     pub is_copying: bool,
 }
 
@@ -33,15 +38,25 @@ pub struct LaneKey {
 #[derive(Debug)]
 pub struct FetcherLane {
     key: LaneKey,
-    members: Mutex<OrdMap<TopicIdPartition, Arc<Partition>>>,
-    /// Signals that the partitions or their leader's address have changed.
+    changes: Mutex<LaneChanges>,
+    /// Signals that changes have been announced.
     pub(super) changed: Notify,
     /// Signals that a throttle has changed, so that withheld partitions may be fetched sooner. This
     /// wakes a waiting task, but never cancels a fetch in flight.
     pub(super) throttle_changed: Notify,
     /// Whether the task must be notified of a change.
     is_stale: AtomicBool,
+    is_announced: AtomicBool,
     has_task: AtomicBool,
+}
+
+/// The changes that a lane's task has not taken yet.
+#[derive(Debug, Default)]
+pub(super) struct LaneChanges {
+    /// The partitions to fetch anew, or `None` for those that have left.
+    pub(super) partitions: OrdMap<TopicIdPartition, Option<Arc<Partition>>>,
+    /// Whether the leader came, went or changed its address.
+    pub(super) must_reconnect: bool,
 }
 
 /// All lanes of a broker.
@@ -63,10 +78,11 @@ impl FetcherLane {
     fn new(key: LaneKey) -> Self {
         Self {
             key,
-            members: Mutex::default(),
+            changes: Mutex::default(),
             changed: Notify::new(),
             throttle_changed: Notify::new(),
             is_stale: AtomicBool::new(true),
+            is_announced: AtomicBool::new(false),
             has_task: AtomicBool::new(false),
         }
     }
@@ -75,8 +91,11 @@ impl FetcherLane {
         self.key
     }
 
-    pub(super) fn members(&self) -> Vec<Arc<Partition>> {
-        self.members.lock().values().cloned().collect()
+    /// Takes the changes, if any have been announced.
+    pub(super) fn take_changes(&self) -> Option<LaneChanges> {
+        let flag = &self.is_announced;
+        let is_announced = flag.load(Ordering::Acquire) && flag.swap(false, Ordering::AcqRel);
+        is_announced.then(|| std::mem::take(&mut *self.changes.lock()))
     }
 
     fn mark(&self) {
@@ -85,8 +104,8 @@ impl FetcherLane {
 }
 
 impl FetcherManager {
-    /// Creates a manager without lanes. There will be at most `count` per leader, and as many again
-    /// for partitions whose records are synced and for those that the balancer copies.
+    /// Creates a manager without lanes. There will be at most `count` of each kind per leader and
+    /// data directory.
     pub fn new(count: u32) -> Self {
         Self {
             count: AtomicU32::new(count.max(1)),
@@ -109,23 +128,17 @@ impl FetcherManager {
         if leader == NodeId::NONE {
             return self.remove(id.topic_id, id.partition);
         }
-        let key = self.key_for(partition, leader);
         let mut places = self.places.lock();
-        if places.of.get(&id).is_some_and(|before| *before != key) {
-            places.take_out(id);
-        }
-        places.of.insert(id, key);
-        let lane = places.lanes.entry(key).or_insert_with(|| Arc::new(FetcherLane::new(key)));
-        lane.members.lock().insert(id, Arc::clone(partition));
-        lane.mark();
+        places.put(partition, self.key_for(partition, leader));
     }
 
     fn key_for(&self, partition: &Partition, leader: NodeId) -> LaneKey {
         LaneKey {
             leader,
+            directory: partition.directory_id(),
             index: self.index_of(partition.key()),
             is_durable: partition.is_durable(),
-            is_copying: partition.throttle().is_copying(),
+            is_copying: !partition.throttle().is_in_sync(),
         }
     }
 
@@ -135,12 +148,14 @@ impl FetcherManager {
     }
 
     /// Moves a partition to another lane if its topic has started or stopped syncing every record,
-    /// or its copy has ended.
+    /// it has joined or left the ISR, or its log has moved.
     pub fn reassign_lane(&self, partition: &Arc<Partition>) {
-        if let Some(before) = self.lane_of(partition.key())
-            && before != self.key_for(partition, before.leader)
-        {
-            self.assign(partition, before.leader);
+        let mut places = self.places.lock();
+        let Some(&before) = places.of.get(&partition.key()) else { return };
+        let key = self.key_for(partition, before.leader);
+        // A retired partition's entry belongs to its successor.
+        if key != before && !partition.is_retired() {
+            places.put(partition, key);
         }
     }
 
@@ -152,7 +167,7 @@ impl FetcherManager {
     pub fn retry_leader(&self, leader: NodeId) {
         let places = self.places.lock();
         for lane in places.lanes.values().filter(|lane| lane.key.leader == leader) {
-            lane.members().iter().for_each(|partition| partition.resume());
+            lane.changes.lock().must_reconnect = true;
             lane.mark();
         }
     }
@@ -183,6 +198,7 @@ impl FetcherManager {
         let mut has_opened = false;
         for lane in places.lanes.values() {
             if lane.is_stale.swap(false, Ordering::AcqRel) {
+                lane.is_announced.store(true, Ordering::Release);
                 lane.changed.notify_one();
                 has_opened |= !lane.has_task.load(Ordering::Acquire);
             }
@@ -207,10 +223,10 @@ impl FetcherManager {
         }
     }
 
-    /// Removes a lane if it has no partitions. Returns whether it did.
+    /// Removes a lane whose task has no partitions, unless some are queued. Returns whether it did.
     pub(super) fn close_if_empty(&self, lane: &Arc<FetcherLane>) -> bool {
         let mut places = self.places.lock();
-        let is_empty = lane.members.lock().is_empty();
+        let is_empty = lane.changes.lock().partitions.is_empty();
         if is_empty {
             places.lanes.remove(&lane.key);
         }
@@ -231,12 +247,21 @@ impl FetcherManager {
 }
 
 impl LaneAssignments {
+    fn put(&mut self, partition: &Arc<Partition>, key: LaneKey) {
+        let id = partition.key();
+        if self.of.get(&id) != Some(&key) {
+            self.take_out(id);
+            self.of.insert(id, key);
+        }
+        let lane = self.lanes.entry(key).or_insert_with(|| Arc::new(FetcherLane::new(key)));
+        lane.changes.lock().partitions.insert(id, Some(Arc::clone(partition)));
+        lane.mark();
+    }
+
     fn take_out(&mut self, id: TopicIdPartition) {
         let Some(key) = self.of.remove(&id) else { return };
-        if let Some(lane) = self.lanes.get(&key) {
-            let removed = lane.members.lock().remove(&id);
-            assert!(removed.is_some(), "a partition is missing from its lane");
-            lane.mark();
-        }
+        let lane = self.lanes.get(&key).expect("a lane with partitions stays open");
+        lane.changes.lock().partitions.insert(id, None);
+        lane.mark();
     }
 }

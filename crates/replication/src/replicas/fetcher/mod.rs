@@ -3,6 +3,7 @@
 mod lanes;
 pub mod network;
 mod plan;
+mod response;
 mod session;
 mod task;
 

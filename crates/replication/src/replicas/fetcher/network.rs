@@ -9,6 +9,10 @@ use milena_protocol::ids::NodeId;
 
 use crate::peers::BrokerConnector;
 
+/// A leader lists this feature to fetchers if a follower's fetch stops waiting once another request
+/// has arrived on its connection. It is never finalized.
+pub const FETCH_INTERRUPTION: &str = "milena.fetch.interruption";
+
 /// Why a leader is unreachable.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -32,6 +36,9 @@ pub trait LeaderChannel: Send + Sync + 'static {
         request: &FetchRequest,
     ) -> impl Future<Output = Result<FetchResponse, LeaderUnreachable>> + Send;
 
+    /// Makes the leader respond to the fetch in flight at once. Returns false if it cannot.
+    fn interrupt(&self, in_flight: &FetchRequest) -> bool;
+
     /// Whether the next fetch needs a new channel, because this node has a new key.
     fn is_retired(&self) -> bool {
         false
@@ -49,6 +56,17 @@ impl LeaderConnector for BrokerConnector {
 impl LeaderChannel for Connection {
     async fn fetch(&self, request: &FetchRequest) -> Result<FetchResponse, LeaderUnreachable> {
         self.ask(request).await.map_err(|error| LeaderUnreachable(error.to_string()))
+    }
+
+    fn interrupt(&self, in_flight: &FetchRequest) -> bool {
+        let empty = FetchRequest {
+            replica_id: in_flight.replica_id,
+            replica_state: in_flight.replica_state.clone(),
+            session_epoch: -1,
+            ..Default::default()
+        };
+        self.features().iter().any(|feature| feature.name == FETCH_INTERRUPTION)
+            && self.version_of::<FetchRequest>().and_then(|it| self.submit(&empty, it)).is_ok()
     }
 
     fn is_retired(&self) -> bool {

@@ -1,18 +1,29 @@
 //! What a lane fetches next. The plan is kept from fetch to fetch, so that a partition without
 //! traffic costs nothing until a sweep visits it.
+//!
+//! A partition that is new to the lane, or has backed off, enters the session through a queue, so
+//! that thousands of them do not delay the others. One that is assigned again leaves the session
+//! first: a leader reports its offsets only for a partition that has changed or is new there.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::time::MonotonicTime;
+use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::system::clock::SteadyClock;
 use milena_storage::Access;
-use tokio::time::Instant;
 
 use super::super::partition::Partition;
 use super::super::role::{NextFetch, ReplicaFetch};
 use super::super::sweep::{Sweep, sweep_interval};
-use super::lanes::FetcherLane;
+
+/// A request adds at most this many queued partitions to a session.
+const ADDED_TOGETHER: usize = 256;
+/// The longest pause between two looks at an unsynced log. The pauses double from 1 ms.
+const MAX_SYNC_PAUSE_MS: u8 = 100;
 
 struct PlannedPartition {
     partition: Arc<Partition>,
@@ -20,107 +31,220 @@ struct PlannedPartition {
     next: Option<ReplicaFetch>,
     /// What the leader's session has.
     sent: Option<ReplicaFetch>,
+    /// Its time in the queue, while it is there.
+    queued_until: Option<MonotonicTime>,
+    sync_pause_ms: u8,
 }
 
 /// The partitions to fetch now, and when to plan again.
-#[derive(Default)]
 pub(super) struct FetchPlan {
-    /// All partitions of the lane, in the order of their keys.
-    partitions: Vec<PlannedPartition>,
+    leader: NodeId,
+    clock: SteadyClock,
+    /// The time of the last refresh.
+    now: MonotonicTime,
+    /// A partition keeps its index while it is in the lane.
+    partitions: Vec<Option<PlannedPartition>>,
+    free_indexes: OrdSet<usize>,
     indexes: HashMap<TopicIdPartition, usize>,
     /// The number of partitions that are not omitted.
     fetch_count: usize,
     /// The partitions whose `next` has changed since the last request.
     unsent: Vec<usize>,
+    /// The removed partitions that the leader's session still has.
+    forgotten: OrdSet<TopicIdPartition>,
     /// The partitions to plan again before the next fetch: those in the last response, and those
-    /// that are omitted or throttled.
+    /// that are stopped or throttled.
     stale: Vec<usize>,
-    sweep: Option<Sweep>,
-    /// When an omitted partition may next be fetched.
-    pub(super) next_at: Option<MonotonicTime>,
-    /// When an omitted partition must be fetched without waiting for the response in flight.
-    pub(super) urgent_at: Option<MonotonicTime>,
-    /// Whether a partition is omitted because it is throttled.
-    pub(super) has_withheld: bool,
+    /// The queued partitions, by the time from which they may be planned.
+    queue: OrdSet<(MonotonicTime, usize)>,
+    sweep: Sweep,
+    /// When the throttle next allows an omitted partition.
+    withheld_until: Option<MonotonicTime>,
 }
 
 impl FetchPlan {
-    /// Updates the plan. All partitions are visited for a new session and after a time without
-    /// fetches, and each one periodically, since retention and repair change a log without the
-    /// fetcher. Returns true if the lane has other partitions now, which need a new session.
-    pub(super) fn refresh(&mut self, lane: &FetcherLane, is_new_session: bool) -> bool {
-        let now = Instant::now().into_std();
-        let mut has_other_members = false;
-        if is_new_session || self.fetch_count == 0 {
-            has_other_members = self.set_members(lane.members());
-            self.stale = (0..self.partitions.len()).collect();
-            self.sweep = Some(Sweep::new(now));
-        } else if let Some(sweep) = &mut self.sweep {
-            let count = self.partitions.len();
-            self.stale.extend(sweep.step(count, sweep_interval(count), now));
+    pub(super) fn new(leader: NodeId, clock: SteadyClock) -> Self {
+        let now = clock.now();
+        Self {
+            leader,
+            clock,
+            now,
+            partitions: Vec::new(),
+            free_indexes: OrdSet::new(),
+            indexes: HashMap::new(),
+            fetch_count: 0,
+            unsent: Vec::new(),
+            forgotten: OrdSet::new(),
+            stale: Vec::new(),
+            queue: OrdSet::new(),
+            sweep: Sweep::new(clock.at(now).into_std()),
+            withheld_until: None,
         }
-        (self.next_at, self.urgent_at, self.has_withheld) = (None, None, false);
-        let mut stale = std::mem::take(&mut self.stale);
-        stale.sort_unstable();
-        stale.dedup();
-        stale.retain(|index| self.plan_partition(lane, *index));
-        self.stale = stale;
-        assert!(self.fetch_count <= self.partitions.len(), "a partition is counted twice");
-        has_other_members
     }
 
-    fn set_members(&mut self, members: Vec<Arc<Partition>>) -> bool {
-        let known = self.partitions.iter().map(|planned| Arc::as_ptr(&planned.partition));
-        if known.eq(members.iter().map(Arc::as_ptr)) {
-            return false;
+    /// Adds, replaces or removes partitions, and returns those that it had before. A response in
+    /// flight no longer applies to any of them.
+    pub(super) fn change(
+        &mut self,
+        changes: OrdMap<TopicIdPartition, Option<Arc<Partition>>>,
+    ) -> Vec<Arc<Partition>> {
+        let removed = changes.keys().filter_map(|key| self.remove(*key)).collect();
+        changes.into_values().flatten().for_each(|partition| self.add(partition));
+        while matches!(self.partitions.last(), Some(None)) {
+            self.partitions.pop();
+            self.free_indexes.remove(&self.partitions.len());
         }
-        let indexes: HashMap<_, _> =
-            members.iter().map(|partition| partition.key()).zip(0..).collect();
-        assert_eq!(indexes.len(), members.len(), "a lane has a partition twice");
-        let planned =
-            |partition: Arc<Partition>| PlannedPartition { partition, next: None, sent: None };
-        let partitions = members.into_iter().map(planned).collect();
-        *self = Self { partitions, indexes, ..Self::default() };
-        true
+        if self.partitions.len() < self.partitions.capacity() / 4 {
+            self.partitions.shrink_to_fit();
+            self.indexes.shrink_to_fit();
+        }
+        let known = self.indexes.len() + self.free_indexes.len();
+        assert_eq!(known, self.partitions.len(), "an index is lost");
+        removed
+    }
+
+    /// Makes the leader report a partition in full again, because its response was not applied.
+    pub(super) fn restart(&mut self, key: TopicIdPartition) {
+        if let Some(partition) = self.remove(key) {
+            self.add(partition);
+        }
+    }
+
+    fn add(&mut self, partition: Arc<Partition>) {
+        let index = self.free_indexes.pop_first().unwrap_or(self.partitions.len());
+        let known = self.indexes.insert(partition.key(), index);
+        assert!(known.is_none(), "a lane has a partition twice");
+        let (next, sent, queued_until) = (None, None, Some(self.now));
+        let planned = PlannedPartition { partition, next, sent, queued_until, sync_pause_ms: 0 };
+        match self.partitions.get_mut(index) {
+            Some(free) => *free = Some(planned),
+            None => self.partitions.push(Some(planned)),
+        }
+        self.queue.insert((self.now, index));
+    }
+
+    fn remove(&mut self, key: TopicIdPartition) -> Option<Arc<Partition>> {
+        let index = self.indexes.remove(&key)?;
+        let planned = self.partitions.get_mut(index)?.take()?;
+        self.free_indexes.insert(index);
+        self.fetch_count -= usize::from(planned.next.is_some());
+        if let Some(at) = planned.queued_until {
+            self.queue.remove(&(at, index));
+        }
+        if planned.sent.is_some() {
+            self.forgotten.insert(key);
+        }
+        Some(planned.partition)
+    }
+
+    /// Ends all backoffs. The next refresh must be for a new session.
+    pub(super) fn resume_all(&mut self) {
+        self.queue.clear();
+        for planned in self.partitions.iter_mut().flatten() {
+            planned.queued_until = None;
+            planned.partition.resume();
+        }
+    }
+
+    /// Updates the plan. All partitions are visited for a new session, and each one periodically,
+    /// since retention and repair change a log without the fetcher. Returns whether the next
+    /// request must start a session.
+    pub(super) fn refresh(&mut self, is_new_session: bool) -> bool {
+        (self.now, self.withheld_until) = (self.clock.now(), None);
+        let (count, now) = (self.partitions.len(), self.clock.at(self.now).into_std());
+        let mut stale = std::mem::take(&mut self.stale);
+        if is_new_session {
+            stale.extend(0..count);
+            self.sweep = Sweep::new(now);
+        } else {
+            stale.extend(self.sweep.step(count, sweep_interval(count), now));
+        }
+        stale.sort_unstable();
+        stale.dedup();
+        stale.retain(|index| self.plan_partition(*index));
+        self.stale = stale;
+        // A leader closes a session that loses all its partitions.
+        let is_new_session = is_new_session || self.fetch_count == 0 && !self.forgotten.is_empty();
+        if is_new_session {
+            self.forgotten.clear();
+        }
+        self.plan_queued(if is_new_session { count } else { ADDED_TOGETHER });
+        assert!(self.fetch_count <= self.indexes.len(), "a partition is counted twice");
+        is_new_session
+    }
+
+    /// Plans up to `limit` queued partitions whose time has come.
+    fn plan_queued(&mut self, limit: usize) {
+        for _ in 0..limit {
+            let Some(&(_, index)) = self.queue.first().filter(|it| it.0 <= self.now) else { break };
+            let planned = self.partitions.get_mut(index).and_then(Option::as_mut);
+            let planned = planned.expect("a removed partition leaves the queue");
+            // One request cannot both remove and add a partition.
+            if self.forgotten.contains(&planned.partition.key()) {
+                break;
+            }
+            planned.queued_until = None;
+            self.queue.pop_first();
+            if self.plan_partition(index) {
+                self.stale.push(index);
+            }
+        }
     }
 
     /// Returns whether the partition must be planned again before every fetch.
-    fn plan_partition(&mut self, lane: &FetcherLane, index: usize) -> bool {
-        let Some(planned) = self.partitions.get_mut(index) else { return false };
+    fn plan_partition(&mut self, index: usize) -> bool {
+        let planned = self.partitions.get_mut(index).and_then(Option::as_mut);
+        let Some(planned) = planned.filter(|it| it.queued_until.is_none()) else { return false };
         let is_throttled = planned.partition.throttle().is_follower_throttled();
-        let fetch = match planned.partition.plan_next_fetch() {
-            NextFetch::Now(fetch) if fetch.leadership.leader == lane.key().leader => Some(fetch),
-            NextFetch::Later { at, is_urgent } => {
-                keep_earlier(&mut self.next_at, at);
-                if is_urgent {
-                    keep_earlier(&mut self.urgent_at, at);
-                }
-                None
+        let (before, last_pause_ms) = (planned.next.take(), planned.sync_pause_ms);
+        planned.sync_pause_ms = 0;
+        match planned.partition.plan_next_fetch() {
+            NextFetch::Now(fetch) if fetch.leadership.leader == self.leader => {
+                planned.next = Some(fetch);
+            }
+            NextFetch::Later { at } => planned.queued_until = Some(at),
+            NextFetch::AfterSync => {
+                planned.sync_pause_ms = last_pause_ms.saturating_mul(2).clamp(1, MAX_SYNC_PAUSE_MS);
+                let pause = Duration::from_millis(planned.sync_pause_ms.into());
+                planned.queued_until = Some(self.now.plus(pause));
             }
             NextFetch::Withheld { at } => {
-                keep_earlier(&mut self.next_at, at);
-                self.has_withheld = true;
-                None
+                self.withheld_until = Some(self.withheld_until.map_or(at, |it| it.min(at)));
             }
-            NextFetch::Now(_) | NextFetch::Never => None,
-        };
-        let before = std::mem::replace(&mut planned.next, fetch);
-        if before != fetch {
-            self.fetch_count += usize::from(fetch.is_some());
+            NextFetch::Now(_) | NextFetch::Never => {}
+        }
+        if before != planned.next {
+            self.fetch_count += usize::from(planned.next.is_some());
             self.fetch_count -= usize::from(before.is_some());
             self.unsent.push(index);
         }
-        fetch.is_none() || is_throttled
+        if let Some(at) = planned.queued_until {
+            self.queue.insert((at, index));
+            return false;
+        }
+        planned.next.is_none() || is_throttled
+    }
+
+    /// When an omitted partition may next be fetched.
+    pub(super) fn next_at(&self) -> Option<MonotonicTime> {
+        self.queue.first().map(|it| it.0).into_iter().chain(self.withheld_until).min()
+    }
+
+    /// How long the leader may hold the next fetch without delaying an omitted partition.
+    pub(super) fn max_wait(&self, longest: Duration) -> Duration {
+        // A fetch that does not wait at all makes the leader visit the whole session.
+        let until = |at: MonotonicTime| at.since(self.now).max(Duration::from_millis(1));
+        self.next_at().map_or(longest, |at| until(at).min(longest))
     }
 
     /// Whether the lane has no partitions.
     pub(super) fn is_empty(&self) -> bool {
-        self.partitions.is_empty()
+        self.indexes.is_empty()
     }
 
     /// The partitions that are not omitted.
     pub(super) fn fetched(&self) -> impl Iterator<Item = &Arc<Partition>> {
-        self.partitions.iter().filter(|it| it.next.is_some()).map(|it| &it.partition)
+        self.partitions.iter().flatten().filter(|it| it.next.is_some()).map(|it| &it.partition)
     }
 
     /// Whether any partition is not omitted.
@@ -128,101 +252,138 @@ impl FetchPlan {
         self.fetch_count > 0
     }
 
-    /// Passes what the next request must name to `name`, in the order of the keys. `None` removes a
-    /// partition from the session.
+    /// Passes what the next request must name to `name`. `None` removes a partition from the
+    /// session.
     pub(super) fn send(
         &mut self,
         is_new_session: bool,
-        mut name: impl FnMut(&Partition, Option<&ReplicaFetch>),
+        mut name: impl FnMut(TopicIdPartition, Option<(&Partition, &ReplicaFetch)>),
     ) {
         if is_new_session {
-            self.partitions.iter_mut().for_each(|planned| planned.sent = None);
+            self.partitions.iter_mut().flatten().for_each(|planned| planned.sent = None);
             self.unsent = (0..self.partitions.len()).collect();
+        } else {
+            self.forgotten.iter().for_each(|key| name(*key, None));
         }
+        self.forgotten.clear();
         self.unsent.sort_unstable();
         for index in self.unsent.drain(..) {
-            if let Some(planned) = self.partitions.get_mut(index)
+            if let Some(Some(planned)) = self.partitions.get_mut(index)
                 && std::mem::replace(&mut planned.sent, planned.next) != planned.next
             {
-                name(&planned.partition, planned.next.as_ref());
+                let partition = &*planned.partition;
+                name(partition.key(), planned.next.as_ref().map(|fetch| (partition, fetch)));
             }
         }
     }
 
-    /// Returns a partition's index in the plan, which holds until the next refresh.
+    /// Returns a partition's index in the plan.
     pub(super) fn index_of(&self, key: &TopicIdPartition) -> Option<usize> {
         self.indexes.get(key).copied()
     }
 
     /// Starts to load what an append touches in the partitions at these indexes.
-    pub(super) fn prefetch(&self, indexes: &[Option<usize>]) {
-        let planned = indexes.iter().filter_map(|index| self.partitions.get((*index)?));
+    pub(super) fn prefetch(&self, indexes: impl Iterator<Item = usize> + Clone) {
+        let planned = indexes.filter_map(|index| self.partitions.get(index)?.as_ref());
         Partition::prefetch_all(planned.map(|it| &it.partition), Access::WRITE);
     }
 
     /// Notes that a response has a partition, and returns it with what was requested for it.
     pub(super) fn receive(&mut self, index: usize) -> Option<(&Arc<Partition>, &ReplicaFetch)> {
         self.stale.push(index);
-        let planned = self.partitions.get(index)?;
+        let planned = self.partitions.get(index)?.as_ref()?;
         Some((&planned.partition, planned.sent.as_ref()?))
     }
 }
 
-fn keep_earlier(earliest: &mut Option<MonotonicTime>, at: MonotonicTime) {
-    *earliest = Some(earliest.map_or(at, |earliest| earliest.min(at)));
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use milena_cluster::replica::follower::LeaderAndEpoch;
-    use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+    use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
     use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
 
-    use super::super::lanes::FetcherManager;
     use super::*;
 
-    const TOPIC_ID: Uuid = Uuid::from_u128(9 << 64);
-    const PARTITION: PartitionIndex = PartitionIndex(0);
+    const LEADER: NodeId = NodeId(2);
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Returns followers, and a plan whose session has the first of them.
+    fn followers(count: usize) -> (impl Sized, Vec<Arc<Partition>>, FetchPlan) {
+        let root = tempfile::tempdir().unwrap();
+        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+        let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
+        let follower = |index| {
+            let (id, index) = (Uuid::from_u128(9 << 64), PartitionIndex(index));
+            let log = directory.open_log("t", id, index, LogConfig::default()).unwrap();
+            let partition = Arc::new(Partition::led_alone(directory.id(), log));
+            partition.follow(LeaderAndEpoch { leader: LEADER, epoch: LeaderEpoch(1) }).unwrap();
+            partition
+        };
+        let partitions: Vec<_> = (0..).take(count).map(follower).collect();
+        let mut plan = FetchPlan::new(LEADER, SteadyClock::default());
+        assign(&mut plan, &partitions[..1]);
+        assert_eq!(next_request(&mut plan, true), [true]);
+        ((directory, root), partitions, plan)
+    }
+
+    fn assign(plan: &mut FetchPlan, partitions: &[Arc<Partition>]) {
+        plan.change(partitions.iter().map(|it| (it.key(), Some(Arc::clone(it)))).collect());
+    }
 
     /// Returns for each partition that the next request names whether it is fetched or removed.
-    fn next_request(plan: &mut FetchPlan, lane: &FetcherLane, is_new_session: bool) -> Vec<bool> {
-        plan.refresh(lane, is_new_session);
+    fn next_request(plan: &mut FetchPlan, is_new_session: bool) -> Vec<bool> {
+        assert_eq!(plan.refresh(is_new_session), is_new_session, "the session was replaced");
         let mut named = Vec::new();
         plan.send(is_new_session, |_, fetch| named.push(fetch.is_some()));
         named
     }
 
+    fn receives(plan: &mut FetchPlan, partition: &Partition) -> bool {
+        plan.index_of(&partition.key()).is_some_and(|index| plan.receive(index).is_some())
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_partition_is_planned_again_only_when_it_is_stale_or_swept() {
-        let root = tempfile::tempdir().unwrap();
-        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
-        let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
-        let log = directory.open_log("t", TOPIC_ID, PARTITION, LogConfig::default()).unwrap();
-        let partition = Arc::new(Partition::led_alone(directory.id(), log));
-        partition.follow(LeaderAndEpoch { leader: NodeId(2), epoch: LeaderEpoch(1) }).unwrap();
-        let lanes = FetcherManager::new(1);
-        lanes.assign(&partition, NodeId(2));
-        let lane = lanes.opened().await.remove(0);
-        let mut plan = FetchPlan::default();
-        assert_eq!(next_request(&mut plan, &lane, true), [true]);
-        assert_eq!(next_request(&mut plan, &lane, true), [true], "a new session names everything");
+        let (_directory, partitions, mut plan) = followers(1);
+        assert_eq!(next_request(&mut plan, true), [true], "a new session names everything");
 
         // The plan learns of a backoff only by visiting the partition.
-        partition.rest(Duration::from_secs(1));
-        assert!(next_request(&mut plan, &lane, false).is_empty(), "an idle partition was visited");
-        let index = plan.index_of(&TopicIdPartition::new(TOPIC_ID, PARTITION)).unwrap();
-        assert!(plan.receive(index).is_some());
-        assert_eq!(next_request(&mut plan, &lane, false), [false]);
-        assert!(!plan.has_fetches() && plan.next_at.is_some());
+        partitions[0].rest(SECOND);
+        assert!(next_request(&mut plan, false).is_empty(), "an idle partition was visited");
+        assert!(receives(&mut plan, &partitions[0]));
+        assert_eq!(next_request(&mut plan, false), [false]);
 
-        partition.resume();
-        assert_eq!(next_request(&mut plan, &lane, false), [true]);
+        tokio::time::advance(plan.max_wait(SECOND)).await;
+        assert_eq!(next_request(&mut plan, false), [true]);
         tokio::time::advance(sweep_interval(1)).await;
-        partition.rest(Duration::from_secs(1));
-        assert_eq!(next_request(&mut plan, &lane, false), [false]);
-        lanes.remove(TOPIC_ID, PARTITION);
-        assert!(plan.refresh(&lane, false) && plan.is_empty());
+        partitions[0].rest(SECOND);
+        assert_eq!(next_request(&mut plan, false), [false]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_partitions_join_a_session_in_steps_and_leave_it_at_once() {
+        let (_directory, partitions, mut plan) = followers(ADDED_TOGETHER + 2);
+        assign(&mut plan, &partitions[1..]);
+        assert_eq!(next_request(&mut plan, false), [true; ADDED_TOGETHER]);
+        assert_eq!(plan.max_wait(SECOND), Duration::from_millis(1));
+        assert_eq!(next_request(&mut plan, false), [true]);
+        assert_eq!(plan.max_wait(SECOND), SECOND);
+
+        plan.change(partitions[1..].iter().map(|it| (it.key(), None)).collect());
+        assert_eq!(next_request(&mut plan, false), [false; ADDED_TOGETHER + 1]);
+        assert_eq!(plan.partitions.len(), 1, "removed partitions still take memory");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reassigned_partition_takes_no_response_until_it_has_rejoined_the_session() {
+        let (_directory, partitions, mut plan) = followers(2);
+        assign(&mut plan, &partitions[1..]);
+        assert_eq!(next_request(&mut plan, false), [true]);
+        assign(&mut plan, &partitions[1..]);
+        for is_fetched in [false, true] {
+            assert!(receives(&mut plan, &partitions[0]) && !receives(&mut plan, &partitions[1]));
+            assert_eq!(next_request(&mut plan, false), [is_fetched]);
+        }
+        assert!(receives(&mut plan, &partitions[1]));
     }
 }

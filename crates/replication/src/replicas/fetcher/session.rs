@@ -32,9 +32,9 @@ impl FetchSessionHandler {
     pub(super) fn fill(&self, plan: &mut FetchPlan, max_bytes: i32, request: &mut FetchRequest) {
         (request.session_id, request.session_epoch) = self.id_and_epoch();
         let removed = &mut request.forgotten_topics_data;
-        plan.send(self.is_new(), |hosted, fetch| match fetch {
-            Some(fetch) => add(&mut request.topics, hosted, fetch, max_bytes),
-            None => forget_partition(removed, &Text::default(), hosted.topic_id(), hosted.index()),
+        plan.send(self.is_new(), |key, fetch| match fetch {
+            Some((hosted, fetch)) => add(&mut request.topics, hosted, fetch, max_bytes),
+            None => forget_partition(removed, &Text::default(), key.topic_id, key.partition),
         });
     }
 
@@ -126,23 +126,16 @@ mod tests {
 
     use super::*;
 
-    /// Returns the session id and epoch of the next request.
-    fn next(session: &FetchSessionHandler) -> (i32, i32) {
-        let mut request = FetchRequest::default();
-        session.fill(&mut FetchPlan::default(), 100, &mut request);
-        (request.session_id, request.session_epoch)
-    }
-
     #[test]
     fn a_session_continues_until_the_leader_rejects_it() {
         let mut session = FetchSessionHandler::default();
         for expected in [(0, 0), (9, 1), (9, 2)] {
-            assert_eq!(next(&session), expected);
+            assert_eq!(session.id_and_epoch(), expected);
             assert!(session.on_response(&FetchResponse { session_id: 9, ..Default::default() }));
         }
         let unknown = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
         assert!(!session.on_response(&FetchResponse { error_code: unknown, ..Default::default() }));
-        assert_eq!(next(&session), (0, 0));
+        assert_eq!(session.id_and_epoch(), (0, 0));
     }
 
     /// Abandoned sessions would fill the leader's cache.
@@ -151,7 +144,7 @@ mod tests {
         let mut session = FetchSessionHandler::default();
         session.on_response(&FetchResponse { session_id: 9, ..Default::default() });
         session.replace();
-        assert_eq!(next(&session), (9, 0));
+        assert_eq!(session.id_and_epoch(), (9, 0));
     }
 
     #[test]

@@ -1,44 +1,37 @@
 //! The task of a lane: it fetches all its partitions in one request, handles the response, and
 //! repeats.
+//!
+//! Partitions come and go within its connection and fetch session. A new one interrupts the fetch
+//! in flight, which the leader would otherwise hold until it has records.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
-use milena_protocol::api::fetch::{FetchPartitionResponse, FetchReplicaState, FetchResponse};
+use milena_protocol::api::fetch::{FetchReplicaState, FetchResponse};
 use milena_protocol::api::node_fetch::FetchRequest;
-use milena_protocol::ids::{NodeId, Offset, Timestamp};
-use milena_protocol::partition::TopicIdPartition;
+use milena_protocol::ids::NodeId;
 use milena_runtime::config::Config;
 use milena_runtime::request::tracer::Tracer;
-use milena_runtime::system::blocking::run_in_place_if;
-use milena_runtime::system::clock::{SteadyClock, WallClock};
+use milena_runtime::system::clock::SteadyClock;
+use milena_runtime::system::{blocking, tasks};
 use milena_runtime::telemetry::otlp::span::{OpenSpan, SpanKind};
 use milena_runtime::telemetry::stages;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::super::context::ReplicaContext;
-use super::super::partition::Partition;
-use super::super::role::ReplicaFetch;
 use super::lanes::{FetcherLane, FetcherManager};
 use super::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
 use super::plan::FetchPlan;
+use super::response;
 use super::session::FetchSessionHandler;
-use crate::replicas::follower::follower_step::{FetchFollowUp, is_costly, records_of};
 
-/// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
-/// the thread's other tasks to another one.
-const COSTLY_FROM_BYTES: usize = 2 << 20;
-/// The same for a replica that catches up. Its file grows in bursts, so an append often allocates
-/// space, which waits for the file's direct writes.
-const COSTLY_BACKLOG_BYTES: usize = 128 << 10;
-/// This many truncations share one write of the checkpoint files. More would gain little, because
-/// the periodic checkpoint undoes the announcements.
-const TRUNCATED_TOGETHER: usize = 128;
-/// The state of this many partitions fits into a core's own cache.
-const PREFETCHED_TOGETHER: usize = 32;
-/// How long a response with many partitions may delay the thread's other tasks.
-const LONGEST_TURN: Duration = Duration::from_millis(1);
+/// How long a new partition waits for the response to a fetch that cannot be interrupted, before
+/// the connection is replaced. A lane with traffic gets it sooner.
+const UNINTERRUPTED_WAIT: Duration = Duration::from_millis(25);
+/// The same for an interrupted fetch, whose connection is then probably broken.
+const INTERRUPTED_WAIT: Duration = Duration::from_secs(5);
 
 /// The fetch settings of followers.
 #[derive(Clone, Copy, Debug)]
@@ -100,9 +93,24 @@ pub async fn run<N: LeaderConnector>(
                 channel: None,
                 is_in_trouble: false,
             };
-            tasks.spawn(fetcher.run());
+            tasks::spawn_in(&mut tasks, fetcher.run());
         }
     }
+}
+
+/// Why a fetch has no response.
+enum FetchFailure {
+    /// A change of the lane cannot wait for it.
+    Abandoned,
+    Lost(LeaderUnreachable),
+}
+
+/// What the changes of a lane mean for a fetch in flight.
+#[derive(PartialEq, Eq)]
+enum ChangeEffect {
+    None,
+    Interrupt,
+    Disconnect,
 }
 
 /// A lane's task.
@@ -123,10 +131,13 @@ struct ReplicaFetcher<N: LeaderConnector> {
 impl<N: LeaderConnector> ReplicaFetcher<N> {
     async fn run(mut self) {
         let lane = Arc::clone(&self.lane);
-        let mut due = FetchPlan::default();
+        let shared = Arc::clone(&self.shared);
+        let gate = shared.gate(lane.key().directory);
+        let mut due = FetchPlan::new(self.leader(), self.clock);
         loop {
-            let (changed, loosened) = (lane.changed.notified(), lane.throttle_changed.notified());
-            if due.refresh(&lane, self.session.is_new()) {
+            let loosened = lane.throttle_changed.notified();
+            self.update(&mut due);
+            if due.refresh(self.session.is_new()) {
                 self.session.replace();
             }
             if !due.has_fetches() {
@@ -135,26 +146,36 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                     self.shared.absent().settle(self.leader());
                     return;
                 }
-                if !due.has_withheld {
+                if due.next_at().is_none() {
                     // There is nothing to fetch, so the leader need not keep any state.
                     self.disconnect();
                 }
-                wait(changed, loosened, due.next_at.map(|at| self.clock.at(at))).await;
+                tokio::select! {
+                    () = lane.changed.notified() => {}
+                    () = loosened => {}
+                    () = reached(due.next_at().map(|at| self.clock.at(at))) => {}
+                }
                 continue;
             }
             let span = self.span();
-            let urgent_at = due.urgent_at.map(|at| self.clock.at(at));
-            tokio::select! {
-                biased;
-                // A change must not wait until the leader has records for the other partitions.
-                // That response would come first on this connection, so drop the connection.
-                () = changed => self.disconnect(),
-                () = reached(urgent_at) => self.disconnect(),
-                responded = stages::drive(span.clone(), self.fetch(&mut due)) => match responded {
-                    Ok(response) => stages::drive(span, self.take(&mut due, response)).await,
-                    Err(lost) => self.lost(&due, lost),
-                },
+            match stages::drive(span.clone(), self.fetch(&mut due)).await {
+                Ok(responded) if self.accept(&responded) => {
+                    // Another lane may have taken over some of its partitions.
+                    self.update(&mut due);
+                    let applied = response::apply(&mut due, responded, gate, self.rules.backoff);
+                    stages::drive(span, applied).await;
+                }
+                Ok(_) => {}
+                Err(FetchFailure::Abandoned) => self.disconnect(),
+                Err(FetchFailure::Lost(lost)) => self.lost(&due, lost),
             }
+        }
+    }
+
+    /// Applies the lane's changes between two fetches.
+    fn update(&mut self, due: &mut FetchPlan) {
+        if apply_changes(&self.lane, due) == ChangeEffect::Disconnect {
+            self.disconnect();
         }
     }
 
@@ -173,29 +194,49 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         self.session.replace();
     }
 
-    async fn fetch(&mut self, due: &mut FetchPlan) -> Result<FetchResponse, LeaderUnreachable> {
-        let shared = Arc::clone(&self.shared);
-        let replica_epoch = shared.broker_epoch().await;
-        if self.channel.as_ref().is_none_or(LeaderChannel::is_retired) {
-            self.disconnect();
-            self.channel = Some(self.network.connect(self.leader()).await?);
-            shared.absent().mark_found(self.leader());
-        }
-        let Some(channel) = &self.channel else {
-            return Err(LeaderUnreachable("there is no connection".into()));
+    async fn connect(&mut self, due: &mut FetchPlan) -> Result<(), FetchFailure> {
+        self.disconnect();
+        let opening = async {
+            self.shared.broker_epoch().await;
+            self.network.connect(self.leader()).await
         };
+        let opened = tokio::select! {
+            biased;
+            () = abandoned(&self.lane, due, &|| None) => Err(FetchFailure::Abandoned),
+            opened = opening => opened.map_err(FetchFailure::Lost),
+        };
+        self.channel = Some(opened?);
+        self.shared.absent().mark_found(self.leader());
+        Ok(())
+    }
+
+    async fn fetch(&mut self, due: &mut FetchPlan) -> Result<FetchResponse, FetchFailure> {
+        if self.channel.as_ref().is_none_or(LeaderChannel::is_retired) {
+            self.connect(due).await?;
+        }
+        let (shared, channel) = (&self.shared, self.channel.as_ref().expect("it has connected"));
+        let replica_epoch = shared.broker_epoch().await;
         let rules = &self.rules;
         let mut request = FetchRequest {
             replica_id: shared.node(),
             replica_state: FetchReplicaState { replica_id: shared.node(), replica_epoch },
-            max_wait_ms: i32::try_from(rules.max_wait.as_millis()).unwrap_or(i32::MAX),
+            max_wait_ms: i32::try_from(due.max_wait(rules.max_wait).as_millis())
+                .unwrap_or(i32::MAX),
             min_bytes: rules.min_bytes,
             max_bytes: rules.max_bytes,
             ..Default::default()
         };
         self.session.fill(due, rules.partition_max_bytes, &mut request);
         let _stage = stages::begin("wait for the leader");
-        channel.fetch(&request).await
+        let interrupt = || {
+            Some(if channel.interrupt(&request) { INTERRUPTED_WAIT } else { UNINTERRUPTED_WAIT })
+        };
+        tokio::select! {
+            // The fetch must be sent before its interruption.
+            biased;
+            responded = channel.fetch(&request) => responded.map_err(FetchFailure::Lost),
+            () = abandoned(&self.lane, due, &interrupt) => Err(FetchFailure::Abandoned),
+        }
     }
 
     fn lost(&mut self, due: &FetchPlan, lost: LeaderUnreachable) {
@@ -211,131 +252,63 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         due.fetched().for_each(|partition| partition.rest(self.rules.backoff));
     }
 
-    async fn take(&mut self, due: &mut FetchPlan, response: FetchResponse) {
+    /// Advances the session. Returns false if the leader has rejected the whole fetch.
+    fn accept(&mut self, response: &FetchResponse) -> bool {
         let code = response.error_code;
-        if !self.session.on_response(&response) {
+        if !self.session.on_response(response) {
             debug!(leader = self.leader().0, %code, "a leader rejected a fetch");
-            return;
+            return false;
         }
         if std::mem::take(&mut self.is_in_trouble) && self.shared.absent().settle(self.leader()) {
             info!(leader = self.leader().0, "fetching from the leader again");
         }
-        let appending = stages::begin("append");
-        let truncations = truncations(&response);
-        let mut groups = truncations.chunks(TRUNCATED_TOGETHER).peekable();
-        let (mut settling, mut resumed_at) = (Vec::new(), tokio::time::Instant::now());
-        let (mut appended_at, mut indexes) = (WallClock.now(), Vec::new());
-        let mut runs = Vec::new();
-        for topic in &response.responses {
-            runs.extend(
-                topic.partitions.chunks(PREFETCHED_TOGETHER).map(|run| (topic.topic_id, run)),
-            );
+        true
+    }
+}
+
+fn apply_changes(lane: &FetcherLane, due: &mut FetchPlan) -> ChangeEffect {
+    let Some(changes) = lane.take_changes() else { return ChangeEffect::None };
+    let has_new = changes.partitions.values().any(Option::is_some);
+    let mut removed = due.change(changes.partitions);
+    removed.retain(|partition| Arc::strong_count(partition) == 1);
+    if !removed.is_empty() {
+        // Closing the files of a deleted log waits for the disk.
+        drop(blocking::spawn(move || drop(removed)));
+    }
+    if changes.must_reconnect || due.is_empty() {
+        due.resume_all();
+        return ChangeEffect::Disconnect;
+    }
+    if has_new { ChangeEffect::Interrupt } else { ChangeEffect::None }
+}
+
+/// Applies a lane's changes while its task waits for the leader, and returns when it must give up.
+/// `interrupt` is called for a new partition, and returns how much longer to wait at most.
+async fn abandoned(
+    lane: &FetcherLane,
+    due: &mut FetchPlan,
+    interrupt: &(dyn Fn() -> Option<Duration> + Sync),
+) {
+    let mut deadline = None;
+    loop {
+        tokio::select! {
+            biased;
+            () = reached(deadline) => return,
+            () = lane.changed.notified() => {}
         }
-        for (topic_id, run) in runs {
-            let key_of =
-                |it: &FetchPartitionResponse| TopicIdPartition::new(topic_id, it.partition_index);
-            indexes.clear();
-            indexes.extend(run.iter().map(|responded| due.index_of(&key_of(responded))));
-            due.prefetch(&indexes);
-            for (responded, index) in run.iter().zip(&indexes) {
-                if resumed_at.elapsed() >= LONGEST_TURN {
-                    tokio::task::yield_now().await;
-                    (resumed_at, appended_at) = (tokio::time::Instant::now(), WallClock.now());
-                }
-                let starts_here = |group: &&[(TopicIdPartition, Offset)]| {
-                    group.first().is_some_and(|it| it.0 == key_of(responded))
-                };
-                for (diverged, end) in groups.next_if(starts_here).unwrap_or_default() {
-                    if let Some((partition, _)) =
-                        due.index_of(diverged).and_then(|it| due.receive(it))
-                    {
-                        partition.expect_truncation(*end);
-                    }
-                }
-                let Some((partition, requested)) = index.and_then(|it| due.receive(it)) else {
-                    continue;
-                };
-                let after = self.take_one(partition, requested, responded, appended_at);
-                if after != FetchFollowUp::default() {
-                    // All syncs run at the same time.
-                    partition.begin_to_settle(after);
-                    settling.push((Arc::clone(partition), after));
-                }
+        match apply_changes(lane, due) {
+            ChangeEffect::Disconnect => return,
+            ChangeEffect::Interrupt if deadline.is_none() => {
+                deadline = interrupt().map(|wait| Instant::now() + wait);
             }
+            ChangeEffect::Interrupt | ChangeEffect::None => {}
         }
-        drop(appending);
-        let _stage = (!settling.is_empty()).then(|| stages::begin("sync"));
-        for (partition, after) in settling {
-            partition.settled(after).await;
-        }
-    }
-
-    fn take_one(
-        &self,
-        partition: &Partition,
-        requested: &ReplicaFetch,
-        responded: &FetchPartitionResponse,
-        appended_at: Timestamp,
-    ) -> FetchFollowUp {
-        let take = || partition.take(requested, responded, appended_at, self.rules.backoff);
-        run_in_place_if(may_block(requested.fetch_offset, responded), take)
     }
 }
 
-/// Whether applying a response would hold up the thread's other tasks.
-fn may_block(fetch_offset: Offset, responded: &FetchPartitionResponse) -> bool {
-    let is_behind = fetch_offset < responded.high_watermark;
-    let costly_bytes = if is_behind { COSTLY_BACKLOG_BYTES } else { COSTLY_FROM_BYTES };
-    is_costly(responded) || records_of(responded).len() >= costly_bytes
-}
-
-/// The partitions of a response whose logs diverge, each with the offset at which it must end.
-fn truncations(response: &FetchResponse) -> Vec<(TopicIdPartition, Offset)> {
-    let mut found = Vec::new();
-    for topic in &response.responses {
-        for responded in &topic.partitions {
-            let end = responded.diverging_epoch.end_offset;
-            if responded.error_code.is_none() && end != Offset::NONE {
-                found.push((TopicIdPartition::new(topic.topic_id, responded.partition_index), end));
-            }
-        }
-    }
-    found
-}
-
-async fn reached(at: Option<tokio::time::Instant>) {
+async fn reached(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,
-    }
-}
-
-async fn wait(
-    changed: impl Future<Output = ()>,
-    loosened: impl Future<Output = ()>,
-    until: Option<tokio::time::Instant>,
-) {
-    tokio::select! {
-        () = changed => {}
-        () = loosened => {}
-        () = reached(until) => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use milena_protocol::codec::Records;
-
-    use super::*;
-
-    #[test]
-    fn only_a_replica_that_catches_up_hands_off_its_thread_for_a_default_sized_response() {
-        let responded = FetchPartitionResponse {
-            high_watermark: Offset(100),
-            records: Some(Records(vec![0; 1 << 20].into())),
-            ..Default::default()
-        };
-        assert!(may_block(Offset(99), &responded));
-        assert!(!may_block(Offset(100), &responded));
     }
 }

@@ -136,7 +136,7 @@ impl<'a> FollowerStep<'a> {
         mirror: &'a MirrorRole,
     ) -> Option<(FetchFollowUp, Option<PartitionEvent>)> {
         let requested = following.ask.filter(|_| following.machine.is_some())?;
-        let question = |ask: &ReplicaFetch| (ask.leadership, ask.fetch_offset);
+        let question = |ask: &ReplicaFetch| (ask.leadership, ask.fetch_offset, ask.last_epoch);
         if question(&requested) != question(fetch) {
             return None;
         }

@@ -106,6 +106,8 @@ impl RunningMove {
                     drop(tokio::time::timeout(rest, self.moving.given_up()).await);
                 }
                 NextStep::Never => {
+                    self.context.replicas.lanes().reassign_lane(partition);
+                    self.context.replicas.lanes().announce();
                     self.context.replicas.moves().counts.completed.fetch_add(1, Ordering::Relaxed);
                     let took_ms = began.elapsed().as_millis() as u64;
                     info!(

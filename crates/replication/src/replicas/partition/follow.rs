@@ -9,6 +9,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_runtime::system::blocking;
 use milena_runtime::system::thread_work::Work;
+use milena_runtime::system::watched_lock::WatchedGuard;
 use milena_storage::{Log, NotSynced, StorageError};
 
 use super::super::planted::DurabilityBug;
@@ -19,15 +20,18 @@ use crate::replicas::follower::follower_step::{
     FetchFollowUp, FetchResponseTiming, FollowerStep, records_of,
 };
 
-/// The backoff after a sync that could not start.
-const SYNC_AGAIN: Duration = Duration::from_millis(100);
-
 impl Partition {
+    /// Waits for the lock in the gate, so that the directory counts as stalled if its lane does.
+    fn lock_to_follow(&self) -> WatchedGuard<'_, ReplicaState> {
+        let wait = || self.gate().run(|| self.state.lock(Work::Follow));
+        self.state.try_lock(Work::Follow).unwrap_or_else(wait)
+    }
+
     /// Returns what to fetch from the leader next, and when.
     pub fn plan_next_fetch(&self) -> NextFetch {
         let now = self.context.clock().now();
         let offsets = self.reader.offsets();
-        let state = self.state.lock(Work::Follow);
+        let state = self.lock_to_follow();
         let reserved_end = state.log.reserved_end().unwrap_or(Offset::NONE);
         let (next, lag) = match state.following() {
             Some(following) => (following.next(now), following.lag(offsets.log_end_offset)),
@@ -37,9 +41,9 @@ impl Partition {
         drop(state);
         match next {
             NextFetch::Now(_) if offsets.flushed_offset < sync_end => {
-                // A sync could not start, or an earlier process has left it undone.
+                // A sync could not start, or another lane or an earlier process has not ended it.
                 self.syncs.request(offsets.log_end_offset, None);
-                NextFetch::Later { at: now.plus(SYNC_AGAIN), is_urgent: false }
+                NextFetch::AfterSync
             }
             NextFetch::Now(_) if let Some(at) = self.throttle.withheld_until(now, lag) => {
                 NextFetch::Withheld { at }
@@ -80,48 +84,48 @@ impl Partition {
     /// Backs off for at most `longest`, because the leader is unreachable.
     pub fn rest(&self, longest: Duration) {
         let now = self.context.clock().now();
-        if let Some(following) = self.state.lock(Work::Follow).following_mut() {
+        if let Some(following) = self.lock_to_follow().following_mut() {
             following.rest(now, longest);
         }
     }
 
     /// Ends the backoff, because the leader may be back.
     pub fn resume(&self) {
-        if let Some(following) = self.state.lock(Work::Follow).following_mut() {
+        if let Some(following) = self.lock_to_follow().following_mut() {
             following.resume();
         }
     }
 
     /// Announces that a response will truncate the log to `end` or below, which makes that cheaper.
     pub fn expect_truncation(&self, end: Offset) {
-        let state = self.state.lock(Work::Follow);
+        let state = self.lock_to_follow();
         if state.following().is_some() {
             state.log.expect_truncation(end);
         }
     }
 
     /// Applies the leader's fetch response to the log. After an error the next fetch backs off for
-    /// at most `longest_rest`. May block if `is_costly`
-    /// returns true.
+    /// at most `longest_rest`. Returns `None`, and changes nothing, if the fetch is outdated.
+    /// Call it in the directory's gate; it takes long if `is_costly` returns true.
     pub fn take(
         &self,
         fetch: &ReplicaFetch,
         responded: &FetchPartitionResponse,
         appended_at: Timestamp,
         longest_rest: Duration,
-    ) -> FetchFollowUp {
+    ) -> Option<FetchFollowUp> {
         let now = self.context.clock().now();
         let time = FetchResponseTiming { appended_at, now, longest_rest };
-        let mut state = self.state.lock(Work::Follow);
+        let mut state = self.lock_to_follow();
         let end_before = state.log.log_end_offset();
         let high_watermark_before = state.log.high_watermark();
         let has_batch_to_sync = self.has_batch_to_sync(&state.log, records_of(responded));
         let ReplicaState { log, mirror, role: ReplicaRole::Following(following), .. } = &mut *state
         else {
-            return FetchFollowUp::default();
+            return None;
         };
-        let taken = FollowerStep::take(log, following, (fetch, responded), time, mirror);
-        let Some((mut follow_up, event)) = taken else { return FetchFollowUp::default() };
+        let (mut follow_up, event) =
+            FollowerStep::take(log, following, (fetch, responded), time, mirror)?;
         if responded.error_code.is_none() {
             state.log.release_offsets();
         } else if responded.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
@@ -169,7 +173,7 @@ impl Partition {
         if has_moved {
             self.progress.wake();
         }
-        follow_up
+        Some(follow_up)
     }
 
     /// Starts syncing the records that the next fetch will acknowledge.
@@ -186,13 +190,13 @@ impl Partition {
             self.sync_to(end).await;
         }
         if follow_up.syncs_marks {
-            let handle = self.state.lock(Work::Follow).log.flush_handle();
+            let handle = self.lock_to_follow().log.flush_handle();
             if let Ok(Err(error)) = blocking::spawn(move || handle.flush_marks()).await {
                 warn!(partition = %self, %error, "a follower cannot sync its marks");
             }
         }
         let Some(start) = follow_up.start_at else { return };
-        let handle = self.state.lock(Work::Follow).log.start_handle();
+        let handle = self.lock_to_follow().log.start_handle();
         let partition = Arc::clone(self);
         let advanced = blocking::spawn(move || {
             handle.advance(start)?;
@@ -226,7 +230,7 @@ impl Partition {
                 if !error.is_offline() {
                     error!(partition = %self, %error, "a follower cannot sync");
                 }
-                if let Some(following) = self.state.lock(Work::Follow).following_mut() {
+                if let Some(following) = self.lock_to_follow().following_mut() {
                     following.failed = Some(ErrorCode::KAFKA_STORAGE_ERROR);
                 }
             }

@@ -248,7 +248,7 @@ impl ReplicaManager {
             }
             if is_new {
                 self.lanes.assign(hosted, leader);
-            } else if was_paced || is_paced {
+            } else {
                 self.lanes.reassign_lane(hosted);
             }
             return Ok(());

@@ -71,6 +71,11 @@ impl PartitionThrottle {
         self.is_paced.load(Ordering::Acquire) && !self.is_in_sync.load(Ordering::Acquire)
     }
 
+    /// Whether this follower is in the ISR according to the controller.
+    pub fn is_in_sync(&self) -> bool {
+        self.is_in_sync.load(Ordering::Acquire)
+    }
+
     /// Records whether this follower is in the ISR according to the controller.
     pub fn set_in_sync(&self, is_in_sync: bool) {
         self.is_in_sync.store(is_in_sync, Ordering::Release);

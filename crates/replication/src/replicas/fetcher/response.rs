@@ -1,0 +1,165 @@
+//! Applies a leader's response to the partitions of a lane, in short bounded sections of their data
+//! directory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_protocol::api::fetch::{FetchPartitionResponse, FetchResponse};
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::partition::TopicIdPartition;
+use milena_runtime::system::blocking::run_in_place_if;
+use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::disk_gate::DiskGate;
+use milena_runtime::system::tasks;
+use milena_runtime::telemetry::stages;
+use tokio::time::Instant;
+
+use super::super::partition::Partition;
+use super::plan::FetchPlan;
+use crate::replicas::follower::follower_step::{FetchFollowUp, is_costly, records_of};
+
+/// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
+/// the thread's other tasks to another one.
+const COSTLY_FROM_BYTES: usize = 2 << 20;
+/// The same for a replica that catches up. Its file grows in bursts, so an append often allocates
+/// space, which waits for the file's direct writes.
+const COSTLY_BACKLOG_BYTES: usize = 128 << 10;
+/// This many truncations share one write of the checkpoint files. More would gain little, because
+/// the periodic checkpoint undoes the announcements.
+const TRUNCATED_TOGETHER: usize = 128;
+/// The state of this many partitions fits into a core's own cache.
+const PREFETCHED_TOGETHER: usize = 32;
+/// How long a response with many partitions may delay the thread's other tasks.
+const LONGEST_TURN: Duration = Duration::from_millis(1);
+
+/// Applies a response, and waits until the next fetch may acknowledge it. After an error, a
+/// partition backs off for at most `backoff`.
+pub(super) async fn apply(
+    plan: &mut FetchPlan,
+    response: FetchResponse,
+    gate: &DiskGate,
+    backoff: Duration,
+) {
+    let appending = stages::begin("append");
+    let mut parts = Vec::new();
+    for topic in &response.responses {
+        parts.extend(topic.partitions.iter().map(|responded| {
+            let key = TopicIdPartition::new(topic.topic_id, responded.partition_index);
+            ResponsePart { key, index: plan.index_of(&key), responded }
+        }));
+    }
+    let (settling, next, announced_end) = Default::default();
+    let mut walk = ResponseWalk { plan, parts: &parts, backoff, next, announced_end, settling };
+    while !parts.is_empty() && gate.run(|| walk.take_turn()) {
+        tasks::yield_now().await;
+    }
+    drop(appending);
+    let _stage = (!walk.settling.is_empty()).then(|| stages::begin("sync"));
+    for (partition, after) in walk.settling {
+        partition.settled(after).await;
+    }
+}
+
+struct ResponsePart<'a> {
+    key: TopicIdPartition,
+    /// Its index in the plan.
+    index: Option<usize>,
+    responded: &'a FetchPartitionResponse,
+}
+
+impl ResponsePart<'_> {
+    /// The offset at which the log must end, if it diverges.
+    fn truncation(&self) -> Option<Offset> {
+        let end = self.responded.diverging_epoch.end_offset;
+        (self.responded.error_code.is_none() && end != Offset::NONE).then_some(end)
+    }
+}
+
+/// The progress through a response.
+struct ResponseWalk<'a> {
+    plan: &'a mut FetchPlan,
+    parts: &'a [ResponsePart<'a>],
+    backoff: Duration,
+    next: usize,
+    /// The truncations of the parts before this one have been announced to their logs.
+    announced_end: usize,
+    settling: Vec<(Arc<Partition>, FetchFollowUp)>,
+}
+
+impl ResponseWalk<'_> {
+    /// Applies parts for about [`LONGEST_TURN`]. Returns whether any are left.
+    fn take_turn(&mut self) -> bool {
+        let (parts, began_at, appended_at) = (self.parts, Instant::now(), WallClock.now());
+        while let Some(part) = parts.get(self.next) {
+            if self.next.is_multiple_of(PREFETCHED_TOGETHER) {
+                let ahead = parts.iter().skip(self.next).take(PREFETCHED_TOGETHER);
+                self.plan.prefetch(ahead.filter_map(|it| it.index));
+            }
+            if self.next >= self.announced_end && part.truncation().is_some() {
+                self.announce_truncations();
+            }
+            self.take(part, appended_at);
+            self.next += 1;
+            if self.next < parts.len() && began_at.elapsed() >= LONGEST_TURN {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn announce_truncations(&mut self) {
+        let ahead = self.parts.iter().enumerate().skip(self.next);
+        let truncations =
+            ahead.filter_map(|(at, part)| Some((at, part.index?, part.truncation()?)));
+        self.announced_end = self.parts.len();
+        for (at, index, end) in truncations.take(TRUNCATED_TOGETHER) {
+            self.announced_end = at + 1;
+            if let Some((partition, _)) = self.plan.receive(index) {
+                partition.expect_truncation(end);
+            }
+        }
+    }
+
+    fn take(&mut self, part: &ResponsePart<'_>, appended_at: Timestamp) {
+        let Some((partition, requested)) = part.index.and_then(|it| self.plan.receive(it)) else {
+            return;
+        };
+        let take = || partition.take(requested, part.responded, appended_at, self.backoff);
+        // The nested section releases the tasks that the previous part has woken.
+        let take = || partition.gate().run(take);
+        let Some(after) = run_in_place_if(may_block(requested.fetch_offset, part.responded), take)
+        else {
+            return self.plan.restart(part.key);
+        };
+        if after != FetchFollowUp::default() {
+            // All syncs run at the same time.
+            partition.begin_to_settle(after);
+            self.settling.push((Arc::clone(partition), after));
+        }
+    }
+}
+
+/// Whether applying a response would hold up the thread's other tasks.
+fn may_block(fetch_offset: Offset, responded: &FetchPartitionResponse) -> bool {
+    let is_behind = fetch_offset < responded.high_watermark;
+    let costly_bytes = if is_behind { COSTLY_BACKLOG_BYTES } else { COSTLY_FROM_BYTES };
+    is_costly(responded) || records_of(responded).len() >= costly_bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::codec::Records;
+
+    use super::*;
+
+    #[test]
+    fn only_a_replica_that_catches_up_hands_off_its_thread_for_a_default_sized_response() {
+        let responded = FetchPartitionResponse {
+            high_watermark: Offset(100),
+            records: Some(Records(vec![0; 1 << 20].into())),
+            ..Default::default()
+        };
+        assert!(may_block(Offset(99), &responded));
+        assert!(!may_block(Offset(100), &responded));
+    }
+}
