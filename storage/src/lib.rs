@@ -70,6 +70,7 @@ pub use disk::map::arenas::limit_allocator_arenas;
 pub use disk::map::footprint::{Access, Footprint, FootprintRecorder};
 pub use disk::map::views::{ensure_intact, is_intact, send_views};
 pub use disk::{Disk, RealDisk};
+pub use environment::background::BackgroundPacer;
 pub use error::{
     AppendError, CompactError, OpenDirectoryError, OpenLogError, ReadError, StorageError,
 };

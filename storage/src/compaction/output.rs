@@ -16,6 +16,7 @@ use super::expiry::delete_horizon;
 use super::walk::{IoPacer, SegmentPosition};
 use crate::disk::OpenMode;
 use crate::disk::paths::with_suffix;
+use crate::environment::background::BackgroundPacer;
 use crate::error::{CompactError, StorageError};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 use crate::log::state::LogState;
@@ -29,6 +30,7 @@ pub(super) struct SegmentWriter<'s> {
     state: &'s LogState,
     segment: Segment,
     files: SegmentFiles,
+    pacer: BackgroundPacer,
     buffer: Vec<u8>,
     index_interval_bytes: usize,
     since_index: usize,
@@ -92,6 +94,7 @@ impl<'s> SegmentWriter<'s> {
             state,
             segment,
             files,
+            pacer: environment.appends.pacer(),
             buffer: Vec::new(),
             index_interval_bytes: index_interval_bytes as usize,
             since_index: 0,
@@ -169,6 +172,7 @@ impl<'s> SegmentWriter<'s> {
         environment.claim_space(Purpose::Compaction, self.buffer.len() as u64)?;
         let (disk, log) = (&*environment.disk, &self.files.log);
         let written = disk.write_at(log, &self.buffer, self.written as u64);
+        let written = written.and_then(|()| self.pacer.write_back(log, self.buffer.len()));
         environment.check_io("write a compacted segment", written)?;
         self.written += self.buffer.len();
         let bytes = self.buffer.len();

@@ -11,7 +11,9 @@
 //! Failures need no handling here: they take the directory offline, and all callers see that.
 
 use std::collections::{HashMap, HashSet};
+use std::fs::File;
 use std::io;
+use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -19,12 +21,14 @@ use std::time::{Duration, Instant};
 use milena_base::sort::StableSort;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
+use rustix::fs::{Advice, fadvise};
 
 use super::idle_logs::{self, IdleBudget};
 use crate::directory::slow_logs::SlowLogs;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::map::budget::excess_maps;
 use crate::disk::{Disk, is_unsupported};
+use crate::environment::background::BackgroundPacer;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::read_ahead::ReadAheadRequest;
 use crate::environment::{
@@ -45,6 +49,10 @@ const SYNC_ALL_LOGS: usize = 32;
 const SYNC_EACH_BUFFERED_LOGS: usize = 256;
 /// How long a round may spend on syncing the segments of journaled logs.
 const SWEEP_TIME: Duration = Duration::from_millis(250);
+/// How long a round may spend on unlinks that yield to appends, because saves wait for it.
+const UNLINK_TIME: Duration = Duration::from_secs(1);
+/// The part of a file that leaves the page cache in one step.
+const EVICT_STEP_BYTES: u64 = 4 << 20;
 /// Unsaved bytes that are worth saving at a tick.
 const WORTH_SAVING_BYTES: u64 = 256 << 10;
 
@@ -402,16 +410,35 @@ impl LogRegistry {
         files.stable_sort();
         directories.stable_sort();
         let disk = &*self.environment.disk;
-        // What cannot be unlinked now is found again at the next start.
-        for (path, _) in files {
-            let _ = disk.remove_file(&path);
-        }
-        for (path, _) in directories {
-            let _ = remove_log(disk, &path);
-        }
+        let mut pacer = self.environment.appends.pacer();
+        let began_at = Instant::now();
+        // Prepares an unlink, and returns whether it still belongs to this round.
+        let mut prepare = |file: &Path| {
+            let is_yielding = pacer.is_yielding();
+            let is_late = is_yielding && began_at.elapsed() >= UNLINK_TIME;
+            if is_yielding && !is_late {
+                evict_in_steps(file, &mut pacer);
+            }
+            !is_late
+        };
+        // What cannot be unlinked is found again at the next start.
+        let files_done = files.iter().take_while(|(path, _)| prepare(path));
+        let files_done = files_done.inspect(|(path, _)| _ = disk.remove_file(path)).count();
+        let is_done = |(path, _): &&(PathBuf, Instant)| {
+            remove_log_while(disk, path, &mut prepare).unwrap_or(true)
+        };
+        let directories_done = directories.iter().take_while(is_done).count();
+        self.unlinks.lock().files.extend(files.drain(files_done..));
+        self.unlinks.lock().directories.extend(directories.drain(directories_done..));
         if is_short {
             self.environment.space.measure();
         }
+    }
+
+    /// Notes whether background work has to yield. The metadata log grows on an idle node too.
+    pub(super) fn sample_appends(&self) {
+        let logs = self.active_logs().into_iter().filter(|log| !log.topic_id.is_reserved());
+        self.environment.appends.sample(logs.map(|log| log.log_end().0).fold(0, i64::wrapping_add));
     }
 
     pub(crate) fn run_sync(&self) {
@@ -427,6 +454,7 @@ impl LogRegistry {
                 SyncCall::Tick => {
                     ticks = ticks.wrapping_add(1);
                     let is_ledgers = ticks.is_multiple_of(CHECKPOINT_TICKS);
+                    self.sample_appends();
                     let _ = self.sync(is_ledgers);
                     tick_at = Instant::now() + SYNC_INTERVAL;
                     let _ = self.maintain_journal(SWEEP_TIME);
@@ -515,13 +543,42 @@ fn unless_full(error: StorageError) -> Result<bool, StorageError> {
 /// Removes a log's directory and its files. Logs have no subdirectories, so if there is one,
 /// neither Milena nor Kafka created it and nothing is removed.
 pub(super) fn remove_log(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    remove_log_while(disk, path, &mut |_| true).map(drop)
+}
+
+/// As [`remove_log`], but stops at the first file that `admit` rejects. Returns whether it is done.
+fn remove_log_while(
+    disk: &dyn Disk,
+    path: &Path,
+    admit: &mut dyn FnMut(&Path) -> bool,
+) -> io::Result<bool> {
     let entries = disk.list(path)?;
     if entries.iter().any(|entry| entry.is_directory) {
         return Err(io::Error::other("a log holds no directories"));
     }
     for entry in entries {
-        disk.remove_file(&path.join(&entry.name))?;
+        let file = path.join(&entry.name);
+        if !admit(&file) {
+            return Ok(false);
+        }
+        disk.remove_file(&file)?;
     }
     // As in Kafka, the target of a link is left behind, empty.
     if path.is_symlink() { disk.remove_file(path) } else { disk.remove_directory(path) }
+        .map(|()| true)
+}
+
+/// Drops a file's cached pages, which is most of the work of unlinking it. Truncating it in steps
+/// instead would take the bytes from readers and from hard links.
+fn evict_in_steps(path: &Path, pacer: &mut BackgroundPacer) {
+    pacer.pause();
+    let size = path.symlink_metadata().map_or(0, |metadata| metadata.len());
+    if size > EVICT_STEP_BYTES
+        && let Ok(file) = File::open(path)
+    {
+        for start in (0..size).step_by(EVICT_STEP_BYTES as usize) {
+            let _ = fadvise(&file, start, NonZero::new(EVICT_STEP_BYTES), Advice::DontNeed);
+            pacer.pause();
+        }
+    }
 }

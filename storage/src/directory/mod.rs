@@ -45,6 +45,7 @@ use crate::directory::replay::undelivered::UndeliveredFiles;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
+use crate::environment::background::BackgroundPacer;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::error::{OpenDirectoryError, StorageError};
 use crate::failure::StorageFailure;
@@ -371,6 +372,11 @@ impl LogDirectory {
 
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.registry.environment.disk
+    }
+
+    /// Returns a pacer for a background job in this directory.
+    pub fn pacer(&self) -> BackgroundPacer {
+        self.registry.environment.appends.pacer()
     }
 
     /// Returns the directory's disk space and health.

@@ -17,6 +17,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::disk::Disk;
 use crate::disk::descriptors::DescriptorCache;
 use crate::disk::map::SegmentMap;
+use crate::environment::background::AppendActivity;
 use crate::environment::checkpoint_store::CheckpointStore;
 use crate::environment::read_ahead::ReadAheadQueue;
 use crate::environment::suspected_logs::SuspectedLogs;
@@ -28,6 +29,7 @@ use crate::health::DirectoryHealth;
 use crate::marks::MarkStore;
 use crate::space::{Purpose, SpaceMonitor};
 
+pub(crate) mod background;
 pub(crate) mod checkpoint_store;
 pub(crate) mod read_ahead;
 pub(crate) mod suspected_logs;
@@ -53,6 +55,7 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) sync_journal: SyncJournal,
     pub(crate) maintenance: MaintenanceQueue,
     pub(crate) read_ahead: ReadAheadQueue<LogNumber>,
+    pub(crate) appends: Arc<AppendActivity>,
     pub(crate) space: Arc<SpaceMonitor>,
     pub(crate) checkpoints: CheckpointStore,
     pub(crate) marks: MarkStore,
@@ -89,6 +92,7 @@ impl DirectoryEnvironment {
             descriptors: DescriptorCache::new(descriptors),
             maintenance: MaintenanceQueue::default(),
             read_ahead: ReadAheadQueue::new(),
+            appends: AppendActivity::new(space.clone()),
             space,
             checkpoints: ledger,
             marks,

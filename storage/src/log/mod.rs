@@ -26,6 +26,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod append;
+mod background;
 pub(crate) mod buffering;
 pub(crate) mod completeness;
 pub(crate) mod copy_source;

@@ -147,6 +147,25 @@ impl LogRelocation {
         }
     }
 
+    /// Waits until the target's disk has taken what was copied, if its directory takes appends.
+    ///
+    /// # Errors
+    /// As a sync in the target directory.
+    pub fn write_back(&mut self) -> Result<(), MoveError> {
+        match &self.form {
+            CopyForm::Segments(segments) => {
+                let file = segments.next.as_ref().and_then(SegmentCopy::target);
+                let written = file.map(|file| self.target.pacer().write_back(file, usize::MAX));
+                self.target_io(
+                    "copy a segment",
+                    written.unwrap_or(Ok(())).map_err(health::as_data_loss),
+                )
+            }
+            CopyForm::Log(copy) => copy.reader().write_back().map_err(MoveError::Target),
+            CopyForm::Broken => Ok(()),
+        }
+    }
+
     /// Returns the number of offsets that the copy still lacks.
     pub fn offset_lag(&self) -> i64 {
         let start = self.source.log_start();

@@ -104,6 +104,11 @@ impl SegmentCopy {
         Ok(0)
     }
 
+    /// The file that is being written.
+    pub(super) fn target(&self) -> Option<&File> {
+        self.files.get(self.index)?.to.as_ref()
+    }
+
     /// Returns the read error of the file being copied, if any. The source disk is then at fault,
     /// not the target.
     pub(super) fn find_damage(&self) -> Option<io::Error> {

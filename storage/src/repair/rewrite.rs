@@ -21,6 +21,7 @@ use super::error::RepairError;
 use crate::disk::OpenMode;
 use crate::disk::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
 use crate::disk::paths::{unused_name, with_suffix};
+use crate::environment::background::BackgroundPacer;
 use crate::error::StorageError;
 use crate::index::producers::{ProducerChange, ProducerStateManager};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
@@ -60,6 +61,7 @@ pub(super) struct SegmentRewrite {
     pub(super) finished: Option<Segment>,
     /// The new segment's entry in the manifest, if it has batches.
     pub(super) entry: Option<ManifestEntry>,
+    pacer: BackgroundPacer,
     has_files: bool,
     has_witnesses: bool,
     /// The copies of damaged bytes, which are removed unless the segment is swapped in.
@@ -76,6 +78,7 @@ impl SegmentRewrite {
             inserted_bytes: 0,
             finished: None,
             entry: None,
+            pacer: state.environment.appends.pacer(),
             has_files: false,
             has_witnesses: false,
             quarantined: Vec::new(),
@@ -128,7 +131,7 @@ impl SegmentRewrite {
         environment.check_io("create a repaired segment", file)
     }
 
-    fn write(&self, file: &File, bytes: &[u8], position: u64) -> Result<(), StorageError> {
+    fn write(&mut self, file: &File, bytes: &[u8], position: u64) -> Result<(), StorageError> {
         let environment = &self.state.environment;
         // A full disk cannot heal without its internal logs, and a repair returns its space.
         let purpose = match Purpose::of_log(&self.state.topic, self.state.topic_id) {
@@ -137,11 +140,13 @@ impl SegmentRewrite {
         };
         environment.claim_space(purpose, bytes.len() as u64)?;
         let written = environment.disk.write_at(file, bytes, position);
+        let written = written.and_then(|()| self.pacer.write_back(file, bytes.len()));
+        self.pacer.pause();
         environment.check_io("write a repaired segment", written)
     }
 
     /// Copies bytes of the source to `position` in a file.
-    fn copy(&self, bytes: Range<u64>, file: &File, position: u64) -> Result<(), StorageError> {
+    fn copy(&mut self, bytes: Range<u64>, file: &File, position: u64) -> Result<(), StorageError> {
         let mut window = self.read_source()?;
         for from in bytes.clone().step_by(WINDOW_BYTES) {
             let read = window.bytes(from, (bytes.end - from).min(WINDOW_BYTES as u64) as usize);
@@ -197,7 +202,10 @@ impl SegmentRewrite {
         let scanned = FileScan::open(&path, size, rules, ReadSource::Cache).and_then(|scan| {
             let mut scan =
                 scan.with_witnesses(kept.clone()).with_boundaries(self.kept_boundaries());
-            while scan.step(&mut visit)? > 0 {}
+            let mut pacer = environment.appends.pacer();
+            while scan.step(&mut visit)? > 0 {
+                pacer.pause();
+            }
             Ok(scan.take_missing_witnesses())
         });
         let witnesses = kept.with(&environment.check_io("read a repaired segment", scanned)?);
@@ -303,7 +311,7 @@ impl SegmentRewrite {
         if damage.bytes.is_empty() || !self.read_source()?.reaches(damage.bytes.start) {
             return Ok(());
         }
-        let environment = &self.state.environment;
+        let environment = Arc::clone(&self.state.environment);
         let stem = self.state.directory.join(format!("{:020}", damage.offsets.start.0));
         let path = unused_name(&stem, ".damaged.quarantined");
         let file = environment.disk.open(&path, OpenMode::CreateNew);

@@ -15,6 +15,7 @@ use crate::error::AppendError;
 use crate::log::admission::AppendOrigin;
 use crate::log::writer::{AppendContext, AppendInfo, Log};
 
+mod background;
 mod cold_reads;
 
 fn open(root: &Path) -> (LogDirectory, [Log; 2]) {

@@ -242,7 +242,12 @@ impl SegmentMap {
         if range.is_empty() || range.end > self.raw.len() {
             return Ok(());
         }
-        match self.raw.advise_range(Advice::PopulateRead, range.start, range.len()) {
+        // In steps, for the same reason as `populate`.
+        let read = range.clone().step_by(page_cache::LOAD_BLOCK_BYTES).try_for_each(|start| {
+            let step = page_cache::LOAD_BLOCK_BYTES.min(range.end - start);
+            self.raw.advise_range(Advice::PopulateRead, start, step)
+        });
+        match read {
             // Linux before 5.14.
             Err(error) if is_unsupported(&error) => {
                 read_pages(self.bytes(range).unwrap_or_default())
@@ -297,6 +302,16 @@ pub(crate) fn allocate(disk: &dyn Disk, file: &File, range: Range<usize>) -> io:
 pub(crate) fn start_write_back(file: &File) {
     // SAFETY: the call takes no pointer, and `file` keeps the descriptor open.
     unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+}
+
+/// Writes a file's dirty pages and waits for them, without a journal commit or a cache flush.
+pub(crate) fn write_back(file: &File) -> io::Result<()> {
+    let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    // SAFETY: the call takes no pointer, and `file` keeps the descriptor open.
+    match unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
 }
 
 fn identity_of(file: &File) -> Option<(u64, u64)> {
