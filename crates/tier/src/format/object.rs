@@ -58,12 +58,14 @@ pub(crate) struct ObjectIndex {
     pub(crate) aborted: Vec<AbortedRange>,
 }
 
-/// Verifies the batches, and returns the object's manifest entry and its parts.
+/// Verifies the batches, and returns the object's manifest entry and its parts. Calls `pause`
+/// after each run of batches.
 pub(crate) fn encode(
     id: ObjectId,
     content: ObjectContent,
+    pause: &mut dyn FnMut(),
 ) -> Result<(TierObject, Vec<Bytes>), TierError> {
-    let blocks = split_into_blocks(&content).map_err(TierError::BadRecords)?;
+    let blocks = split_into_blocks(&content, pause).map_err(TierError::BadRecords)?;
     let index = envelope::seal(INDEX, |out| {
         put_id(out, id);
         put_list(out, &blocks, |out, block| {
@@ -93,7 +95,10 @@ pub(crate) fn encode(
     Ok((object, content.records.into_iter().chain([index]).chain(producers).collect()))
 }
 
-fn split_into_blocks(content: &ObjectContent) -> Result<Vec<Block>, String> {
+fn split_into_blocks(
+    content: &ObjectContent,
+    pause: &mut dyn FnMut(),
+) -> Result<Vec<Block>, String> {
     let mut blocks: Vec<Block> = Vec::new();
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     let (mut position, mut next_offset) = (0, content.base_offset);
@@ -133,6 +138,7 @@ fn split_into_blocks(content: &ObjectContent) -> Result<Vec<Block>, String> {
             block.max_timestamp = block.max_timestamp.max(batch.max_timestamp());
             blocks.push(block);
         }
+        pause();
     }
     Ok(blocks)
 }

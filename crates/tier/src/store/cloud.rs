@@ -6,21 +6,23 @@
 use std::error::Error;
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
-use futures_util::{StreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
 use object_store::{
-    BackoffConfig, GetOptions, ObjectStore, PutMode, PutPayload, RetryConfig, UpdateVersion,
+    BackoffConfig, GetOptions, ObjectStore, PutMode, PutPayload, PutResult, RetryConfig,
+    UpdateVersion,
 };
 
 use super::buffers::BufferPool;
-use super::contract::{Condition, Listing, Store, StoreFuture, Version};
+use super::contract::{Condition, Listing, STEP_BYTES, Store, StoreFuture, Version};
 use super::location::{Bucket, Credentials, Provider, parse_endpoint};
 use super::transport::{Transport, TransportError};
 use crate::error::{StoreError, StoreErrorKind, TierError};
@@ -54,7 +56,7 @@ const S3_STORE_OPTIONS: [&str; 12] = [
 ];
 
 pub(super) struct CloudStore {
-    client: Box<dyn ObjectStore>,
+    client: Arc<dyn ObjectStore>,
     bucket: Bucket,
     buffers: BufferPool,
     transport: Transport,
@@ -74,12 +76,27 @@ impl CloudStore {
             Provider::Google => open_google(bucket, credentials, transport.clone()),
             Provider::Azure => open_azure(bucket, credentials, transport.clone()),
         };
-        let client = client.map_err(TierError::Configuration)?;
+        let client = client.map_err(TierError::Configuration)?.into();
         Ok(Self { client, bucket: bucket.clone(), buffers: BufferPool::default(), transport })
     }
 
+    async fn send(
+        &self,
+        key: &str,
+        payload: PutPayload,
+        mode: PutMode,
+    ) -> object_store::Result<PutResult> {
+        let (client, path) = (Arc::clone(&self.client), self.path(key));
+        let mut put = async move { client.put_opts(&path, payload, mode.into()).await }.boxed();
+        // The library checksums the whole payload in the first poll.
+        match tokio::task::spawn_blocking(move || ((&mut put).now_or_never(), put)).await? {
+            (Some(written), _) => written,
+            (None, put) => put.await,
+        }
+    }
+
     /// Reads an object back, for a store that does not verify checksums itself.
-    async fn verify_write(&self, key: &str, sent: &PutPayload) -> Result<(), StoreError> {
+    async fn verify_write(&self, key: &str, sent: PutPayload) -> Result<(), StoreError> {
         let unverified = |reason: &str| {
             let reason = format!("the write cannot be verified: {reason}");
             StoreError::new(StoreErrorKind::Unavailable, key, reason)
@@ -91,8 +108,11 @@ impl CloudStore {
         while let Some(chunk) = chunks.next().await {
             stored.update(&chunk.map_err(failed)?);
         }
-        sent.iter().for_each(|part| expected.update(part));
-        match stored.finalize() == expected.finalize() {
+        let expected = tokio::task::spawn_blocking(move || {
+            sent.iter().for_each(|part| expected.update(part));
+            expected.finalize()
+        });
+        match stored.finalize() == expected.await.map_err(|_| unverified("it was interrupted"))? {
             true => Ok(()),
             false => Err(unverified("the store has other bytes than were sent")),
         }
@@ -287,8 +307,8 @@ impl Store for CloudStore {
             }),
         };
         Box::pin(async move {
-            let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
-            let written = self.client.put_opts(&self.path(key), payload.clone(), mode.into()).await;
+            let payload: PutPayload = parts.into_iter().flat_map(split_into_steps).collect();
+            let written = self.send(key, payload.clone(), mode).await;
             let written = written.map_err(|error| match convert_error(key, &error) {
                 // A gateway without its store responds so. It does not mean that records are lost.
                 error if error.kind == StoreErrorKind::NotFound => {
@@ -298,7 +318,7 @@ impl Store for CloudStore {
                 error => error,
             })?;
             if !self.transport.are_writes_confirmed() {
-                self.verify_write(key, &payload).await?;
+                self.verify_write(key, payload).await?;
             }
             Ok(version(written.e_tag, written.version))
         })
@@ -343,6 +363,10 @@ impl Store for CloudStore {
             Provider::S3 | Provider::Azure => Duration::ZERO,
         }
     }
+}
+
+fn split_into_steps(part: Bytes) -> Vec<Bytes> {
+    part.chunks(STEP_BYTES).map(|step| part.slice_ref(step)).collect()
 }
 
 fn version(tag: Option<String>, generation: Option<String>) -> Version {

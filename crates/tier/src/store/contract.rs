@@ -1,9 +1,10 @@
 //! What tiered storage needs from an object store.
 
-use std::fmt;
+use std::fs::File;
 use std::ops::Range;
 use std::pin::Pin;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 
@@ -37,6 +38,26 @@ pub struct Listing {
     pub folders: Vec<String>,
 }
 
+/// The most that an upload copies in one step.
+pub(super) const STEP_BYTES: usize = 256 << 10;
+
+/// Lets an upload yield to other work. Its methods are called on threads that may block.
+pub trait UploadPacer: Send {
+    /// Called after each small step.
+    fn pause(&mut self) {}
+
+    /// Called after `bytes` were written to a local file. An error fails the upload.
+    fn write_back(&mut self, _file: &File, _bytes: usize) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Lets an upload run at full speed.
+#[derive(Debug)]
+pub struct Unpaced;
+
+impl UploadPacer for Unpaced {}
+
 /// An object store. Keys are paths with `/`. A write is atomic, and is durable and visible to all
 /// readers when it returns. Every request ends in bounded time.
 pub trait Store: fmt::Debug + Send + Sync {
@@ -53,6 +74,16 @@ pub trait Store: fmt::Debug + Send + Sync {
         parts: Vec<Bytes>,
         condition: Condition,
     ) -> StoreFuture<'a, Version>;
+
+    /// As an unconditional [`Self::put`], which yields if the store writes to a file system.
+    fn put_paced<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+        _pacer: Box<dyn UploadPacer>,
+    ) -> StoreFuture<'a, Version> {
+        self.put(key, parts, Condition::Always)
+    }
 
     /// Deletes objects. One that does not exist is no error, and one that is protected does not
     /// keep the others from being deleted.

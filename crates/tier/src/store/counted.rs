@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::contract::{Condition, Listing, Store, StoreFuture, Version};
+use super::contract::{Condition, Listing, Store, StoreFuture, UploadPacer, Version};
 use crate::error::{StoreError, StoreErrorKind};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -96,6 +96,20 @@ impl Store for CountedStore {
         Box::pin(async move {
             let bytes = parts.iter().map(Bytes::len).sum();
             let result = self.current().put(key, parts, condition).await;
+            self.counts.lock().put.add(result.as_ref().map(|_| bytes));
+            result
+        })
+    }
+
+    fn put_paced<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+        pacer: Box<dyn UploadPacer>,
+    ) -> StoreFuture<'a, Version> {
+        Box::pin(async move {
+            let bytes = parts.iter().map(Bytes::len).sum();
+            let result = self.current().put_paced(key, parts, pacer).await;
             self.counts.lock().put.add(result.as_ref().map(|_| bytes));
             result
         })

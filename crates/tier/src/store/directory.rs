@@ -18,7 +18,9 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use super::buffers::BufferPool;
-use super::contract::{Condition, Listing, Store, StoreFuture, Version};
+use super::contract::{
+    Condition, Listing, STEP_BYTES, Store, StoreFuture, Unpaced, UploadPacer, Version,
+};
 use crate::error::{StoreError, StoreErrorKind};
 
 const LOCK_FILE: &str = ".lock";
@@ -40,6 +42,35 @@ pub(super) struct DirectoryStore {
 impl DirectoryStore {
     pub(super) fn new(root: PathBuf) -> Self {
         Self { root, threads: Arc::new(Semaphore::new(MAX_THREADS)), buffers: Arc::default() }
+    }
+
+    fn write<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+        condition: Condition,
+        mut pacer: Box<dyn UploadPacer>,
+    ) -> StoreFuture<'a, Version> {
+        let depth = key.matches('/').count();
+        self.run(key, move |path| {
+            let folder = folder_of(path);
+            let temporary = folder.join(format!(".{:016x}.tmp", RandomState::new().hash_one(path)));
+            let result = create_folder(folder)
+                .and_then(|()| write_synced(&temporary, &parts, &mut *pacer))
+                .and_then(|()| rename_if(&temporary, path, &condition));
+            if let Err(error) = result {
+                let _ = fs::remove_file(&temporary);
+                // A deletion has removed the empty folder meanwhile.
+                let is_race = error.kind() == ErrorKind::NotFound;
+                return Err(if is_race { io::Error::other(error) } else { error });
+            }
+            // Another writer may have created a folder, and not have synced its name yet.
+            folder.ancestors().take(depth + 1).try_for_each(sync_folder)?;
+            Ok(match condition {
+                Condition::Always => Version::default(),
+                _ => Version { tag: parts.concat().into(), generation: None },
+            })
+        })
     }
 
     /// Runs `work` with the path of `key` on a blocking thread.
@@ -105,26 +136,16 @@ impl Store for DirectoryStore {
         parts: Vec<Bytes>,
         condition: Condition,
     ) -> StoreFuture<'a, Version> {
-        let depth = key.matches('/').count();
-        self.run(key, move |path| {
-            let folder = folder_of(path);
-            let temporary = folder.join(format!(".{:016x}.tmp", RandomState::new().hash_one(path)));
-            let result = create_folder(folder)
-                .and_then(|()| write_synced(&temporary, &parts))
-                .and_then(|()| rename_if(&temporary, path, &condition));
-            if let Err(error) = result {
-                let _ = fs::remove_file(&temporary);
-                // A deletion has removed the empty folder meanwhile.
-                let is_race = error.kind() == ErrorKind::NotFound;
-                return Err(if is_race { io::Error::other(error) } else { error });
-            }
-            // Another writer may have created a folder, and not have synced its name yet.
-            folder.ancestors().take(depth + 1).try_for_each(sync_folder)?;
-            Ok(match condition {
-                Condition::Always => Version::default(),
-                _ => Version { tag: parts.concat().into(), generation: None },
-            })
-        })
+        self.write(key, parts, condition, Box::new(Unpaced))
+    }
+
+    fn put_paced<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+        pacer: Box<dyn UploadPacer>,
+    ) -> StoreFuture<'a, Version> {
+        self.write(key, parts, Condition::Always, pacer)
     }
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
@@ -169,9 +190,13 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
-fn write_synced(path: &Path, parts: &[Bytes]) -> io::Result<()> {
+fn write_synced(path: &Path, parts: &[Bytes], pacer: &mut dyn UploadPacer) -> io::Result<()> {
     let mut file = File::options().write(true).create_new(true).mode(0o660).open(path)?;
-    parts.iter().try_for_each(|part| file.write_all(part))?;
+    for step in parts.iter().flat_map(|part| part.chunks(STEP_BYTES)) {
+        file.write_all(step)?;
+        pacer.write_back(&file, step.len())?;
+        pacer.pause();
+    }
     file.sync_all()
 }
 

@@ -11,7 +11,7 @@ mod open;
 mod transport;
 
 pub(crate) use buffers::allocated_bytes;
-pub use contract::{Condition, Listing, Store, StoreFuture, Version};
+pub use contract::{Condition, Listing, Store, StoreFuture, Unpaced, UploadPacer, Version};
 pub use counted::{CountedStore, RequestCounts, StoreCounts};
 pub use location::{Credentials, StoreUrl};
 pub use memory::{Fault, MemoryStore, Operation};

@@ -7,13 +7,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use http_body_util::BodyExt as _;
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use milena_auth::tls::{ClientTls, TlsError, client_config, no_trust_client_config};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
-    HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
+    HttpResponse, HttpResponseBody, HttpService,
 };
+
+use super::contract::STEP_BYTES;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit of a response's head, and of a ranged read, which has at most a few MiB.
@@ -67,7 +71,13 @@ impl Transport {
         let host = request.url().origin().ascii_serialization();
         *request.headers_mut() = head.headers;
         *request.timeout_mut() = Some(BASE_TIMEOUT + upload + download);
-        *request.body_mut() = Some(reqwest::Body::wrap(body));
+        *request.body_mut() = Some(match body.content_length() {
+            ..=STEP_BYTES => reqwest::Body::wrap(body),
+            length => {
+                request.headers_mut().insert(http::header::CONTENT_LENGTH, length.into());
+                copy_in_steps(body)
+            }
+        });
         let timed_out = |_| {
             let text = format!("the request to {host} failed: operation timed out");
             HttpError::new(HttpErrorKind::Timeout, TransportError(text))
@@ -102,6 +112,17 @@ impl HttpService for Transport {
     {
         Box::pin(self.send(request))
     }
+}
+
+/// Copies each part on a blocking thread just before it is sent. Parts are views of a log, and the
+/// connection's thread must neither wait for their pages nor send megabytes in one turn.
+fn copy_in_steps(body: HttpRequestBody) -> reqwest::Body {
+    let frames = BodyStream::new(body).and_then(|frame| async move {
+        let copy = move || frame.map_data(|view| Bytes::copy_from_slice(&view));
+        let copied = tokio::task::spawn_blocking(copy).await;
+        copied.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))
+    });
+    reqwest::Body::wrap(StreamBody::new(frames))
 }
 
 fn build_client(is_secure: bool) -> Result<reqwest::Client, String> {

@@ -29,6 +29,21 @@ async fn a_directory_holds_a_partition_and_is_empty_after_its_purge() {
 }
 
 #[tokio::test]
+async fn an_upload_fails_if_its_write_back_does() {
+    struct FailingDisk;
+    impl store::UploadPacer for FailingDisk {
+        fn write_back(&mut self, _: &std::fs::File, _: usize) -> std::io::Result<()> {
+            Err(std::io::Error::other("a bad sector"))
+        }
+    }
+    let root = tempfile::tempdir().unwrap();
+    let store = Arc::new(store::CountedStore::new(open_directory(root.path())));
+    let mut writer = claim(store, 0).await.unwrap();
+    let error = writer.upload_paced(content(0..5, 10), Box::new(FailingDisk)).await.unwrap_err();
+    assert!(error.to_string().contains("a bad sector"), "{error}");
+}
+
+#[tokio::test]
 async fn one_of_eight_racing_writers_replaces_a_file() {
     let root = tempfile::tempdir().unwrap();
     let stores: Vec<_> = (0..8).map(|_| open_directory(root.path())).collect();

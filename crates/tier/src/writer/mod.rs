@@ -20,7 +20,7 @@ use crate::format::object::ObjectContent;
 use crate::format::{manifest, object};
 use crate::layout::{self, KEPT_COPY};
 use crate::manifests::{load_from, load_versioned};
-use crate::store::{Condition, Listing, Store};
+use crate::store::{Condition, Listing, Store, Unpaced, UploadPacer};
 
 /// The entries in a page. A manifest holds at most twice as many, in 60 KiB.
 const PAGE_ENTRIES: usize = if cfg!(test) { 2 } else { 512 };
@@ -121,15 +121,26 @@ impl TierWriter {
     /// # Errors
     /// If the batches are damaged or outside the range, or the request fails.
     pub async fn upload(&mut self, content: ObjectContent) -> Result<TierObject, TierError> {
+        self.upload_paced(content, Box::new(Unpaced)).await
+    }
+
+    /// As [`Self::upload`], in steps between which `pacer` may pause.
+    pub async fn upload_paced(
+        &mut self,
+        content: ObjectContent,
+        mut pacer: Box<dyn UploadPacer>,
+    ) -> Result<TierObject, TierError> {
         let id = self.next_id();
         let bytes: usize = content.records.iter().map(|run| run.len()).sum();
-        let (entry, parts) = if bytes <= INLINE_CHECKSUM_BYTES {
-            object::encode(id, content)?
+        let (encoded, pacer) = if bytes <= INLINE_CHECKSUM_BYTES {
+            (object::encode(id, content, &mut || ()), pacer)
         } else {
-            let encoded = tokio::task::spawn_blocking(move || object::encode(id, content)).await;
-            encoded.map_err(|error| TierError::BadRecords(error.to_string()))??
+            let encode = move || (object::encode(id, content, &mut || pacer.pause()), pacer);
+            let encoded = tokio::task::spawn_blocking(encode).await;
+            encoded.map_err(|error| TierError::BadRecords(error.to_string()))?
         };
-        self.put_object(id, parts).await?;
+        let (entry, parts) = encoded?;
+        self.put_object(id, parts, pacer).await?;
         Ok(entry)
     }
 
@@ -315,17 +326,22 @@ impl TierWriter {
             let entries = &self.manifest.unpaged_objects()[..PAGE_ENTRIES];
             let page = ManifestPage { id, end_offset: entries[PAGE_ENTRIES - 1].end_offset };
             let parts = vec![manifest::encode_page(entries)];
-            self.put_object(id, parts).await?;
+            self.put_object(id, parts, Box::new(Unpaced)).await?;
             self.write(&Change::AddPage { page }).await?;
         }
         Ok(())
     }
 
-    async fn put_object(&mut self, id: ObjectId, parts: Vec<Bytes>) -> Result<(), StoreError> {
+    async fn put_object(
+        &mut self,
+        id: ObjectId,
+        parts: Vec<Bytes>,
+        pacer: Box<dyn UploadPacer>,
+    ) -> Result<(), StoreError> {
         assert_eq!(id.generation, self.manifest.generation, "a sweep could delete the upload");
         let is_new = self.uncommitted.insert(id);
         assert!(is_new, "an upload would overwrite another one");
-        self.store.put(&self.key(id), parts, Condition::Always).await.map(drop)
+        self.store.put_paced(&self.key(id), parts, pacer).await.map(drop)
     }
 
     fn next_id(&mut self) -> ObjectId {
