@@ -405,6 +405,7 @@ fn maintenance_context(broker: &Broker) -> Arc<MaintenanceContext> {
         uploaded: broker.tiering.clone(),
         metrics: broker.metrics.clone(),
         clock: broker.clock,
+        scrub_pause: tokio::sync::Mutex::default(),
     })
 }
 

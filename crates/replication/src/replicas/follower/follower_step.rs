@@ -35,6 +35,8 @@ pub struct FetchFollowUp {
     pub syncs_marks: bool,
     /// Records below this offset must be deleted.
     pub start_at: Option<Offset>,
+    /// The backlog that a copy has appended. If there is any, it yields before its next fetch.
+    pub copied_bytes: usize,
     /// Why the follower cannot continue in this leader epoch.
     pub failed: Option<ErrorCode>,
 }

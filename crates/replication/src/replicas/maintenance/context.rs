@@ -34,6 +34,8 @@ pub struct MaintenanceContext {
     pub uploaded: Arc<dyn UploadedCopies>,
     pub metrics: Metrics,
     pub clock: WallClock,
+    /// Held during each pause of the scrubber, so that all directories share its rate.
+    pub scrub_pause: tokio::sync::Mutex<()>,
 }
 
 impl MaintenanceContext {

@@ -20,7 +20,7 @@ use super::context::MaintenanceContext;
 use crate::replicas::disks::directory_moves::ReplicaMove;
 
 /// Bounds on the bytes copied per step. Within them, a step copies one second's worth.
-const MOST_STEP_BYTES: usize = 4 << 20;
+const MOST_STEP_BYTES: usize = 1 << 20;
 const LEAST_STEP_BYTES: usize = 4 << 10;
 /// How often a caught-up copy polls for new records while it waits for the controller.
 const TAIL_INTERVAL: Duration = Duration::from_millis(10);
@@ -69,7 +69,7 @@ impl RunningMove {
         );
         let began = Instant::now();
         let (mut attempts, mut is_announced, mut is_waiting) = (1, false, false);
-        while !self.moving.has_ended() {
+        while let Ok(false) = self.blocking(|moving| Ok(moving.has_ended())).await {
             let next = match self.step(&mut is_announced).await {
                 Ok(next) => next,
                 Err(error) if error.is_transient() => {
@@ -127,7 +127,7 @@ impl RunningMove {
         let limit = self.bytes_per_second();
         let step = usize::try_from(limit).unwrap_or(usize::MAX);
         let step = step.clamp(LEAST_STEP_BYTES, MOST_STEP_BYTES);
-        let copied = self.blocking(move |moving| moving.copy(step, now)).await?;
+        let copied = self.blocking(move |moving| moving.copy_paced(step, now)).await?;
         let replicas = &self.context.replicas;
         let (partition, target) = (self.moving.partition(), self.moving.target_id());
         if copied > 0 {

@@ -6,6 +6,8 @@
 //! among them, `log.cleaner.io.max.bytes.per.second` limits their sum. All settings but
 //! `log.cleaner.enable` can be changed while the broker runs.
 //!
+//! A thread leaves a job behind if its disk hangs, and continues with the other directories.
+//!
 //! Before each pass the other replicas are queried, so that it keeps the tombstones and transaction
 //! markers that they lack (`milena_cluster::replica::tombstones`).
 
@@ -15,18 +17,18 @@ use std::time::{Duration, Instant};
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::replica::tombstones::{self, ReplicatedEnd, SafeTombstoneRules};
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
-use milena_runtime::system::blocking;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{
-    CompactError, CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats,
-    IoThrottle, StorageError,
+    BackgroundPacer, CompactError, CompactionBudget, CompactionHandle, CompactionStats, IoThrottle,
+    StorageError,
 };
 use parking_lot::Mutex;
 use tokio::task::{JoinError, JoinSet};
 
 use super::context::MaintenanceContext;
+use super::hung_directories::{HungDirectories, JobProgress};
 use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use crate::replicas::partition::Partition;
 use crate::replicas::replica_positions::query_replica_positions;
@@ -42,6 +44,17 @@ struct LogCleaner {
     pace: Mutex<IoThrottle>,
     logs: Mutex<CleanerState>,
     brokers: BrokerConnectionPool,
+    hung: HungDirectories,
+    /// Held while a thread selects its next log.
+    selecting: tokio::sync::Mutex<()>,
+}
+
+/// A log that no thread compacts.
+struct AssessedLog {
+    partition: Arc<Partition>,
+    compaction: CompactionHandle,
+    dirty_ratio: f64,
+    is_due: bool,
 }
 
 #[derive(Default)]
@@ -100,6 +113,8 @@ pub async fn compact(context: Arc<MaintenanceContext>) {
         pace: Mutex::new(IoThrottle::new(f64::MAX)),
         logs: Mutex::default(),
         brokers: BrokerConnectionPool::new(connector),
+        hung: HungDirectories::default(),
+        selecting: tokio::sync::Mutex::default(),
     });
     let mut threads = JoinSet::new();
     loop {
@@ -149,9 +164,9 @@ async fn compact_dirtiest(
     cleaner: &Arc<LogCleaner>,
     settings: CleanerConfig,
 ) -> Result<bool, JoinError> {
-    let shared = (context.clone(), cleaner.clone());
-    let taken = blocking::spawn(move || shared.1.take(&shared.0)).await?;
-    let Some((partition, compaction)) = taken else { return Ok(false) };
+    let Some(AssessedLog { partition, compaction, .. }) = cleaner.take(context).await? else {
+        return Ok(false);
+    };
     let compaction = compaction.with_synced_end(partition.reader().offsets().high_watermark);
     if let Err(error) = cleaner.sync_other_replicas(context, &partition).await {
         debug!(%partition, error, "compaction is postponed");
@@ -161,8 +176,11 @@ async fn compact_dirtiest(
         return Ok(true);
     }
     let replicated = cleaner.query_replicated_end(context, &partition).await;
-    let (context, cleaner) = (context.clone(), cleaner.clone());
-    blocking::spawn(move || cleaner.run_pass(&context, &settings, compaction, &replicated)).await
+    let (context, shared, pacer) = (context.clone(), cleaner.clone(), partition.reader().pacer());
+    let pass = cleaner.hung.run(partition.directory_id(), move |progress| {
+        shared.run_pass(&context, &settings, compaction, &replicated, pacer, progress)
+    });
+    Ok(pass.await?.unwrap_or(true))
 }
 
 impl LogCleaner {
@@ -202,6 +220,8 @@ impl LogCleaner {
         settings: &CleanerConfig,
         compaction: CompactionHandle,
         replicated: &ReplicatedEnd,
+        mut pacer: BackgroundPacer,
+        progress: &JobProgress,
     ) -> bool {
         let key = TopicIdPartition::new(compaction.topic_id(), compaction.partition());
         let compaction = compaction.with_replicated_end(replicated.offset);
@@ -210,7 +230,7 @@ impl LogCleaner {
         let now = context.clock.now();
         let result = compaction.compact(&settings.budget, now, &mut |bytes| {
             let rest = self.pace.lock().throttle_delay(Instant::now(), bytes);
-            std::thread::sleep(rest);
+            progress.end_step(|| pacer.pause_at_least(rest));
             true
         });
         let went_well = match result {
@@ -233,52 +253,59 @@ impl LogCleaner {
     }
 
     /// Takes the dirtiest log that is due and that no other thread compacts.
-    fn take(&self, context: &MaintenanceContext) -> Option<(Arc<Partition>, CompactionHandle)> {
-        let now = context.clock.now();
-        let mut dirtiest: Option<(Arc<Partition>, CompactionHandle, f64)> = None;
-        let mut dirtiest_ratio = 0f64;
-        let mut there = OrdSet::new();
-        let mut logs = self.logs.lock();
+    async fn take(
+        self: &Arc<Self>,
+        context: &MaintenanceContext,
+    ) -> Result<Option<AssessedLog>, JoinError> {
+        let _alone = self.selecting.lock().await;
         let repairs = context.metrics.observed.damage.changes();
-        if std::mem::replace(&mut logs.repairs, repairs) != repairs {
-            logs.uncleanable.clear();
+        if std::mem::replace(&mut self.logs.lock().repairs, repairs) != repairs {
+            self.logs.lock().uncleanable.clear();
         }
-        for partition in context.replicas.all() {
-            let key = partition.key();
-            there.insert(key);
-            if [&logs.taken, &logs.postponed, &logs.uncleanable].iter().any(|it| it.contains(&key))
-            {
-                continue;
-            }
-            let compaction = partition.compaction();
-            let assessed = compaction.roll_if_overdue(now).and_then(|_| compaction.assess(now));
-            let assessment: CompactionAssessment = match assessed {
-                Ok(Some(assessment)) => assessment,
-                Ok(None) => continue,
-                Err(error) => {
-                    logs.failed(key, &compaction, &error);
-                    continue;
-                }
+        let mut assessed = Vec::new();
+        for directory in context.replicas.directories() {
+            let (cleaner, replicas) = (Arc::clone(self), Arc::clone(&context.replicas));
+            let (id, now) = (directory.id(), context.clock.now());
+            let assess = move |progress: &JobProgress| {
+                let all = replicas.all().into_iter().filter(|it| it.directory_id() == id);
+                let all = all.inspect(|_| progress.end_step(|| ()));
+                all.filter_map(|partition| cleaner.assess(partition, now)).collect::<Vec<_>>()
             };
-            let ratio = assessment.dirty_ratio();
-            dirtiest_ratio = dirtiest_ratio.max(ratio);
-            let is_dirtier = dirtiest.as_ref().is_none_or(|(_, _, most)| ratio > *most);
-            if assessment.is_due() && is_dirtier {
-                dirtiest = Some((Arc::clone(&partition), compaction, ratio));
+            if !self.hung.contains(id) {
+                assessed.extend(self.hung.run(id, assess).await?.unwrap_or_default());
             }
         }
-        logs.uncleanable.retain(|key| there.contains(key));
-        logs.retained.retain(|key, _| there.contains(key));
-        logs.warned.retain(|key| there.contains(key));
+        let dirtiest_ratio = assessed.iter().map(|it| it.dirty_ratio).fold(0.0, f64::max);
+        let due = assessed.into_iter().filter(|it| it.is_due);
+        let dirtiest = due.min_by(|left, right| right.dirty_ratio.total_cmp(&left.dirty_ratio));
+        let is_hosted = |key: &TopicIdPartition| context.replicas.find(*key).is_some();
+        let mut logs = self.logs.lock();
+        logs.uncleanable.retain(is_hosted);
+        logs.retained.retain(|key, _| is_hosted(key));
+        logs.warned.retain(is_hosted);
         context.metrics.set_retained_expired(logs.retained.values().sum());
         context.metrics.set_uncleanable(logs.uncleanable.len());
         context.metrics.set_dirtiest(dirtiest_ratio);
-        if dirtiest.is_none() {
-            logs.postponed.clear();
+        match &dirtiest {
+            Some(log) => _ = logs.taken.insert(log.partition.key()),
+            None => logs.postponed.clear(),
         }
-        let (partition, compaction, _) = dirtiest?;
-        logs.taken.insert(partition.key());
-        Some((partition, compaction))
+        Ok(dirtiest)
+    }
+
+    /// Returns `None` for a log that is not compacted, or not now. Blocks.
+    fn assess(&self, partition: Arc<Partition>, now: Timestamp) -> Option<AssessedLog> {
+        let (key, logs) = (partition.key(), self.logs.lock());
+        if [&logs.taken, &logs.postponed, &logs.uncleanable].iter().any(|it| it.contains(&key)) {
+            return None;
+        }
+        drop(logs);
+        let compaction = partition.compaction();
+        let assessed = compaction.roll_if_overdue(now).and_then(|_| compaction.assess(now));
+        let assessment =
+            assessed.inspect_err(|error| self.failed(key, &compaction, error)).ok()??;
+        let (dirty_ratio, is_due) = (assessment.dirty_ratio(), assessment.is_due());
+        Some(AssessedLog { partition, compaction, dirty_ratio, is_due })
     }
 
     fn failed(&self, key: TopicIdPartition, compaction: &CompactionHandle, error: &CompactError) {

@@ -2,6 +2,7 @@
 
 mod context;
 mod directory_moves;
+mod hung_directories;
 mod log_cleaner;
 pub mod log_directories;
 mod log_repair;

@@ -5,15 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_runtime::system::blocking;
 use milena_storage::{DamagedRange, LogReader, OffsetComparison, SegmentScrub, StorageError};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::context::MaintenanceContext;
 use super::log_repair::adopted_offsets::compare_offsets;
+use crate::replicas::partition::Partition;
 
 /// The delay between startup and the first pass, unless the interval is shorter.
 const FIRST_PASS_DELAY: Duration = Duration::from_secs(30);
@@ -26,8 +29,8 @@ const ADOPTION_SPEEDUP: u64 = 16;
 /// The tries to confirm adopted logs after a start. The pause before each doubles from a second.
 const ADOPTION_ROUNDS: u32 = 12;
 
-/// Starts a pass every `milena.log.scrub.interval.ms`, until the runtime shuts down. Each pass
-/// starts with `scrub_metadata`.
+/// Starts a pass every `milena.log.scrub.interval.ms`, until the runtime shuts down. Each
+/// directory has its own passes, as has `scrub_metadata`, so that none waits for a hung disk.
 pub async fn scrub_logs<F: Future<Output = ()>>(
     context: Arc<MaintenanceContext>,
     scrub_metadata: impl Fn() -> F,
@@ -35,16 +38,38 @@ pub async fn scrub_logs<F: Future<Output = ()>>(
     if milena_client::simulation::is_active() {
         return;
     }
-    tokio::join!(adopt_logs(&context), run_passes(&context, scrub_metadata));
+    let (context, directories) = (&*context, context.replicas.directories());
+    let passed = Mutex::new(OrdSet::new());
+    let note_pass = &|directory: Option<Uuid>| {
+        let mut passed = passed.lock();
+        if settings(context).1 > 0 && passed.insert(directory) && passed.len() > directories.len() {
+            passed.clear();
+            context.metrics.observed.damage.scrub_passes.fetch_add(1, Ordering::Relaxed);
+        }
+    };
+    let metadata = run_passes(context, || async {
+        scrub_metadata().await;
+        note_pass(None);
+    });
+    let ids: Vec<Uuid> = directories.iter().map(|directory| directory.id()).collect();
+    let logs = join_all(ids.into_iter().map(|id| async move {
+        let pass = || async move {
+            run_pass(context, id).await;
+            note_pass(Some(id));
+            confirm_logs(context, id).await;
+        };
+        tokio::join!(adopt_logs(context, id), run_passes(context, pass));
+    }));
+    tokio::join!(metadata, logs);
 }
 
 /// Gives the compacted logs of Apache Kafka or an earlier release their gap witnesses without
 /// waiting for a pass, and compares their offsets. Later passes compare what is left.
-async fn adopt_logs(context: &MaintenanceContext) {
+async fn adopt_logs(context: &MaintenanceContext, directory: Uuid) {
     let mut scanned = OrdSet::new();
     for round in 0..ADOPTION_ROUNDS {
         sleep(Duration::from_secs(1 << round)).await;
-        for (topic_id, index) in unconfirmed_logs(context).await {
+        for (topic_id, index) in unconfirmed_logs(context, directory).await {
             if let Ok(partition) = context.replicas.hosting(&topic_id, index)
                 && scanned.insert((topic_id, index))
             {
@@ -52,16 +77,19 @@ async fn adopt_logs(context: &MaintenanceContext) {
                 let _ = scan_log(context, partition.reader(), ADOPTION_SPEEDUP).await;
             }
         }
-        confirm_logs(context).await;
+        confirm_logs(context, directory).await;
     }
 }
 
 /// The logs whose offsets are yet to be compared, unless the scrubber is disabled.
-async fn unconfirmed_logs(context: &MaintenanceContext) -> Vec<(Uuid, PartitionIndex)> {
+async fn unconfirmed_logs(
+    context: &MaintenanceContext,
+    directory: Uuid,
+) -> Vec<(Uuid, PartitionIndex)> {
     if settings(context).1 == 0 {
         return Vec::new();
     }
-    let partitions = context.replicas.all();
+    let partitions = partitions_in(context, directory);
     let due = blocking::spawn(move || {
         let due = partitions.into_iter().filter(|it| OffsetComparison::is_due(it.reader()));
         due.map(|it| (it.topic_id(), it.index())).collect::<Vec<_>>()
@@ -69,8 +97,8 @@ async fn unconfirmed_logs(context: &MaintenanceContext) -> Vec<(Uuid, PartitionI
     due.await.unwrap_or_default()
 }
 
-async fn confirm_logs(context: &MaintenanceContext) {
-    for (topic_id, index) in unconfirmed_logs(context).await {
+async fn confirm_logs(context: &MaintenanceContext, directory: Uuid) {
+    for (topic_id, index) in unconfirmed_logs(context, directory).await {
         let Ok(partition) = context.replicas.hosting(&topic_id, index) else { continue };
         let pause = |bytes| pause(context, bytes, ADOPTION_SPEEDUP);
         if let Err(error) = compare_offsets(context, &partition, pause).await {
@@ -79,10 +107,7 @@ async fn confirm_logs(context: &MaintenanceContext) {
     }
 }
 
-async fn run_passes<F: Future<Output = ()>>(
-    context: &MaintenanceContext,
-    scrub_metadata: impl Fn() -> F,
-) {
+async fn run_passes<F: Future<Output = ()>>(context: &MaintenanceContext, pass: impl Fn() -> F) {
     let (mut since, mut longest_wait) = (Instant::now(), FIRST_PASS_DELAY);
     loop {
         let (interval, bytes_per_second) = settings(context);
@@ -93,9 +118,7 @@ async fn run_passes<F: Future<Output = ()>>(
             sleep(left.min(SETTINGS_CHECK_INTERVAL)).await;
         } else {
             (since, longest_wait) = (Instant::now(), Duration::MAX);
-            scrub_metadata().await;
-            run_pass(context).await;
-            confirm_logs(context).await;
+            pass().await;
         }
     }
 }
@@ -108,8 +131,8 @@ fn settings(context: &MaintenanceContext) -> (Duration, u64) {
     (resolver.broker(broker_keys::MILENA_LOG_SCRUB_INTERVAL_MS), rate)
 }
 
-async fn run_pass(context: &MaintenanceContext) {
-    let partitions = context.replicas.all();
+async fn run_pass(context: &MaintenanceContext, directory: Uuid) {
+    let partitions = partitions_in(context, directory);
     let mut keys: Vec<_> = partitions.into_iter().map(|it| (it.topic_id(), it.index())).collect();
     // A node that restarts before its passes end must not always check the same partitions.
     let first = context.clock.now().0.unsigned_abs() as usize % keys.len().max(1);
@@ -127,9 +150,10 @@ async fn run_pass(context: &MaintenanceContext) {
             ),
         }
     }
-    if settings(context).1 > 0 {
-        context.metrics.observed.damage.scrub_passes.fetch_add(1, Ordering::Relaxed);
-    }
+}
+
+fn partitions_in(context: &MaintenanceContext, directory: Uuid) -> Vec<Arc<Partition>> {
+    context.replicas.all().into_iter().filter(|it| it.directory_id() == directory).collect()
 }
 
 /// Scans the segments that a log has now, and returns their damage.
@@ -148,11 +172,12 @@ async fn scan_log(
     let (mut from, end) = (Offset::ZERO, log.offsets().log_end_offset);
     let (mut damage, mut current) = (Vec::new(), None::<SegmentScrub>);
     while from < end && settings(context).1 > 0 {
-        let (log, scrub) = (log.clone(), current.take());
+        let (mut pacer, log, scrub) = (log.pacer(), log.clone(), current.take());
         let step = blocking::spawn(move || {
             let scrub = scrub.map_or_else(|| SegmentScrub::begin(&log, from), |it| Ok(Some(it)));
             let Some(mut scrub) = scrub? else { return Ok((0, ScrubStep::Finished(end, vec![]))) };
             let bytes = scrub.step()?;
+            pacer.pause();
             Ok(match scrub.is_done() {
                 true => (bytes, ScrubStep::Finished(scrub.base_offset().plus(1), scrub.finish())),
                 false => (bytes, ScrubStep::Paused(Box::new(scrub))),
@@ -188,6 +213,7 @@ async fn pause(context: &MaintenanceContext, bytes: u64, speedup: u64) {
     let bytes_per_second = settings(context).1.saturating_mul(speedup);
     if bytes > 0 && bytes_per_second > 0 {
         let seconds = bytes.max(MIN_STEP_BYTES) as f64 / bytes_per_second as f64;
+        let _alone = context.scrub_pause.lock().await;
         sleep(Duration::from_secs_f64(seconds).min(SETTINGS_CHECK_INTERVAL)).await;
     }
 }

@@ -156,7 +156,9 @@ impl Partition {
             self.notify(event);
         }
         self.throttle.record_received(bytes);
-        self.throttle.record_copied(bytes, end.0 - end_before.0, responded.high_watermark);
+        let copied =
+            self.throttle.record_copied(bytes, end.0 - end_before.0, responded.high_watermark);
+        follow_up.copied_bytes = if end < responded.high_watermark { copied } else { 0 };
         if responded.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE {
             self.tier.request_cut(responded.last_stable_offset);
             self.notify_tiering();
@@ -188,6 +190,12 @@ impl Partition {
     pub async fn settled(self: &Arc<Self>, follow_up: FetchFollowUp) {
         if let Some(end) = follow_up.sync_to {
             self.sync_to(end).await;
+        }
+        if follow_up.copied_bytes > 0 {
+            let (reader, began_at) = (Arc::clone(&self.reader), tokio::time::Instant::now());
+            // The next append or sync meets the same failure, and reports it.
+            let _ = self.gate().spawn(move || reader.write_back()).await;
+            self.throttle.end_turn(follow_up.copied_bytes, began_at.elapsed());
         }
         if follow_up.syncs_marks {
             let handle = self.lock_to_follow().log.flush_handle();

@@ -7,12 +7,15 @@
 //! it, not what producers write meanwhile, so the copy ends however low the quota is.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
 
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Offset;
+use tokio::time::Instant;
 
+use super::copy_turns::CopyStep;
 use crate::replicas::context::ReplicaContext;
 
 /// The roles in which a broker's replica of a partition is throttled.
@@ -36,6 +39,8 @@ pub struct PartitionThrottle {
     high_watermark: AtomicI64,
     /// The records by which that has advanced, less those that were copied for free.
     free_records: AtomicI64,
+    /// The [`MonotonicTime`] at which its next turn to copy begins, or its current one began.
+    turn_at: AtomicU64,
 }
 
 impl PartitionThrottle {
@@ -50,6 +55,7 @@ impl PartitionThrottle {
             has_caught_up: AtomicBool::default(),
             high_watermark: AtomicI64::new(-1),
             free_records: AtomicI64::default(),
+            turn_at: AtomicU64::default(),
         }
     }
 
@@ -106,10 +112,11 @@ impl PartitionThrottle {
     }
 
     /// Counts a response with this many bytes and records against the balancer's quota. Only the
-    /// partition's fetcher calls it.
-    pub fn record_copied(&self, bytes: usize, records: i64, high_watermark: Offset) {
+    /// partition's fetcher calls it. Returns the bytes for [`Self::end_turn`], or 0 if the copy
+    /// must not yield: it has caught up, or gains nothing on the producers.
+    pub fn record_copied(&self, bytes: usize, records: i64, high_watermark: Offset) -> usize {
         if records <= 0 || !self.is_paced.load(Ordering::Acquire) {
-            return;
+            return 0;
         }
         let before = self.high_watermark.fetch_max(high_watermark.0, Ordering::AcqRel);
         let produced = if before < 0 { 0 } else { high_watermark.0.saturating_sub(before).max(0) };
@@ -117,6 +124,17 @@ impl PartitionThrottle {
         self.free_records.store((free - records).max(0), Ordering::Release);
         let backlog = bytes as f64 * (records - free).max(0) as f64 / records as f64;
         self.context.throttles().balancer.record(self.context.clock().now(), backlog as usize);
+        let yields = self.is_copying() && !self.has_caught_up.load(Ordering::Acquire);
+        if yields { backlog as usize } else { 0 }
+    }
+
+    /// Schedules the next fetch of a copy, after its disk took `write_time` for `bytes` of backlog.
+    pub fn end_turn(&self, bytes: usize, write_time: Duration) {
+        let now = self.context.clock().now();
+        let time = now.since(MonotonicTime(self.turn_at.load(Ordering::Acquire)));
+        let step = CopyStep { bytes, time, write_time };
+        let wait = self.context.throttles().copy_turns.lock().take(step, Instant::now());
+        self.turn_at.store(now.plus(wait).0, Ordering::Release);
     }
 
     /// Returns until when this follower must not fetch. `lag` is its lag behind the leader's
@@ -130,6 +148,10 @@ impl PartitionThrottle {
             // response then leaves it behind again.
             self.has_caught_up.store(true, Ordering::Release);
             return None;
+        }
+        let turn_at = MonotonicTime(self.turn_at.fetch_max(now.0, Ordering::AcqRel));
+        if now < turn_at {
+            return Some(turn_at);
         }
         let quotas = self.context.throttles();
         let quota = if self.as_follower.load(Ordering::Acquire) {

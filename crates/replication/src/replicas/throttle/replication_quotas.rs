@@ -10,6 +10,8 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use parking_lot::Mutex;
 
+use super::copy_turns::CopyTurns;
+
 /// A quota that many fetches share.
 #[derive(Debug)]
 pub struct ReplicationQuota(Mutex<ReplicaQuota>);
@@ -48,6 +50,7 @@ pub struct ReplicationQuotas {
     pub follower: ReplicationQuota,
     /// The quota for the replicas that this broker copies for the balancer.
     pub balancer: ReplicationQuota,
+    pub(super) copy_turns: Mutex<CopyTurns>,
 }
 
 /// `leader.replication.throttled.rate` and `follower.replication.throttled.rate`, in bytes per
@@ -66,11 +69,17 @@ impl ReplicationQuotas {
     /// Creates quotas without limits.
     pub fn new(windows: QuotaWindows) -> Self {
         let quota = || ReplicationQuota::new(windows);
-        Self { leader: quota(), follower: quota(), balancer: quota() }
+        Self {
+            leader: quota(),
+            follower: quota(),
+            balancer: quota(),
+            copy_turns: Mutex::new(CopyTurns::new()),
+        }
     }
 
     /// Sets the limits. Returns whether a limit of this broker's fetches has changed.
     pub fn set_limits(&self, rates: ThrottleRates) -> bool {
+        self.copy_turns.lock().bytes_per_second = rates.balancer;
         self.leader.set_limit(rates.leader);
         self.follower.set_limit(rates.follower) | self.balancer.set_limit(rates.balancer)
     }

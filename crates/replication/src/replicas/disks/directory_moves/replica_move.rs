@@ -79,7 +79,7 @@ impl ReplicaMove {
         self.given_up.notified().await;
     }
 
-    /// Whether it has completed or was cancelled.
+    /// Whether it has completed or was cancelled. Blocks for up to one step.
     pub fn has_ended(&self) -> bool {
         matches!(*self.stage.lock(), MoveStage::Ended)
     }
@@ -112,6 +112,19 @@ impl ReplicaMove {
             Err(_) => *stage = MoveStage::Waiting,
         }
         copied
+    }
+
+    /// As [`Self::copy`], and then yields to the appends of both directories, unless the copy has
+    /// caught up or gains nothing on the log.
+    pub fn copy_paced(&self, max_bytes: usize, now: Timestamp) -> Result<u64, MoveError> {
+        let (mut source, mut target) = (self.source.pacer(), self.target.pacer());
+        let left_before = self.progress().bytes_left;
+        let copied = self.copy(max_bytes, now)?;
+        if (max_bytes as u64..left_before).contains(&self.progress().bytes_left) {
+            in_copy(&mut self.stage.lock(), LogRelocation::write_back)?;
+            target.pause_at_least(source.end_step());
+        }
+        Ok(copied)
     }
 
     /// Whether the copy can be completed. One that cannot would take the space that the other
