@@ -10,6 +10,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::balance::BalanceAdvice;
+use milena_runtime::system::blocking;
 use tokio::time::{Instant, sleep};
 
 use super::report::plan_round;
@@ -57,7 +58,12 @@ pub async fn measure_and_advise(balancer: Arc<Balancer>) {
         let mode = balancer.mode(&image);
         let is_needed = mode != BalanceMode::Off && image.brokers().len() > 1;
         let seconds = std::mem::replace(&mut sampled_at, Instant::now()).elapsed().as_secs_f64();
-        rates = if is_needed { sample(&balancer, &image, &rates, seconds) } else { OrdMap::new() };
+        let earlier = std::mem::take(&mut rates);
+        if is_needed {
+            let (balancer, image) = (Arc::clone(&balancer), Arc::clone(&image));
+            let sampled = blocking::spawn(move || sample(&balancer, &image, &earlier, seconds));
+            rates = sampled.await.unwrap_or_default();
+        }
         let measured = rates.iter().filter(|(_, rate)| rate.samples == SAMPLES);
         let measured = measured.map(|(key, rate)| (*key, rate.bytes_per_second as u64)).collect();
         *balancer.rates.lock() = measured;
@@ -73,6 +79,7 @@ pub async fn measure_and_advise(balancer: Arc<Balancer>) {
     }
 }
 
+/// Blocks, because it looks up offsets in segments.
 fn sample(
     balancer: &Balancer,
     image: &MetadataImage,

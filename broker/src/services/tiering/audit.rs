@@ -105,7 +105,7 @@ impl Auditor {
         log: &RemoteLog,
         writer: &mut TierWriter,
     ) -> Result<Vec<(TierObject, TierError)>, TieringError> {
-        let (_turn, bucket) = (tiering.admit(0).await, tiering.bucket()?);
+        let (_turn, bucket) = (tiering.admit(log, 0).await, tiering.bucket()?);
         match writer.check_claim().await {
             Err(error) if error.is_damage() => {
                 check_owner(&*bucket.store, tiering.owner()).await?;
@@ -180,9 +180,11 @@ async fn upload_again(
     if range.start < reader.offsets().local_start_offset.max(manifest.compacted_end) {
         return Ok(false);
     }
-    let _turn = tiering.admit(object.records_bytes).await;
+    let _turn = tiering.admit(log, object.records_bytes).await;
     // A damaged segment has its own report.
-    let Ok(content) = on_disk(move || read_again(&reader, range)).await else { return Ok(false) };
+    let Ok(content) = on_disk(log.gate(), move || read_again(&reader, range)).await else {
+        return Ok(false);
+    };
     let views = content.records.clone();
     let mut new = writer.upload(content).await?;
     if !views.iter().all(|view| milena_storage::is_intact(view)) {

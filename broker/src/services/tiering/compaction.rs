@@ -166,7 +166,7 @@ impl Compactor {
         if let Some(object) = pass.dirty.pop() {
             let learn: Visit = |pass, records, aborted| pass.compaction.learn(records, aborted);
             let has_room;
-            (pass, has_room) = visit(tiering, &manifest, &object, pass, learn).await?;
+            (pass, has_room) = visit(tiering, log, &manifest, &object, pass, learn).await?;
             if !has_room {
                 pass.dirty.clear();
                 pass.unfiltered.retain(|later| later.end_offset <= object.end_offset);
@@ -232,6 +232,7 @@ type Visit = fn(&mut Pass, &[u8], &[AbortedTransaction]) -> Result<bool, ReadErr
 /// Reads an object block by block. Returns whether all of it was visited.
 async fn visit(
     tiering: &Tiering,
+    log: &RemoteLog,
     manifest: &Manifest,
     object: &TierObject,
     mut pass: Pass,
@@ -243,9 +244,12 @@ async fn visit(
         let slice = reader.read(manifest, from, usize::MAX).await?;
         let Some(slice) = slice.filter(|it| it.end_offset <= object.end_offset) else { break };
         from = slice.end_offset;
-        (goes_on, pass) = on_disk(move || {
+        let mut pacer = log.partition.reader().pacer();
+        (goes_on, pass) = on_disk(log.gate(), move || {
             let aborted: Vec<_> = slice.aborted.iter().map(aborted_transaction).collect();
-            Ok((visit(&mut pass, &slice.records, &aborted)?, pass))
+            let goes_on = visit(&mut pass, &slice.records, &aborted)?;
+            pacer.pause();
+            Ok((goes_on, pass))
         })
         .await?;
     }
@@ -264,7 +268,7 @@ async fn filter(
     let filter: Visit = |pass, records, aborted| {
         pass.compaction.filter(records, aborted, &mut pass.result).map(|()| true)
     };
-    (pass, _) = visit(tiering, &manifest, &object, pass, filter).await?;
+    (pass, _) = visit(tiering, log, &manifest, &object, pass, filter).await?;
     // A large object is not rewritten just to take up small ones.
     if pass.result.records.len() >= MERGED_BYTES {
         let merged = std::mem::take(&mut pass.merged);
@@ -299,7 +303,7 @@ async fn replace(
         return Ok(());
     }
     let bytes = result.records.len() as u64;
-    let _turn = tiering.admit(bytes).await;
+    let _turn = tiering.admit(log, bytes).await;
     result.aborted.dedup();
     let content = ObjectContent {
         base_offset: first.base_offset,

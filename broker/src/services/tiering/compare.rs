@@ -38,7 +38,7 @@ pub(super) async fn confirmed_end(
     let (shared, stored) = (Arc::clone(log), Arc::clone(manifest));
     // What a copy of this node has written is no evidence against the log.
     let repairing = leading.filter(|_| !tiering.has_rival() && !tiering.overrules_rival(log));
-    let end = on_disk(move || {
+    let end = on_disk(log.gate(), move || {
         shared.recover_epochs(&stored)?;
         if let Some(epoch) = repairing {
             epochs::repair(&shared, &stored, epoch)?;
@@ -105,7 +105,7 @@ async fn compare_batch(
     if offset < manifest.log_start.max(reader.offsets().local_start_offset) {
         return Ok(Comparison::Unknown);
     }
-    let local = on_disk(move || {
+    let local = on_disk(log.gate(), move || {
         let read = reader.read_blocking(offset, ReadLimit::new(reader.offsets().log_end_offset, 0));
         match read {
             Ok(slice) => Ok(fingerprint(&slice.records, offset)),

@@ -68,6 +68,8 @@ async fn drive(tiering: Arc<Tiering>, log: Arc<RemoteLog>, warning: SharedWarnin
     let (mut leader, mut follower) = (None, TierFollower::default());
     let mut backoff = Backoff::new(FIRST_BACKOFF, MAX_BACKOFF);
     while !forget_if_done(&tiering, &log) {
+        // A step takes the partition's lock, and would wait for it with a thread.
+        log.partition.gate().wait_while(|| log.partition.is_blocked()).await;
         let result = step(&tiering, &log, &mut leader, &mut follower).await;
         note_result(&log, result.as_ref().err(), &warning);
         let pause = match result {
@@ -78,7 +80,7 @@ async fn drive(tiering: Arc<Tiering>, log: Arc<RemoteLog>, warning: SharedWarnin
             Err(_) => backoff.next_delay(),
         };
         if pause.is_zero() {
-            tokio::task::yield_now().await;
+            tasks::yield_now().await;
         } else {
             let _ = tokio::time::timeout(pause, log.changed.notified()).await;
         }

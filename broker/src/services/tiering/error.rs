@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use milena_cluster::tier::Impasse;
 use milena_protocol::ids::{NodeId, Offset};
-use milena_runtime::system::blocking;
+use milena_runtime::system::disk_gate::DiskGate;
 use milena_storage::{ReadError, StorageError};
 use milena_tier::TierError;
 
@@ -133,10 +133,11 @@ impl From<ReadError> for TieringError {
     }
 }
 
-/// Runs work on a thread that may block.
+/// Runs work on a thread that may wait for the directory of `gate`.
 pub(super) async fn on_disk<T: Send + 'static>(
+    gate: DiskGate,
     work: impl FnOnce() -> Result<T, TieringError> + Send + 'static,
 ) -> Result<T, TieringError> {
-    let done = blocking::spawn(work).await;
+    let done = gate.spawn(work).await;
     done.unwrap_or_else(|_| Err(TieringError::Log("the broker is stopping".to_owned())))
 }

@@ -45,11 +45,11 @@ impl TierFollower {
         if self.seen.is_none() && reader.uploaded_end() > Some(reader.offsets().local_start_offset)
         {
             let log = Arc::clone(log);
-            on_disk(move || log.distrust_bucket()).await?;
+            on_disk(log.gate(), move || log.distrust_bucket()).await?;
         }
         let cut = log.partition.tier().take_cut_request();
         if cut.is_some() || self.is_reload_due(tiering, log, settings, interval) {
-            let _turn = tiering.admit(0).await;
+            let _turn = tiering.admit(log, 0).await;
             let manifest = log.reload(&*tiering.bucket()?.store).await?;
             if let Some(leader_start) = cut {
                 cut::start_follower(tiering, log, &manifest, leader_start).await?;
@@ -59,7 +59,7 @@ impl TierFollower {
             let seen_end = self.check_objects(tiering, log, &manifest).await?;
             self.reloaded_at = Some(Instant::now());
             let log = Arc::clone(log);
-            on_disk(move || {
+            on_disk(log.gate(), move || {
                 match confirmed_end {
                     Some(end) => log.set_uploaded(manifest.log_start..end.min(seen_end))?,
                     None => log.distrust_bucket()?,

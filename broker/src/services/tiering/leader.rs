@@ -148,7 +148,7 @@ impl TierLeader {
         if !self.is_reconciled || self.auditor.has_failed() {
             let log = Arc::clone(log);
             // A log that fails here removes no segment either.
-            let _ = on_disk(move || log.distrust_bucket()).await;
+            let _ = on_disk(log.gate(), move || log.distrust_bucket()).await;
         }
         error
     }
@@ -185,7 +185,7 @@ impl TierLeader {
         }
         self.failing_since = None;
         let replicas = Arc::clone(&tiering.replicas);
-        on_disk(move || {
+        on_disk(log.gate(), move || {
             replicas.stop_awaiting_bucket(&partition, epoch);
             Ok(())
         })
@@ -197,7 +197,7 @@ impl TierLeader {
         tiering: &Tiering,
         log: &Arc<RemoteLog>,
     ) -> Result<(), TieringError> {
-        let (_turn, epoch) = (tiering.admit(0).await, self.epoch);
+        let (_turn, epoch) = (tiering.admit(log, 0).await, self.epoch);
         let writer = self.claim(tiering, log).await?;
         mirror_cut::follow_cut(tiering, log, writer).await?;
         let manifest = Arc::clone(writer.manifest());
@@ -250,7 +250,7 @@ impl TierLeader {
         if is_due
             || log.partition.reader().offsets().log_start_offset > writer.manifest().end_offset
         {
-            let _turn = tiering.admit(0).await;
+            let _turn = tiering.admit(log, 0).await;
             apply_retention(tiering, log, writer).await?;
             let retry_pause = tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
             if is_due && self.delete_failed_at.is_none_or(|at| at.elapsed() >= retry_pause) {
@@ -271,7 +271,7 @@ impl TierLeader {
         if is_due || is_new {
             log.publish(manifest);
             let log = Arc::clone(log);
-            on_disk(move || {
+            on_disk(log.gate(), move || {
                 if is_new {
                     log.set_uploaded(uploaded)?;
                 }
@@ -300,7 +300,7 @@ impl TierLeader {
             return Err(TieringError::SecondWriter);
         }
         self.has_second_writer = false;
-        let (_turn, epoch) = (tiering.admit(0).await, self.epoch);
+        let (_turn, epoch) = (tiering.admit(log, 0).await, self.epoch);
         if self.writer.is_none() {
             // A leader that could not upload anyway must not fence one that can.
             let stored = log.reload(&*tiering.bucket()?.store).await?;
@@ -313,7 +313,9 @@ impl TierLeader {
                 if verdict == Verdict::AdoptBucket && !tiering.holds_token() {
                     // It cannot claim yet, and must not use the bucket's offsets meanwhile.
                     let (replicas, partition) = (tiering.replicas.clone(), log.partition.clone());
-                    if on_disk(move || Ok(replicas.await_bucket(&partition, epoch))).await? {
+                    if on_disk(log.gate(), move || Ok(replicas.await_bucket(&partition, epoch)))
+                        .await?
+                    {
                         return Ok(());
                     }
                 }
@@ -330,9 +332,10 @@ impl TierLeader {
                     let (first, last) = (offsets.log_start_offset, manifest.log_start.plus(-1));
                     let loss = format!("a second writer has deleted offsets {first} to {last}");
                     let partition = Arc::clone(&partition);
-                    on_disk(move || Ok(partition.report_tier_loss(&loss)?)).await?;
+                    on_disk(log.gate(), move || Ok(partition.report_tier_loss(&loss)?)).await?;
                 }
-                on_disk(move || Ok(partition.raise_log_start(manifest.log_start)?)).await?;
+                on_disk(log.gate(), move || Ok(partition.raise_log_start(manifest.log_start)?))
+                    .await?;
                 log.partition.tier().note_reconciled(epoch);
                 log.state.lock().is_compared = true;
                 (self.is_reconciled, self.auditor) = (true, auditor);
@@ -343,7 +346,9 @@ impl TierLeader {
                 }
                 self.has_skipped_bucket = false;
                 let replicas = Arc::clone(&tiering.replicas);
-                if !on_disk(move || Ok(replicas.await_bucket(&partition, epoch))).await? {
+                if !on_disk(log.gate(), move || Ok(replicas.await_bucket(&partition, epoch)))
+                    .await?
+                {
                     // It has adopted the bucket already, which has grown since.
                     self.has_second_writer = true;
                     return Err(TieringError::SecondWriter);
@@ -385,7 +390,7 @@ impl TierLeader {
         if !has_prefix && tiering.bucket().is_err() {
             return Ok(true);
         }
-        let turn = tiering.admit(0).await;
+        let turn = tiering.admit(log, 0).await;
         if !has_prefix
             && self.writer.is_none()
             && switch_off::stored_manifest(tiering, log).await?.sequence == 0
@@ -398,7 +403,7 @@ impl TierLeader {
         if !switch_off::release_objects(tiering, log, writer).await? {
             return Ok(false);
         }
-        let _turn = tiering.admit(0).await;
+        let _turn = tiering.admit(log, 0).await;
         if tiering.topic_settings(&log.partition).is_some() {
             return Ok(false);
         }
@@ -445,7 +450,7 @@ impl TierLeader {
         let writer = self.writer.insert(writer);
         if log.partition.is_tiered() && log.partition.reader().is_start_assumed() {
             let (log, manifest) = (Arc::clone(log), Arc::clone(writer.manifest()));
-            on_disk(move || log.settle_start(&manifest)).await?;
+            on_disk(log.gate(), move || log.settle_start(&manifest)).await?;
         }
         Ok(writer)
     }
@@ -472,7 +477,7 @@ async fn relate(
     manifest: &Arc<Manifest>,
 ) -> Result<(Reconciliation, bool), TieringError> {
     let (log, manifest) = (Arc::clone(log), Arc::clone(manifest));
-    on_disk(move || {
+    on_disk(log.gate(), move || {
         Ok(log.with_local_log(|it| (reconcile(&manifest, it), has_later_epoch(&manifest, it))))
     })
     .await
@@ -513,7 +518,8 @@ async fn judge(
         prefers_availability: !tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE),
     };
     let (log, manifest) = (Arc::clone(log), Arc::clone(manifest));
-    on_disk(move || Ok(log.with_local_log(|it| tier::judge(&manifest, it, standing))?)).await
+    on_disk(log.gate(), move || Ok(log.with_local_log(|it| tier::judge(&manifest, it, standing))?))
+        .await
 }
 
 /// Removes the records that the log contradicts from the bucket, and reports them.
@@ -543,7 +549,7 @@ async fn cut_bucket(
         }
     }
     writer.cut(end_offset, keep_until).await?;
-    on_disk(move || Ok(partition.report_tier_loss(&loss)?)).await
+    on_disk(log.gate(), move || Ok(partition.report_tier_loss(&loss)?)).await
 }
 
 /// Deletes the objects that have left the manifest, and from time to time all unlisted ones.
@@ -575,7 +581,7 @@ async fn apply_retention(
             ms: resolver.topic(topic, topic_keys::RETENTION_MS),
         })
     });
-    let confirmed = on_disk(move || {
+    let confirmed = on_disk(log.gate(), move || {
         if let Some(retention) = retention {
             let reader = partition.reader();
             let pending = reader.bytes_between(manifest.end_offset, Offset(i64::MAX));

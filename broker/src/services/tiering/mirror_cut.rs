@@ -55,7 +55,7 @@ async fn keep_on_disk(
         let end = batches.by_ref().last().map(|batch| batch.next_offset());
         let Some(end) = end.filter(|end| *end > next) else { break };
         let (whole, partition) = (records.slice(..batches.position()), Arc::clone(&log.partition));
-        on_disk(move || Ok(partition.quarantine_batches(&whole, now)?)).await?;
+        on_disk(log.gate(), move || Ok(partition.quarantine_batches(&whole, now)?)).await?;
         next = end;
     }
     Ok(())

@@ -11,6 +11,7 @@ use milena_cluster::tier::{Checkpoint, EpochStart, LocalLog, Manifest, ObjectId,
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::disk_gate::DiskGate;
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use milena_storage::EpochEntry;
 use milena_tier::store::Store;
@@ -105,6 +106,10 @@ impl RemoteLog {
             delete: TransferMeter::default(),
             cuts: TransferMeter::default(),
         }
+    }
+
+    pub(super) fn gate(&self) -> DiskGate {
+        self.partition.gate().clone()
     }
 
     pub(super) fn id(&self) -> TierPartition {

@@ -10,7 +10,7 @@ use milena_cluster::configs::{
     topic_keys,
 };
 use milena_cluster::tier::{BucketOwner, Checkpoint};
-use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
+use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_replication::peers::BrokerConnectionPool;
 use milena_replication::replicas::ReplicaManager;
@@ -28,8 +28,10 @@ use super::quota::TransferQuota;
 use super::remote_log::RemoteLog;
 use super::status::PartitionTierStatus;
 
-/// The size of all objects that are being uploaded at one time, in MiB.
+/// The size of all objects that are being uploaded at one time, in MiB. The data directories have
+/// equal parts, so that one that hangs cannot hold it all, but at least one object each.
 const UPLOAD_BUDGET_MIB: usize = 256;
+const MAX_SHARE_MIB: usize = milena_tier::MAX_OBJECT_BYTES >> 20;
 /// The least that an operation takes from that budget, which bounds the concurrent requests.
 const LEAST_SHARE_MIB: u64 = 4;
 /// The memory of compaction is divided into this many shares, so that small passes run together.
@@ -58,7 +60,7 @@ pub struct Tiering {
     pub(super) partitions: RwLock<HashMap<TopicIdPartition, Arc<RemoteLog>>>,
     pub(super) copy_quota: TransferQuota,
     pub(super) fetch_quota: TransferQuota,
-    budget: Semaphore,
+    budgets: OrdMap<Uuid, Semaphore>,
     pub(super) compaction_shares: Arc<Semaphore>,
     /// For each group coordinator, a hash of the offsets that it has last saved, and whether there
     /// were any.
@@ -74,6 +76,9 @@ impl Tiering {
         replicas: Arc<ReplicaManager>,
     ) -> Result<Arc<Self>, TierError> {
         let url = config.get(broker_keys::MILENA_TIER_URL);
+        let directories = replicas.directories();
+        let part = (UPLOAD_BUDGET_MIB / directories.len().max(1)).max(MAX_SHARE_MIB);
+        let budgets = directories.iter().map(|it| (it.id(), Semaphore::new(part))).collect();
         Ok(Arc::new(Self {
             node,
             static_values: config.static_values().clone(),
@@ -83,7 +88,7 @@ impl Tiering {
             partitions: RwLock::default(),
             copy_quota: TransferQuota::default(),
             fetch_quota: TransferQuota::default(),
-            budget: Semaphore::new(UPLOAD_BUDGET_MIB),
+            budgets,
             compaction_shares: Arc::new(Semaphore::new(COMPACTION_SHARES as usize)),
             saved_offsets: tokio::sync::Mutex::default(),
             state_saved_at: Mutex::default(),
@@ -224,9 +229,9 @@ impl Tiering {
     }
 
     /// Waits until a background operation that holds `bytes` may start.
-    pub(super) async fn admit(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
-        let share = (bytes >> 20).clamp(LEAST_SHARE_MIB, UPLOAD_BUDGET_MIB as u64);
-        self.budget.acquire_many(share as u32).await.ok()
+    pub(super) async fn admit(&self, log: &RemoteLog, bytes: u64) -> Option<SemaphorePermit<'_>> {
+        let share = (bytes >> 20).clamp(LEAST_SHARE_MIB, MAX_SHARE_MIB as u64);
+        self.budgets.get(&log.partition.directory_id())?.acquire_many(share as u32).await.ok()
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn set_reads_bucket(
     if partition.reader().uploaded_end().is_some() == reads_bucket {
         return Ok(());
     }
-    on_disk(move || {
+    on_disk(log.gate(), move || {
         partition.set_reads_bucket(reads_bucket);
         Ok(())
     })
@@ -81,8 +81,8 @@ pub(super) async fn follow(
     }
     // Retention passes no segment that counts as uploaded.
     let shared = Arc::clone(log);
-    on_disk(move || shared.distrust_bucket()).await?;
-    let _turn = tiering.admit(0).await;
+    on_disk(log.gate(), move || shared.distrust_bucket()).await?;
+    let _turn = tiering.admit(log, 0).await;
     if let Some(leader_start) = cut {
         set_reads_bucket(log, true).await?;
         let manifest = log.reload(&*tiering.bucket()?.store).await?;
@@ -109,7 +109,7 @@ pub(super) async fn release_objects(
 ) -> Result<bool, TieringError> {
     let (partition, manifest) = (Arc::clone(&log.partition), Arc::clone(writer.manifest()));
     let shared = Arc::clone(log);
-    on_disk(move || shared.distrust_bucket()).await?;
+    on_disk(log.gate(), move || shared.distrust_bucket()).await?;
     let confirmed = confirmed_start(log).await?;
     let is_expired = confirmed >= Some(manifest.end_offset);
     if (is_expired || manifest.objects.is_empty()) && !has_remote_prefix(log) {
@@ -120,7 +120,7 @@ pub(super) async fn release_objects(
     let settings = tiering.resolve(|it| TopicTiering::of_switched_off(it, partition.topic()));
     let Some(settings) = settings else { return Ok(false) };
     let offsets: Vec<Offset> = starts.iter().map(|(_, start)| *start).collect();
-    on_disk(move || {
+    on_disk(log.gate(), move || {
         let reader = partition.reader();
         let own_start = reader.offsets().local_start_offset;
         let describe = |local_start: Offset| ReplicaDisk {
@@ -143,7 +143,7 @@ pub(super) async fn release_objects(
     let Some((node, local_start)) = short.max_by_key(|(_, start)| *start) else {
         return Ok(sync_disks(tiering, log).await);
     };
-    let _turn = tiering.admit(0).await;
+    let _turn = tiering.admit(log, 0).await;
     writer.commit(&Change::Expire { log_start }).await?;
     log.delete_removed(writer).await?;
     Err(TieringError::ShortReplica { node, offsets: log_start..local_start })
@@ -164,7 +164,7 @@ async fn sync_disks(tiering: &Tiering, log: &RemoteLog) -> bool {
 /// The log start that the followers have confirmed; `None` if this broker does not lead.
 async fn confirmed_start(log: &RemoteLog) -> Result<Option<Offset>, TieringError> {
     let partition = Arc::clone(&log.partition);
-    on_disk(move || Ok(partition.low_watermark().ok())).await
+    on_disk(log.gate(), move || Ok(partition.low_watermark().ok())).await
 }
 
 /// Where the disk of each replica starts. One that is not in sync may yet continue at a cut.

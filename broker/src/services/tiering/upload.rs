@@ -1,5 +1,7 @@
 //! Copies a leader's records into the bucket, one object at a time.
 
+use std::fs::File;
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +13,8 @@ use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, Uplo
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
 use milena_runtime::system::clock::WallClock;
-use milena_storage::{AbortedTransaction, LogReader, ProducerSnapshot, ReadLimit};
+use milena_storage::{AbortedTransaction, BackgroundPacer, LogReader, ProducerSnapshot, ReadLimit};
+use milena_tier::store::{Unpaced, UploadPacer};
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
 
 use super::error::{TieringError, on_disk};
@@ -22,6 +25,21 @@ use super::state::Tiering;
 const LEAST_THROTTLED_BYTES: u64 = 1 << 20;
 /// The pause of a flush whose records are being synced.
 const SYNC_PAUSE: Duration = Duration::from_millis(50);
+/// Uploads with a larger backlog do not yield to appends, or they might never catch up.
+const MAX_YIELDING_BYTES: u64 = 4 * MAX_OBJECT_BYTES as u64;
+
+/// Makes an upload yield to the appends of its log's directory.
+struct YieldingUpload(BackgroundPacer);
+
+impl UploadPacer for YieldingUpload {
+    fn pause(&mut self) {
+        self.0.pause();
+    }
+
+    fn write_back(&mut self, file: &File, bytes: usize) -> io::Result<()> {
+        self.0.write_back(file, bytes)
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Uploader {
@@ -76,7 +94,7 @@ impl Uploader {
             return Ok(if awaits_sync { SYNC_PAUSE } else { policy.check_interval() });
         }
         let reader = Arc::clone(log.partition.reader());
-        let bytes = on_disk(move || Ok(reader.bytes_between(from, upper))).await?;
+        let bytes = on_disk(log.gate(), move || Ok(reader.bytes_between(from, upper))).await?;
         let now = tiering.replicas.shared().clock().now();
         if is_flushing {
             self.backlog.note_flush(upper);
@@ -87,13 +105,14 @@ impl Uploader {
             return Ok(policy.check_interval());
         };
         assert!(plan.upper <= upper, "an upload includes unsynced or undecided records");
-        let _turn = tiering.admit(plan.max_bytes.min(bytes)).await;
+        let _turn = tiering.admit(log, plan.max_bytes.min(bytes)).await;
         let wait = tiering.copy_quota.wait(rate);
         if !wait.is_zero() {
             return Ok(wait);
         }
         tiering.copy_quota.charge(plan.max_bytes.min(bytes), rate);
-        let uploaded = self.upload(tiering, log, writer, plan).await;
+        let yields = !is_flushing && bytes <= MAX_YIELDING_BYTES;
+        let uploaded = self.upload(tiering, log, writer, plan, yields).await;
         log.copy.count(uploaded.as_ref().ok().copied());
         uploaded.map(|_| Duration::ZERO)
     }
@@ -105,6 +124,7 @@ impl Uploader {
         log: &RemoteLog,
         writer: &mut TierWriter,
         plan: UploadPlan,
+        yields: bool,
     ) -> Result<u64, TieringError> {
         let (from, reader) = (writer.manifest().end_offset, Arc::clone(log.partition.reader()));
         // The object records the outcome of transactions whose markers may come after it.
@@ -112,16 +132,20 @@ impl Uploader {
         synced.map_err(|code| TieringError::Log(format!("it cannot be synced: {code}")))?;
         let known = self.producers.take().filter(|(offset, _)| *offset == from);
         let expiration_ms = tiering.setting(broker_keys::PRODUCER_ID_EXPIRATION_MS);
-        let (content, producers) = on_disk(move || {
+        let (content, producers, pacer) = on_disk(log.gate(), move || {
             let mut producers = match known {
                 Some((_, producers)) => producers,
                 None => reader.producers_at(from)?,
             };
-            let mut content = read_content(&reader, from, plan)?;
-            content.records.iter().for_each(|batches| producers.apply(batches));
+            let mut pacer: Box<dyn UploadPacer> =
+                if yields { Box::new(YieldingUpload(reader.pacer())) } else { Box::new(Unpaced) };
+            let mut content = read_content(&reader, from, plan, &mut |batches| {
+                producers.apply(batches);
+                pacer.pause();
+            })?;
             producers.expire(WallClock.now(), expiration_ms);
             content.producers = Some(producers.encode().into());
-            Ok((content, producers))
+            Ok((content, producers, pacer))
         })
         .await?;
         // Read now: if this broker still leads afterwards, no truncation has changed the records.
@@ -134,7 +158,7 @@ impl Uploader {
             return Ok(0);
         }
         let offsets = from..content.end_offset;
-        let mut object = writer.upload(content).await?;
+        let mut object = writer.upload_paced(content, pacer).await?;
         assert_eq!(object.base_offset..object.end_offset, offsets, "an object has other offsets");
         if !views.iter().all(|view| milena_storage::is_intact(view)) {
             return Err(TieringError::Log("a segment failed during its upload".to_owned()));
@@ -156,27 +180,31 @@ pub(super) fn read_again(
     offsets: Range<Offset>,
 ) -> Result<ObjectContent, TieringError> {
     let plan = UploadPlan { upper: offsets.end, max_bytes: i32::MAX as u64 };
-    let content = read_content(reader, offsets.start, plan)?;
+    let content = read_content(reader, offsets.start, plan, &mut |_| ())?;
     let producers = Some(reader.producers_at(offsets.end)?.encode().into());
     // Compaction on the disk may have removed the last batches.
     Ok(ObjectContent { end_offset: offsets.end, producers, ..content })
 }
 
-/// Reads the whole batches of the next object, as views of the log. Blocks.
+/// Reads the whole batches of the next object, as small views of the log, and passes each to
+/// `visit`. Blocks.
 fn read_content(
     reader: &LogReader,
     from: Offset,
     plan: UploadPlan,
+    visit: &mut dyn FnMut(&Bytes),
 ) -> Result<ObjectContent, TieringError> {
     let mut content = ObjectContent { base_offset: from, end_offset: from, ..Default::default() };
     let mut left = usize::try_from(plan.max_bytes).unwrap_or(usize::MAX);
     while content.end_offset < plan.upper {
-        let at_least_one_batch = content.records.is_empty();
-        let limit = ReadLimit { at_least_one_batch, ..ReadLimit::new(plan.upper, left) };
+        let (is_first, step) = (content.records.is_empty(), left.min(BackgroundPacer::STEP_BYTES));
+        let at_least_one_batch = is_first || step < left;
+        let limit = ReadLimit { at_least_one_batch, ..ReadLimit::new(plan.upper, step) };
         let slice = reader.read_blocking(content.end_offset, limit)?;
-        let Some((records, end)) = whole_batches(&slice.records) else {
+        let whole = whole_batches(&slice.records).filter(|it| is_first || it.0.len() <= left);
+        let Some((records, end)) = whole else {
             slice.ensure_intact()?;
-            if at_least_one_batch {
+            if is_first {
                 // Compaction has left no batch in the range.
                 content.end_offset = plan.upper;
             }
@@ -185,6 +213,7 @@ fn read_content(
         content.aborted.extend(reader.aborted_in(&slice, plan.upper)?.iter().map(aborted_range));
         slice.ensure_intact()?;
         left = left.saturating_sub(records.len());
+        visit(&records);
         content.records.push(records);
         content.end_offset = end;
     }
