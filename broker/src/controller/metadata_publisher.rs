@@ -77,7 +77,7 @@ impl MetadataPublisher {
             let changes = MetadataChanges::between(&MetadataImage::default(), image);
             replicas.begin(image, &changes);
             self.update(image, &changes);
-            replicas.quarantine_stray_logs(image);
+            replicas.quarantine_stray_logs();
         }
     }
 
@@ -111,8 +111,7 @@ impl MetadataPublisher {
         for topic in changes.removed_topics.values() {
             metrics.forget_topic(topic);
         }
-        let descriptors =
-            DescriptorAllocation::with_logs(replicas.count() + replicas.waiting_count());
+        let descriptors = DescriptorAllocation::with_logs(replicas.assigned_count());
         let is_of_brokers = |resource: &ConfigResource| resource.kind == ConfigResource::BROKER;
         if Some(descriptors) != self.descriptors || changes.configs.iter().any(is_of_brokers) {
             let (node, static_values) = (self.node, &self.static_values);

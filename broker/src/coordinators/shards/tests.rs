@@ -50,11 +50,11 @@ fn resources(root: &Path) -> CoordinatorResources {
     let directories = vec![Arc::new(directory)];
     let validation = RecordValidation::Records;
     let replicas = ReplicaManager::new(NodeId(1), StaticValues::default(), validation, directories);
-    let image = Arc::new(image);
+    let (image, replicas) = (Arc::new(image), Arc::new(replicas));
     replicas.apply(&image, &MetadataChanges::between(&MetadataImage::default(), &image));
     CoordinatorResources {
         metadata: Arc::new(MetadataCache::new(image)),
-        replicas: Arc::new(replicas),
+        replicas,
         controller: Arc::new(ActiveController::disconnected(NodeId(1))),
     }
 }

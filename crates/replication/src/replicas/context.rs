@@ -41,7 +41,6 @@ pub struct ReplicaContext {
     registered: Notify,
     proposals: Mutex<Vec<PartitionProposal>>,
     proposed: Notify,
-    retry: Notify,
     /// Replicas whose directory differs from the metadata, with their actual directory.
     unreported_directories: Mutex<OrdMap<TopicIdPartition, Uuid>>,
     placed: Notify,
@@ -81,7 +80,6 @@ impl ReplicaContext {
             registered: Notify::new(),
             proposals: Mutex::default(),
             proposed: Notify::new(),
-            retry: Notify::new(),
             unreported_directories: Mutex::default(),
             placed: Notify::new(),
             leadership: watch::Sender::new(0),
@@ -211,15 +209,6 @@ impl ReplicaContext {
     /// Subscribes to changes of this broker's partition leadership.
     pub fn leadership(&self) -> watch::Receiver<u64> {
         self.leadership.subscribe()
-    }
-
-    /// Signals that leaders may have something to retry.
-    pub(super) fn retry(&self) {
-        self.retry.notify_one();
-    }
-
-    pub(super) async fn retried(&self) {
-        self.retry.notified().await;
     }
 
     pub fn absent(&self) -> &UnreachableLeaders {

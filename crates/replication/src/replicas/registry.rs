@@ -7,6 +7,7 @@ use milena_base::collections::OrdMap;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::Access;
+use parking_lot::Mutex;
 
 use super::partition::Partition;
 
@@ -42,11 +43,11 @@ impl HostedPartitions {
 
 /// The partitions that this broker hosts.
 ///
-/// Every produce and fetch reads it without a lock. Only the thread that applies metadata changes
-/// it.
+/// Every produce and fetch reads it without a lock.
 #[derive(Debug, Default)]
 pub struct PartitionRegistry {
     topics: ArcSwap<OrdMap<Uuid, Arc<HostedPartitions>>>,
+    changing: Mutex<()>,
 }
 
 impl PartitionRegistry {
@@ -83,6 +84,7 @@ impl PartitionRegistry {
 
     /// Takes partitions into service, all at once.
     pub fn insert(&self, partitions: Vec<Arc<Partition>>) {
+        let _alone = self.changing.lock();
         let mut topics = (**self.topics.load()).clone();
         for partition in partitions {
             let hosted = topics.entry(partition.topic_id()).or_default();
@@ -91,16 +93,9 @@ impl PartitionRegistry {
         self.topics.store(Arc::new(topics));
     }
 
-    /// Takes a topic's partitions out of service.
-    pub fn remove_topic(&self, topic_id: Uuid) -> Vec<Arc<Partition>> {
-        let mut topics = (**self.topics.load()).clone();
-        let removed = topics.remove(&topic_id);
-        self.topics.store(Arc::new(topics));
-        removed.map(|hosted| hosted.all().collect()).unwrap_or_default()
-    }
-
     /// Takes partitions out of service, all at once.
     pub fn remove(&self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
+        let _alone = self.changing.lock();
         let mut topics = (**self.topics.load()).clone();
         for TopicIdPartition { topic_id, partition: index } in partitions {
             let Some(hosted) = topics.get_mut(&topic_id) else { continue };

@@ -157,7 +157,7 @@ impl SimulatedNetwork {
 fn publish(broker: &Broker, image: &MetadataImage, changes: &MetadataChanges) {
     let image = Arc::new(image.clone());
     broker.replicas.apply(&image, changes);
-    while broker.replicas.delete_next() {}
+    while broker.replicas.delete_next(0) {}
     broker.metadata.publish(image, changes);
 }
 

@@ -18,13 +18,14 @@ use super::*;
 
 const NODE: NodeId = NodeId(1);
 
-fn manager(root: &Path) -> ReplicaManager {
+fn manager(root: &Path) -> Arc<ReplicaManager> {
     let open = |name: &str| {
         let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NODE) };
         Arc::new(LogDirectory::open(&root.join(name), options, Arc::new(RealDisk)).unwrap())
     };
     let directories = vec![open("a"), open("b"), open("c")];
     ReplicaManager::new(NODE, StaticValues::default(), RecordValidation::Records, directories)
+        .into()
 }
 
 /// Metadata in which these nodes have a replica of the topic.
@@ -46,7 +47,7 @@ fn image(replicas: &[i32], directory: Uuid) -> Arc<MetadataImage> {
     Arc::new(controller.image().clone())
 }
 
-fn apply(manager: &ReplicaManager, image: &Arc<MetadataImage>) {
+fn apply(manager: &Arc<ReplicaManager>, image: &Arc<MetadataImage>) {
     manager.apply(image, &MetadataChanges::between(&manager.image(), image));
 }
 

@@ -3,6 +3,7 @@
 
 pub(super) mod cluster;
 mod directories;
+mod hung_directory;
 mod lanes;
 mod removed_logs;
 mod throttle;

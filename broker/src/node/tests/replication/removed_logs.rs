@@ -17,14 +17,14 @@ use super::*;
 const NODE: NodeId = NodeId(1);
 const NEXT_TOPIC_ID: Uuid = Uuid::from_u128(77 << 64);
 
-fn start(root: &Path, image: &Arc<MetadataImage>) -> ReplicaManager {
+fn start(root: &Path, image: &Arc<MetadataImage>) -> Arc<ReplicaManager> {
     let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NODE) };
     let all = vec![Arc::new(LogDirectory::open(root, options, Arc::new(RealDisk)).unwrap())];
     let manager =
         ReplicaManager::new(NODE, StaticValues::default(), RecordValidation::Records, all);
     manager.begin(image, &MetadataChanges::between(&MetadataImage::default(), image));
-    manager.quarantine_stray_logs(image);
-    manager
+    manager.quarantine_stray_logs();
+    Arc::new(manager)
 }
 
 /// Metadata with one topic, whose partitions all have their only replica on `node`.
@@ -46,7 +46,7 @@ fn image(topic_id: Uuid, partitions: i32, node: NodeId) -> Arc<MetadataImage> {
     Arc::new(controller.image().clone())
 }
 
-fn apply(manager: &ReplicaManager, image: &Arc<MetadataImage>) {
+fn apply(manager: &Arc<ReplicaManager>, image: &Arc<MetadataImage>) {
     manager.apply(image, &MetadataChanges::between(&manager.image(), image));
 }
 
@@ -62,9 +62,9 @@ fn a_removed_partition_leaves_service_before_its_log_is_deleted() {
         let manager = start(root.path(), &image(TOPIC_ID, 2, NODE));
         let hosted = manager.hosting(&TOPIC_ID, PARTITION).unwrap();
         apply(&manager, &next);
-        assert!(hosted.is_retired() && manager.count() == 0);
+        assert!(hosted.is_retired() && manager.count() == 0 && manager.assigned_count() == 0);
         assert_eq!(count_names_ending(root.path(), "-delete"), 0);
-        while manager.delete_next() {}
+        while manager.delete_next(0) {}
         assert_eq!(count_names_ending(root.path(), "-delete"), 2);
         assert!(!root.path().join("removed-logs").exists());
     }
@@ -77,7 +77,7 @@ fn a_log_that_takes_the_name_of_a_removed_one_is_not_deleted_in_its_place() {
         let manager = start(root.path(), &image(TOPIC_ID, 2, NODE));
         apply(&manager, &image(TOPIC_ID, 2, NodeId(2)));
         apply(&manager, &image(topic_id, 1, NODE));
-        while manager.delete_next() {}
+        while manager.delete_next(0) {}
         assert!(manager.hosting(&topic_id, PartitionIndex(0)).is_ok());
         let logs = manager.directories()[0].partitions();
         assert_eq!(logs.iter().map(|log| log.topic_id).collect::<Vec<_>>(), [Some(topic_id)]);
@@ -106,8 +106,8 @@ fn the_last_logs_of_a_large_topic_are_created_later_and_count_as_complete() {
     let manager = start(root.path(), &Arc::default());
     manager.share_descriptors(256);
     apply(&manager, &image(TOPIC_ID, PARTITIONS, NODE));
-    assert_eq!(manager.waiting_count(), 6);
-    manager.open_next();
+    assert_eq!((manager.waiting_count(), manager.assigned_count()), (6, 1_030));
+    manager.open_next(0);
     let last = manager.leading(&TOPIC_ID, PartitionIndex(PARTITIONS - 1)).unwrap();
     assert!(last.incomplete().is_none() && manager.waiting_count() == 0);
 }

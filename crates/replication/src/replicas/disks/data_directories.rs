@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::log_suppressor::LogSuppressor;
@@ -86,7 +87,7 @@ impl DataDirectories {
         named.is_some_and(|id| id != Uuid::ZERO && self.is_missing(id))
     }
 
-    fn seal_marks_if_all_recorded(&self) {
+    pub(crate) fn seal_marks_if_all_recorded(&self) {
         if self.unrecorded.lock().is_empty() {
             self.all.iter().chain(&self.of_metadata).for_each(|directory| directory.seal_marks());
         }
@@ -126,14 +127,18 @@ impl DataDirectories {
         self.all.iter().find(|directory| directory.id() == id)
     }
 
+    pub(crate) fn index_of(&self, id: Uuid) -> Option<usize> {
+        self.all.iter().position(|directory| directory.id() == id)
+    }
+
     /// Opens a partition's log in the directory that has it. A missing log is created in the
-    /// directory `named`, or else in the one with the fewest logs, as in Apache Kafka. A cordoned
-    /// directory (KIP-1066) is the last choice. With `is_expected` the replica predates this
-    /// process, so a newly created log is incomplete.
+    /// directory `named`, or else in the one with the index `placed`, unless that has become
+    /// unsuitable. With `is_expected` the replica predates this process, so a newly created log is
+    /// incomplete.
     pub(crate) fn open_log(
         &self,
         named: Option<Uuid>,
-        is_cordoned: impl Fn(Uuid) -> bool,
+        (placed, broker): (usize, Option<&BrokerImage>),
         (topic, topic_id, index): (&str, Uuid, PartitionIndex),
         config: &LogConfig,
         is_expected: bool,
@@ -158,8 +163,9 @@ impl DataDirectories {
             && located.as_ref().is_some_and(|it| !it.is_orphan && it.directory.has_marks_of(id));
         let is_unrecorded = self.unrecorded.lock().contains(&id);
         let is_orphan = located.as_ref().is_some_and(|located| located.is_orphan);
-        let named = named.and_then(|id| self.find(id)).or_else(|| self.emptiest(is_cordoned));
-        let named = named.expect("a broker has at least one data directory");
+        let rank = |index: usize| (index != placed, self.all[index].log_count());
+        let named = named.and_then(|id| self.index_of(id)).or_else(|| self.emptiest(broker, &rank));
+        let named = &self.all[named.unwrap_or(placed)];
         if is_expected && located.is_none() {
             named.replace_missing_log(topic, topic_id, index)?;
         }
@@ -243,12 +249,18 @@ impl DataDirectories {
         }
     }
 
-    /// The directory with the fewest logs; one that works, is not cordoned and has space if there
-    /// is any.
-    fn emptiest(&self, is_cordoned: impl Fn(Uuid) -> bool) -> Option<&Arc<LogDirectory>> {
-        self.all.iter().min_by_key(|directory| {
-            let (is_cordoned, space) = (is_cordoned(directory.id()), directory.space().state);
-            (directory.is_offline(), is_cordoned, space, directory.log_count())
+    /// The index of the directory with the fewest logs, as in Apache Kafka; one that works, is not
+    /// cordoned (KIP-1066) and has space if there is any. `rank` returns whether a directory is to
+    /// be avoided, and its number of logs.
+    pub(crate) fn emptiest(
+        &self,
+        broker: Option<&BrokerImage>,
+        rank: &dyn Fn(usize) -> (bool, usize),
+    ) -> Option<usize> {
+        (0..self.all.len()).min_by_key(|index| {
+            let (it, (is_avoided, log_count)) = (&self.all[*index], rank(*index));
+            let is_cordoned = broker.is_some_and(|broker| broker.is_cordoned(it.id()));
+            (it.is_offline(), is_cordoned, it.is_full(), is_avoided, it.space().state, log_count)
         })
     }
 
@@ -269,38 +281,39 @@ impl DataDirectories {
 
     /// Deletes the log of a partition that is not open, in the directories that have one.
     pub(crate) fn delete_unopened_log(&self, topic: &str, index: PartitionIndex) {
-        for directory in &self.all {
+        for directory in self.all.iter().filter(|it| it.has_log(topic, index)) {
             self.delete_log(directory.id(), topic, index);
         }
     }
 
     /// Quarantines the unopened logs that this broker does not keep. They are deleted later if the
     /// metadata log proves their removal.
-    pub(crate) fn quarantine_stray_logs(&self, is_kept: impl Fn(&str, PartitionIndex) -> bool) {
-        self.seal_marks_if_all_recorded();
-        for directory in &self.all {
-            for (name, index) in directory.unopened() {
-                if is_kept(&name, index) || name == METADATA_TOPIC {
-                    continue;
-                }
-                let partition = PartitionName(&name, index);
-                match directory.quarantine_log(&name, index) {
-                    Ok(()) => warn!(%partition, "set aside a stray log"),
-                    Err(error) => {
-                        error!(%partition, %error, "ignoring a stray log");
-                        self.has_leftovers.fetch_or(error.is_transient(), Ordering::Relaxed);
-                    }
+    pub(crate) fn quarantine_stray_logs(
+        &self,
+        directory: &LogDirectory,
+        is_kept: impl Fn(&str, PartitionIndex) -> bool,
+    ) {
+        for (name, index) in directory.unopened() {
+            if is_kept(&name, index) || name == METADATA_TOPIC {
+                continue;
+            }
+            let partition = PartitionName(&name, index);
+            match directory.quarantine_log(&name, index) {
+                Ok(()) => warn!(%partition, "set aside a stray log"),
+                Err(error) => {
+                    error!(%partition, %error, "ignoring a stray log");
+                    self.has_leftovers.fetch_or(error.is_transient(), Ordering::Relaxed);
                 }
             }
-            directory.forget_absent_logs(&is_kept);
-            // The log itself is elsewhere, or was quarantined.
-            for (name, index) in directory.future_logs() {
-                if !is_kept(&name, index)
-                    && let Err(error) = directory.remove_future_log(&name, index)
-                {
-                    let partition = PartitionName(&name, index);
-                    error!(%partition, %error, "ignoring the copy of a stray log");
-                }
+        }
+        directory.forget_absent_logs(&is_kept);
+        // The log itself is elsewhere, or was quarantined.
+        for (name, index) in directory.future_logs() {
+            if !is_kept(&name, index)
+                && let Err(error) = directory.remove_future_log(&name, index)
+            {
+                let partition = PartitionName(&name, index);
+                error!(%partition, %error, "ignoring the copy of a stray log");
             }
         }
     }

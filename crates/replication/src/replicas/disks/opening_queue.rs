@@ -1,10 +1,9 @@
-//! Partitions of this broker whose logs are not open: those that wait for their turn after the
+//! Partitions of a data directory whose logs are not open: those that wait for their turn after the
 //! start or the creation of a large topic, and those that are retried after a failure.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_base::collections::OrdSet;
-use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -20,9 +19,17 @@ pub(crate) struct OpeningQueue {
 }
 
 impl OpeningQueue {
-    /// Locks the queue. The partitions of the broker change only under this lock.
+    /// Locks the queue. The directory's partitions change only under this lock.
     pub(crate) fn lock(&self) -> UnopenedGuard<'_> {
         UnopenedGuard { queue: self, logs: self.unopened.lock() }
+    }
+
+    /// Requeues the deferred logs for another attempt, unless the queue is locked.
+    pub(crate) fn retry_deferred(&self) {
+        if let Some(logs) = self.unopened.try_lock() {
+            let logs = &mut *UnopenedGuard { queue: self, logs };
+            logs.waiting.append(&mut logs.deferred);
+        }
     }
 
     /// How many logs wait for their turn.
@@ -73,11 +80,6 @@ impl UnopenedLogs {
         self.deferred.extend(partitions);
     }
 
-    /// Requeues the deferred logs for another attempt.
-    pub(crate) fn retry_deferred(&mut self) {
-        self.waiting.append(&mut self.deferred);
-    }
-
     /// Removes a log. Returns whether it was there.
     pub(crate) fn remove(&mut self, partition: &TopicIdPartition) -> bool {
         self.new.remove(partition);
@@ -85,15 +87,8 @@ impl UnopenedLogs {
         self.waiting.remove(partition) | self.deferred.remove(partition)
     }
 
-    pub(crate) fn remove_topic(&mut self, topic_id: Uuid) -> Vec<TopicIdPartition> {
-        let key = |index| TopicIdPartition::new(topic_id, PartitionIndex(index));
-        let all = key(i32::MIN)..=key(i32::MAX);
-        let found = self.waiting.range(all.clone()).chain(self.deferred.range(all));
-        let found: Vec<TopicIdPartition> = found.copied().collect();
-        for partition in &found {
-            self.remove(partition);
-        }
-        found
+    pub(crate) fn contains(&self, partition: &TopicIdPartition) -> bool {
+        self.waiting.contains(partition) || self.deferred.contains(partition)
     }
 
     /// Takes the next queued logs, the requested ones first.
@@ -155,6 +150,8 @@ impl Drop for UnopenedGuard<'_> {
 
 #[cfg(test)]
 mod tests {
+    use milena_protocol::ids::{PartitionIndex, Uuid};
+
     use super::*;
 
     fn partition(topic: u128, index: i32) -> TopicIdPartition {
@@ -182,9 +179,12 @@ mod tests {
         let mut unopened = queue.lock();
         unopened.wait([partition(1, 0), partition(2, 0)]);
         unopened.defer([partition(1, 1), partition(3, 0)]);
-        assert_eq!(unopened.remove_topic(Uuid::from_u128(1)), [partition(1, 0), partition(1, 1)]);
+        assert!(unopened.remove(&partition(1, 0)) && unopened.remove(&partition(1, 1)));
         assert!(!unopened.remove(&partition(1, 0)));
-        unopened.retry_deferred();
-        assert_eq!(unopened.take_next(5), [partition(2, 0), partition(3, 0)]);
+        // A runtime worker calls it, and must not wait for the lock.
+        queue.retry_deferred();
+        drop(unopened);
+        queue.retry_deferred();
+        assert_eq!(queue.lock().take_next(5), [partition(2, 0), partition(3, 0)]);
     }
 }

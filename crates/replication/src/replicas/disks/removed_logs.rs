@@ -4,7 +4,7 @@
 //! leaves service at once, and a background task deletes its log. Until then the log keeps its
 //! name, and a replica that needs that name deletes it first.
 //!
-//! The file `removed-logs` in the first data directory lists the waiting logs as lines of
+//! The file `removed-logs` in each data directory lists its waiting logs as lines of
 //! `topicId partition`. Without it, a start could not tell them from stray logs, which it keeps.
 
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_storage::LogDirectory;
 use milena_storage::checkpoint::DurabilityLevel;
 use milena_storage::disk::state_file::Frame;
 use parking_lot::Mutex;
@@ -40,9 +41,9 @@ struct WaitingLogs {
     is_file_outdated: bool,
 }
 
-/// The logs that wait to be deleted.
-#[derive(Default)]
+/// The logs of a data directory that wait to be deleted.
 pub(crate) struct RemovedLogs {
+    directory: Arc<LogDirectory>,
     /// Never held during IO. A log stays here until its name is free.
     waiting: Mutex<WaitingLogs>,
     deleting: Mutex<()>,
@@ -51,6 +52,15 @@ pub(crate) struct RemovedLogs {
 }
 
 impl RemovedLogs {
+    pub(crate) fn new(directory: Arc<LogDirectory>) -> Self {
+        let (waiting, deleting, writing, added) = Default::default();
+        Self { directory, waiting, deleting, writing, added }
+    }
+
+    pub(crate) fn contains(&self, name: &LogName) -> bool {
+        self.waiting.lock().by_name.contains_key(name)
+    }
+
     /// Queues the log of a retired partition.
     pub(crate) fn add(&self, partition: Arc<Partition>) {
         let (name, topic_id) =
@@ -81,7 +91,7 @@ impl RemovedLogs {
     /// Deletes up to `count` logs, and returns whether more may be waiting. Blocks.
     pub(crate) fn delete_next(&self, directories: &DataDirectories, count: usize) -> bool {
         for _ in 0..count {
-            self.write_file(directories);
+            self.write_file();
             let next = self.waiting.lock().by_name.keys().next().cloned();
             let Some(name) = next else { return false };
             self.delete(directories, &name);
@@ -113,7 +123,7 @@ impl RemovedLogs {
     }
 
     /// Lists the waiting logs for the next start, unless that is done. Blocks, but does not sync.
-    pub(crate) fn write_file(&self, directories: &DataDirectories) {
+    pub(crate) fn write_file(&self) {
         let _writing = self.writing.lock();
         let mut waiting = self.waiting.lock();
         if !std::mem::take(&mut waiting.is_file_outdated) {
@@ -122,8 +132,7 @@ impl RemovedLogs {
         let line = |(name, log): (&LogName, &RemovedLog)| format!("{} {}\n", log.topic_id, name.1);
         let text: String = waiting.by_name.iter().map(line).collect();
         drop(waiting);
-        let Some(first) = directories.all().first() else { return };
-        let (disk, path) = (&**first.disk(), first.path().join(FILE));
+        let (disk, path) = (&**self.directory.disk(), self.directory.path().join(FILE));
         let written = match text.is_empty() {
             true => disk.remove_if_present(&path),
             false => Frame::Trailer.replace(disk, &path, &text, DurabilityLevel::ProcessCrash),
@@ -140,10 +149,11 @@ impl RemovedLogs {
         directories: &DataDirectories,
         is_hosted: impl Fn(TopicIdPartition) -> bool,
     ) {
-        let Some(first) = directories.all().first() else { return };
-        let listed = Frame::Trailer.read(&**first.disk(), &first.path().join(FILE), parse);
+        let listed =
+            Frame::Trailer.read(&**self.directory.disk(), &self.directory.path().join(FILE), parse);
         // A damaged file is no evidence for a deletion.
         let Some(listed) = listed.unwrap_or(Some(OrdSet::new())) else { return };
+        // Earlier releases list the logs of all directories in the first.
         for directory in directories.all() {
             for log in directory.partitions() {
                 let key = log.topic_id.map(|id| TopicIdPartition::new(id, log.partition));
@@ -153,7 +163,7 @@ impl RemovedLogs {
             }
         }
         self.waiting.lock().is_file_outdated = true;
-        self.write_file(directories);
+        self.write_file();
     }
 }
 

@@ -2,22 +2,31 @@
 //!
 //! One request is in flight at a time; newer proposals wait for the next one. The leaders decide
 //! when to propose, and how to handle a response or its absence.
+//!
+//! A response or a tick may commit records, which touches the disk. So each data directory gets
+//! both on a blocking thread, and a hung one holds up only its own leaders.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use milena_base::collections::OrdMap;
 use milena_base::sort::StableSort;
 use milena_cluster::controller::isr::{IsrChange, LeaderAndIsr};
-use milena_cluster::replica::CommittedIsr;
+use milena_cluster::replica::{CommittedIsr, ProposalId};
+use milena_cluster::time::MonotonicTime;
 use milena_cluster::wire::{alter_partition_request, altered};
 use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, PartitionIndex, Uuid};
+use milena_runtime::system::blocking;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::replicas::ReplicaManager;
 use crate::replicas::context::{PartitionProposal, ReplicaContext};
+use crate::replicas::partition::Partition;
 
 /// The shortest time between two checks of the leaders' deadlines.
 const MIN_TICK: Duration = Duration::from_millis(50);
@@ -31,12 +40,28 @@ pub trait ControllerChannel: Send + Sync + 'static {
     ) -> impl Future<Output = Result<AlterPartitionResponse, ErrorCode>> + Send;
 }
 
-/// Drives the leaders' proposals and sends them to the controller, until the runtime shuts down.
-pub async fn run<C: ControllerChannel>(replicas: Arc<ReplicaManager>, controller: Arc<C>) {
-    tokio::join!(carry(&replicas, &*controller), keep_time(&replicas));
+type IsrResponse = (Arc<Partition>, ProposalId, Result<CommittedIsr, ErrorCode>);
+
+/// The responses for the leaders in one data directory.
+struct DirectoryInbox {
+    id: Uuid,
+    responses: Mutex<Vec<IsrResponse>>,
+    arrived: Notify,
 }
 
-async fn carry<C: ControllerChannel>(replicas: &ReplicaManager, controller: &C) {
+/// Drives the leaders' proposals and sends them to the controller, until the runtime shuts down.
+pub async fn run<C: ControllerChannel>(replicas: Arc<ReplicaManager>, controller: Arc<C>) {
+    let inbox = |id| DirectoryInbox { id, responses: Mutex::default(), arrived: Notify::new() };
+    let inboxes: Vec<_> = replicas.directories().iter().map(|it| inbox(it.id())).collect();
+    let leaders = join_all(inboxes.iter().map(|inbox| drive_leaders(&replicas, inbox)));
+    tokio::join!(carry(&replicas, &*controller, &inboxes), leaders);
+}
+
+async fn carry<C: ControllerChannel>(
+    replicas: &ReplicaManager,
+    controller: &C,
+    inboxes: &[DirectoryInbox],
+) {
     let shared = replicas.shared();
     loop {
         let proposals = shared.proposals().await;
@@ -48,29 +73,38 @@ async fn carry<C: ControllerChannel>(replicas: &ReplicaManager, controller: &C) 
             debug!(%code, proposals = proposals.len(), "no response from the controller");
         }
         for proposed in &proposals {
-            notify(replicas, proposed, verdict(proposed, &reply));
+            notify(replicas, inboxes, proposed, verdict(proposed, &reply));
         }
-        // Some leaders may want to retry after a backoff.
-        shared.retry();
     }
 }
 
-/// Ticks the leaders, so that they notice followers that have stopped fetching.
-async fn keep_time(replicas: &ReplicaManager) {
-    let shared = replicas.shared();
+/// Delivers responses, and ticks the leaders so that they retry and notice followers that have
+/// stopped fetching.
+async fn drive_leaders(replicas: &Arc<ReplicaManager>, inbox: &DirectoryInbox) {
     loop {
         let now = tokio::time::Instant::now();
         let mut next = now + replicas.max_lag() / 2;
-        for partition in replicas.all().iter().filter(|partition| partition.is_leading()) {
-            if let Some(at) = partition.tick() {
-                next = next.min(shared.clock().at(at));
-            }
+        let responses = std::mem::take(&mut *inbox.responses.lock());
+        let (manager, directory) = (Arc::clone(replicas), inbox.id);
+        if let Ok(Some(at)) = blocking::spawn(move || step(&manager, directory, responses)).await {
+            next = next.min(replicas.shared().clock().at(at));
         }
-        tokio::select! {
-            () = tokio::time::sleep_until(next.max(now + MIN_TICK)) => {}
-            () = shared.retried() => {}
-        }
+        let _ = tokio::time::timeout_at(next.max(now + MIN_TICK), inbox.arrived.notified()).await;
     }
+}
+
+/// Returns the earliest deadline of a directory's leaders. Blocks.
+fn step(
+    replicas: &ReplicaManager,
+    directory: Uuid,
+    responses: Vec<IsrResponse>,
+) -> Option<MonotonicTime> {
+    for (partition, proposal, verdict) in responses {
+        partition.on_response(proposal, verdict);
+    }
+    let all = replicas.all();
+    let leaders = all.iter().filter(|it| it.is_leading() && it.directory_id() == directory);
+    leaders.filter_map(|partition| partition.tick()).min()
 }
 
 fn request(
@@ -123,6 +157,7 @@ fn verdict(
 
 fn notify(
     replicas: &ReplicaManager,
+    inboxes: &[DirectoryInbox],
     proposed: &PartitionProposal,
     verdict: Result<CommittedIsr, ErrorCode>,
 ) {
@@ -132,5 +167,9 @@ fn notify(
         debug!(%partition, %code, "the controller rejected an ISR change");
         replicas.shared().count_failed_isr_change();
     }
-    partition.on_response(proposed.proposal.id, verdict);
+    let directory = partition.directory_id();
+    if let Some(inbox) = inboxes.iter().find(|it| it.id == directory) {
+        inbox.responses.lock().push((partition, proposed.proposal.id, verdict));
+        inbox.arrived.notify_one();
+    }
 }

@@ -1,10 +1,13 @@
-//! A partition's leadership, readable without the partition lock. Only the lock holder changes it.
+//! A partition's leadership, readable without the partition lock. Only the lock holder changes it,
+//! except for its fence.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+
+use super::fence::ReplicaFence;
 
 /// A partition's leader, and since when it has been this broker.
 #[derive(Debug)]
@@ -15,6 +18,7 @@ pub struct Leadership {
     /// −1 where this broker does not lead.
     own_since: AtomicI32,
     epoch_start: AtomicI64,
+    pub(crate) fence: ReplicaFence,
 }
 
 impl Default for Leadership {
@@ -26,6 +30,7 @@ impl Default for Leadership {
             is_own: AtomicBool::new(false),
             own_since: AtomicI32::new(LeaderEpoch::NONE.0),
             epoch_start: AtomicI64::new(0),
+            fence: ReplicaFence::default(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The state and the rules that only the leader of a partition needs.
 
 pub(crate) mod append_result;
+pub(crate) mod fence;
 pub mod isr_changes;
 pub mod leadership;
 pub(crate) mod pending_acks;

@@ -40,12 +40,17 @@ pub async fn maintain_directories(directories: Vec<Arc<LogDirectory>>) {
 /// Opens the logs that were left closed at startup, and retries those that could not be
 /// opened, until the runtime shuts down.
 pub async fn open_remaining_logs(context: Arc<MaintenanceContext>) {
+    join_all((0..context.replicas.queues.len()).map(|it| open_logs_of(&context, it))).await;
+}
+
+async fn open_logs_of(context: &MaintenanceContext, directory: usize) {
+    let unopened = &context.replicas.queues[directory].unopened;
     loop {
         let began = Instant::now();
-        let count = context.replicas.waiting_count();
-        while context.replicas.waiting_count() > 0 {
-            let opener = context.clone();
-            let opened = blocking::spawn(move || opener.replicas.open_next());
+        let count = unopened.waiting_count();
+        while unopened.waiting_count() > 0 {
+            let replicas = context.replicas.clone();
+            let opened = blocking::spawn(move || replicas.open_next(directory));
             if let Err(error) = opened.await {
                 error!(
                     %error, "some logs stay closed until the node restarts"
@@ -57,19 +62,23 @@ pub async fn open_remaining_logs(context: Arc<MaintenanceContext>) {
             let took_ms = began.elapsed().as_millis() as u64;
             info!(count, took_ms, "the remaining logs are open");
         }
-        if timeout(REOPEN_INTERVAL, context.replicas.has_unopened()).await.is_err() {
-            context.replicas.retry_failed_logs();
+        if timeout(REOPEN_INTERVAL, unopened.grew()).await.is_err() {
+            unopened.retry_deferred();
         }
     }
 }
 
 /// Deletes the logs of partitions that this broker no longer hosts, until the runtime shuts down.
 pub async fn delete_removed_logs(context: Arc<MaintenanceContext>) {
+    join_all((0..context.replicas.queues.len()).map(|it| delete_logs_of(&context, it))).await;
+}
+
+async fn delete_logs_of(context: &MaintenanceContext, directory: usize) {
     loop {
         let replicas = context.replicas.clone();
-        match blocking::spawn(move || replicas.delete_next()).await {
+        match blocking::spawn(move || replicas.delete_next(directory)).await {
             Ok(true) => {}
-            Ok(false) => context.replicas.has_removed().await,
+            Ok(false) => context.replicas.queues[directory].removed.added().await,
             Err(_) => return,
         }
     }
@@ -87,7 +96,8 @@ pub async fn review_incomplete_replicas(context: Arc<MaintenanceContext>) {
     let brokers = BrokerConnectionPool::new(connector);
     loop {
         context.replicas.has_incomplete().await;
-        let incomplete = context.replicas.all().into_iter().filter(|it| it.may_lack_records());
+        let all = context.replicas.all().into_iter();
+        let incomplete = all.filter(|it| it.may_lack_records() && !it.gate().is_stalled());
         let due: Vec<_> =
             incomplete.filter_map(|it| Some((it.source_of_missing_start()?, it))).collect();
         join_all(due.into_iter().map(|due| refetch_missing_start(&context, &brokers, due))).await;

@@ -58,7 +58,11 @@ impl Partition {
         }
         let AckRequirement { end, must_flush, leading_since } = acknowledgement;
         if must_flush || self.is_durable() {
-            self.syncs.wait(end, Some(Arc::<Self>::clone(self))).await?;
+            tokio::select! {
+                biased;
+                synced = self.syncs.wait(end, Some(Arc::<Self>::clone(self))) => synced?,
+                code = self.fenced() => return Err(NotAcknowledged::Rejected(code)),
+            }
             // The background thread may have synced the log. It does not call `synced`, so that is
             // done here.
             if self.reader.offsets().high_watermark < end {
@@ -78,7 +82,11 @@ impl Partition {
                 None => state.acks.join(end),
             }
         };
-        let verdict = verdict.await.unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+        let verdict = tokio::select! {
+            biased;
+            verdict = verdict => verdict.unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
+            code = self.fenced() => Err(code),
+        };
         verdict.map_err(NotAcknowledged::Rejected)
     }
 

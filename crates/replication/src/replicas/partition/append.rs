@@ -56,7 +56,8 @@ impl Partition {
     /// Appends one batch of a client. `check` enforces [`Partition::schema_validation`].
     ///
     /// # Errors
-    /// When the partition or the log rejects it; nothing is stored then.
+    /// When the partition or the log rejects it; nothing is stored then, unless the leader epoch
+    /// has ended meanwhile.
     pub fn append_as_leader(
         &self,
         batch: Batch<'_>,
@@ -71,7 +72,8 @@ impl Partition {
     /// written before this leader epoch, and knows everything written since.
     ///
     /// # Errors
-    /// When the partition or the log rejects it; nothing is stored then.
+    /// When the partition or the log rejects it; nothing is stored then, unless the leader epoch
+    /// has ended meanwhile.
     pub fn append_as_coordinator(
         &self,
         batch: &[u8],
@@ -206,6 +208,10 @@ impl Partition {
             // Another broker may have led and written in between.
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
         }
+        let is_unconfigured = origin == AppendOrigin::Client && self.fence().has_outdated_config();
+        if is_unconfigured || !self.fence().admits(leader_epoch) {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
+        }
         let is_read_only = match state.write_access() {
             Some(WriteAccess::Mirror) => return Err(READ_ONLY.into()),
             Some(WriteAccess::ReadOnly) => match appender {
@@ -273,6 +279,10 @@ impl Partition {
             PartitionWaiters::wake_all([&self.log_end_waiters, &self.progress]);
         } else {
             self.log_end_waiters.wake();
+        }
+        if !self.fence().admits(leader_epoch) {
+            // The epoch has ended while the disk held up the append, so the batch may be truncated.
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
         }
         let records = (appended.last_offset.0 - appended.base_offset.0 + 1).unsigned_abs();
         Ok(AppendReceipt { appended, records, acknowledgement })

@@ -231,8 +231,9 @@ impl Partition {
         self.leadership.leader()
     }
 
+    /// Whether this broker leads it, in an epoch that the published metadata has not ended.
     pub fn is_leading(&self) -> bool {
-        self.leadership.is_own()
+        self.leadership.is_own() && self.leadership.fence.admits(self.leadership.epoch())
     }
 
     /// The first leader epoch of this broker's unbroken leadership; −1 if it does not lead.

@@ -3,8 +3,10 @@
 
 use std::sync::atomic::Ordering;
 
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::follower::{FollowerInput, LeaderAndEpoch, PartitionFollower};
 use milena_cluster::replica::{LeaderInput, LeaderSettings, LeadershipStart, PartitionEpochState};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::thread_work::Work;
@@ -15,6 +17,7 @@ use super::super::planted::MirrorBug;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole};
 use super::Partition;
+use crate::replicas::leader::fence::ReplicaFence;
 use crate::replicas::leader::promotion::finish_promotion;
 
 impl Partition {
@@ -156,6 +159,36 @@ impl Partition {
         self.wake_all();
     }
 
+    pub(crate) fn fence(&self) -> &ReplicaFence {
+        &self.leadership.fence
+    }
+
+    /// Keeps the replica from leading in an epoch that the image has ended, and fails the requests
+    /// that wait for it. Takes no lock that a hung disk can hold.
+    pub(crate) fn fence_if_outdated(&self, image: &MetadataImage) {
+        let known = image.partition(self.topic_id(), self.index());
+        self.fence().require_epoch(known.map_or(LeaderEpoch(i32::MAX), |it| it.leader_epoch));
+        if self.is_fenced() {
+            self.fence().raised.notify_waiters();
+            self.context.leadership_changed();
+            self.wake_all();
+        }
+    }
+
+    /// Whether the published metadata has a leader epoch that this replica has yet to begin.
+    pub(super) fn is_fenced(&self) -> bool {
+        !self.fence().admits(self.leader_epoch())
+    }
+
+    /// Waits until the replica is fenced, and returns the error for its requests.
+    pub(super) async fn fenced(&self) -> ErrorCode {
+        let raised = self.fence().raised.notified();
+        if !self.is_fenced() {
+            raised.await;
+        }
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+    }
+
     /// Applies a topic's new configuration.
     pub fn configure(&self, config: LogConfig, settings: LeaderSettings) {
         let mut state = self.state.lock(Work::ChangeRole);
@@ -186,7 +219,7 @@ impl Partition {
 
     /// Whether it replaces another replica, and has synced the records from before that.
     pub(crate) fn is_synced_replacement(&self) -> bool {
-        let Some(state) = self.state.lock_unless_stuck(Work::Describe) else { return false };
+        let Some(state) = self.lock_unless_stuck(Work::Describe) else { return false };
         let end = state.replacement_from.map(|from| from.min(state.log.log_end_offset()));
         end.is_some_and(|end| self.syncs.flushed_offset() >= end)
     }

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_cluster::controller::directories::DirectoryAssignment;
-use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
@@ -127,24 +126,22 @@ impl ReplicaManager {
     /// that this broker does not host. The image must be from this run.
     pub(super) fn discard_undelivered_records(
         &self,
+        directory: &LogDirectory,
         image: &MetadataImage,
-        changes: &MetadataChanges,
+        removed_topics: &[Uuid],
     ) {
-        for directory in self.directories() {
-            for records in directory.undelivered_records() {
-                let path = records.path.display();
-                let mut removed = changes.removed_topics.iter();
-                let discarded = if removed.any(|(id, _)| records.topic_id == Some(*id)) {
-                    directory.delete_undelivered(&records)
-                } else if self.hosts(image, &records) {
-                    continue;
-                } else {
-                    warn!(%path, "setting aside the undelivered records of a stray log");
-                    directory.quarantine_undelivered(&records)
-                };
-                if let Err(error) = discarded {
-                    error!(%path, %error, "cannot discard undelivered records");
-                }
+        for records in directory.undelivered_records() {
+            let path = records.path.display();
+            let discarded = if records.topic_id.is_some_and(|id| removed_topics.contains(&id)) {
+                directory.delete_undelivered(&records)
+            } else if self.hosts(image, &records) {
+                continue;
+            } else {
+                warn!(%path, "setting aside the undelivered records of a stray log");
+                directory.quarantine_undelivered(&records)
+            };
+            if let Err(error) = discarded {
+                error!(%path, %error, "cannot discard undelivered records");
             }
         }
     }

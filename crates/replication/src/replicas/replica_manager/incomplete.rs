@@ -1,15 +1,15 @@
 //! Carries out what [`IncompleteReplica`] decides for replicas that may lack records, and lists
 //! the losses of this broker.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::incomplete::{
     FollowerLog, IncompleteAction, IncompleteReplica, POWER_LOSS_WAIT,
 };
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::ReplicaLosses;
 use milena_runtime::system::clock::WallClock;
@@ -20,6 +20,7 @@ use super::super::context::PartitionProposal;
 use super::super::incomplete_replicas::TrackedReplica;
 use super::super::partition::{NextLeader, Partition};
 use super::ReplicaManager;
+use crate::replicas::disks::pending_changes::Outdated;
 
 /// The pause before a proposal that had no effect is repeated.
 const PROPOSAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -182,21 +183,26 @@ impl ReplicaManager {
     }
 
     /// Lets the replicas that may lack records decide again. Blocks.
-    pub fn review_incomplete(&self) {
-        let mut unopened = self.unopened.lock();
-        let mut partitions: OrdMap<Uuid, OrdSet<PartitionIndex>> = OrdMap::new();
-        self.incomplete.with(|replicas| {
-            replicas.retain(|key, _| {
-                self.registry
-                    .find(&key.topic_id, key.partition)
-                    .is_some_and(|it| it.may_lack_records())
-            });
-            for key in replicas.keys() {
-                partitions.entry(key.topic_id).or_default().insert(key.partition);
+    pub fn review_incomplete(self: &Arc<Self>) {
+        let keys: Vec<_> = self.incomplete.with(|replicas| replicas.keys().copied().collect());
+        // After the keys, so that a topic that it lacks is a deleted one.
+        let image = self.image();
+        for key in keys {
+            match image.topic_by_id(key.topic_id) {
+                Some(topic) => _ = self.queue(topic.name(), key, Outdated::Completeness),
+                None => _ = self.incomplete.with(|replicas| replicas.remove(&key)),
             }
-        });
-        self.apply_roles(&mut unopened, &self.image(), &partitions, usize::MAX, false);
-        self.lanes.announce();
+        }
+        self.apply_everywhere();
+    }
+
+    /// Stops tracking a replica that is complete or gone, and returns whether it is neither.
+    pub(super) fn is_still_incomplete(&self, key: TopicIdPartition) -> bool {
+        let is_incomplete = self.find(key).is_some_and(|it| it.may_lack_records());
+        if !is_incomplete {
+            self.incomplete.with(|replicas| replicas.remove(&key));
+        }
+        is_incomplete
     }
 
     /// The partitions that have lost records here, or are unavailable because they may have.

@@ -2,17 +2,14 @@
 //! followed, configured and deleted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::balance::ledger;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
-use milena_cluster::metadata::delta::MetadataChanges;
-use milena_cluster::metadata::image::{ConfigResource, MetadataImage, STORAGE_VERSION, TopicImage};
-use milena_cluster::mirror::ledger::restricts_writes;
-use milena_cluster::replica::PartitionEpochState;
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
@@ -29,26 +26,19 @@ use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use crate::replicas::disks::data_directories::DataDirectories;
 use crate::replicas::disks::directory_moves::{ActiveMoves, RequestedDirectories};
+use crate::replicas::disks::directory_thread::DirectoryThread;
 use crate::replicas::disks::opening_queue::OpeningQueue;
+use crate::replicas::disks::pending_changes::PendingChanges;
 use crate::replicas::disks::removed_logs::RemovedLogs;
 use crate::replicas::throttle::replication_quotas::ThrottleRates;
 
+mod directory_work;
+mod dispatch;
 mod failures;
 mod incomplete;
 mod relocation;
 mod remote_tier;
 mod roles;
-
-/// The number of logs opened before a broker starts serving. The others are opened while it serves,
-/// starting with those that clients request.
-const OPENED_AT_START: usize = 2_048;
-/// The number of new logs that a metadata change creates before the next one is applied. The others
-/// are queued in the same way.
-const CREATED_AT_ONCE: usize = 1_024;
-/// The number of logs opened per batch after that. Metadata changes wait for a batch.
-const OPENED_TOGETHER: usize = 256;
-/// The number of logs deleted per batch. A shutdown waits for a batch.
-const DELETED_TOGETHER: usize = 64;
 
 /// A follower that has lagged for longer than this counts as slow.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
@@ -66,11 +56,13 @@ pub struct ReplicaManager {
     shared: Arc<ReplicaContext>,
     lanes: Arc<FetcherManager>,
     max_lag: Duration,
-    /// The metadata that was applied last.
+    /// The latest metadata. It changes under the lock of `pending`.
     image: ArcSwap<MetadataImage>,
-    /// Partitions whose logs are not open yet. Its lock is held while the registry is changed.
-    unopened: OpeningQueue,
-    removed: RemovedLogs,
+    assigned_count: AtomicUsize,
+    /// Never held during IO.
+    pending: Mutex<PendingChanges>,
+    /// In the order of the directories.
+    pub(crate) queues: Vec<DirectoryQueues>,
     /// Partitions whose logs could not be opened, led or followed, for any reason.
     failed: RwLock<OrdSet<TopicIdPartition>>,
     incomplete: IncompleteReplicas,
@@ -78,6 +70,14 @@ pub struct ReplicaManager {
     replacements: Mutex<OrdSet<TopicIdPartition>>,
     /// Whether the cluster had a bucket when the topics were last configured.
     has_bucket: AtomicBool,
+}
+
+/// The work that waits for one data directory.
+pub(crate) struct DirectoryQueues {
+    /// Its lock is held while the directory applies changes.
+    pub(crate) unopened: OpeningQueue,
+    pub(crate) removed: RemovedLogs,
+    thread: Arc<DirectoryThread>,
 }
 
 /// The time over which the rates of throttled replicas are measured.
@@ -113,8 +113,15 @@ impl ReplicaManager {
         let ids = directories.iter().map(|directory| directory.id()).collect();
         let shared = ReplicaContext::new(node, quota_windows(&resolver), ids);
         shared.throttles().set_limits(throttled_rates(&resolver));
+        let queues = |directory: &Arc<LogDirectory>| DirectoryQueues {
+            unopened: OpeningQueue::default(),
+            removed: RemovedLogs::new(Arc::clone(directory)),
+            thread: Arc::default(),
+        };
         Self {
             node,
+            pending: Mutex::new(PendingChanges::new(directories.len())),
+            queues: directories.iter().map(queues).collect(),
             moves: ActiveMoves::default(),
             has_bucket: AtomicBool::new(false),
             requests: RequestedDirectories::of_new_replicas(&directories),
@@ -125,9 +132,8 @@ impl ReplicaManager {
             lanes: Arc::new(FetcherManager::new(fetchers)),
             max_lag,
             image: ArcSwap::default(),
+            assigned_count: AtomicUsize::new(0),
             configs,
-            unopened: OpeningQueue::default(),
-            removed: RemovedLogs::default(),
             failed: RwLock::default(),
             incomplete: IncompleteReplicas::default(),
             replacements: Mutex::default(),
@@ -204,7 +210,9 @@ impl ReplicaManager {
         if self.failed.read().contains(&TopicIdPartition::new(*topic_id, index)) {
             return ErrorCode::KAFKA_STORAGE_ERROR;
         }
-        self.unopened.want(TopicIdPartition::new(*topic_id, index));
+        for queues in &self.queues {
+            queues.unopened.want(TopicIdPartition::new(*topic_id, index));
+        }
         let image = self.image.load();
         match image.topic_by_id(*topic_id).map(|topic| topic.partition(index)) {
             Some(None) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -227,7 +235,7 @@ impl ReplicaManager {
         &self.lanes
     }
 
-    /// The metadata that was applied last.
+    /// The latest metadata, which a hung directory may have yet to apply.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
     }
@@ -253,175 +261,13 @@ impl ReplicaManager {
         self.registry.count()
     }
 
+    /// How many replicas the latest metadata assigns to this broker, open or not.
+    pub fn assigned_count(&self) -> usize {
+        self.assigned_count.load(Ordering::Relaxed)
+    }
+
     /// How many partitions wait until their logs are opened.
     pub fn waiting_count(&self) -> usize {
-        self.unopened.waiting_count()
-    }
-
-    /// Applies the first image after the start. Where there are many logs, most are opened later,
-    /// by [`ReplicaManager::open_next`].
-    pub fn begin(&self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
-        self.removed.delete_leftovers(&self.directories, |key| {
-            let partition = image.partition(key.topic_id, key.partition);
-            partition.is_some_and(|partition| partition.replicas.contains(&self.node))
-        });
-        self.apply_image(image, changes, true);
-    }
-
-    /// Applies a new metadata image to the partitions. The logs of removed ones are deleted later,
-    /// by [`ReplicaManager::delete_next`].
-    pub fn apply(&self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
-        self.apply_image(image, changes, false);
-    }
-
-    fn apply_image(&self, image: &Arc<MetadataImage>, changes: &MetadataChanges, is_first: bool) {
-        let logs = if is_first { OPENED_AT_START } else { CREATED_AT_ONCE };
-        let mut unopened = self.unopened.lock();
-        let level = image.feature(STORAGE_VERSION);
-        let previous = self.image.swap(Arc::clone(image));
-        if restricts_writes(image) && (is_first || !restricts_writes(&previous)) {
-            for error in self.directories().iter().filter_map(|it| it.guard_mirrors().err()) {
-                warn!(%error, "cannot keep earlier releases from opening a data directory");
-            }
-        }
-        if previous.feature(STORAGE_VERSION) != level {
-            let is_wanted =
-                self.configs.resolver(image).broker(broker_keys::MILENA_LOG_FAST_WRITES_ENABLE);
-            self.directories().iter().for_each(|it| it.set_fast_writes(is_wanted && level > 0));
-        }
-        for (topic_id, name) in &changes.removed_topics {
-            for key in unopened.remove_topic(*topic_id) {
-                self.removed.add_unopened(name, key);
-            }
-            self.failed.write().retain(|key| key.topic_id != *topic_id);
-            self.requests.forget(|key| key.topic_id == *topic_id);
-            self.move_targets.forget(|key| key.topic_id == *topic_id);
-            self.configs.forget_topic(name);
-            for hosted in self.registry.remove_topic(*topic_id) {
-                self.discard(hosted);
-            }
-        }
-        if !changes.removed_topics.is_empty() {
-            // Before the client gets its response.
-            self.removed.write_file(&self.directories);
-        }
-        self.note_synced_topics(image, changes, is_first);
-        self.apply_roles(&mut unopened, image, &changes.partitions, logs, is_first);
-        self.discard_undelivered_records(image, changes);
-        drop(unopened);
-        self.configure(image, changes);
-        self.update_brokers(image, changes);
-        self.lanes.announce();
-    }
-
-    /// Notifies leaders and followers of brokers that came, went or re-registered.
-    fn update_brokers(&self, image: &MetadataImage, changes: &MetadataChanges) {
-        if changes.brokers.is_empty() {
-            return;
-        }
-        for id in &changes.brokers {
-            self.lanes.retry_leader(*id);
-        }
-        for partition in self.registry.all().iter().filter(|partition| partition.is_leading()) {
-            let (topic_id, index) = (partition.topic_id(), partition.index());
-            let is_notified =
-                changes.partitions.get(&topic_id).is_some_and(|it| it.contains(&index));
-            let standing = PartitionEpochState::of(image, topic_id, index).filter(|standing| {
-                !is_notified && standing.replicas.iter().any(|id| changes.brokers.contains(id))
-            });
-            if let Some(standing) = standing {
-                partition.learn(standing);
-            }
-        }
-    }
-
-    /// Quarantines the logs of partitions that this broker does not host, such as those of a topic
-    /// that was deleted while it was down. The image must be from this run, or partitions that it
-    /// does not know yet would be quarantined too.
-    pub fn quarantine_stray_logs(&self, image: &MetadataImage) {
-        self.directories.quarantine_stray_logs(|name, index| {
-            let known = image.topic(name).and_then(|topic| topic.partition(index));
-            known.is_some_and(|known| known.replicas.contains(&self.node))
-        });
-    }
-
-    /// Quarantines the logs that could not be deleted or quarantined for lack of space or
-    /// descriptors. Blocks.
-    pub fn retry_stray_logs(&self) {
-        if self.directories.has_leftovers.swap(false, Ordering::Relaxed) {
-            // No newer image may add a replica meanwhile.
-            let _unopened = self.unopened.lock();
-            self.quarantine_stray_logs(&self.image());
-        }
-    }
-
-    /// Waits until new logs are queued for opening.
-    pub async fn has_unopened(&self) {
-        self.unopened.grew().await;
-    }
-
-    /// Requeues the logs that could not be opened for a reason that may pass.
-    pub fn retry_failed_logs(&self) {
-        self.unopened.lock().retry_deferred();
-    }
-
-    /// Opens the next queued logs.
-    pub fn open_next(&self) {
-        let mut unopened = self.unopened.lock();
-        // Read under the lock: an older image may name leaders that have changed since.
-        let image = &self.image();
-        let mut partitions: OrdMap<Uuid, OrdSet<PartitionIndex>> = OrdMap::new();
-        for TopicIdPartition { topic_id, partition: index } in unopened.take_next(OPENED_TOGETHER) {
-            partitions.entry(topic_id).or_default().insert(index);
-        }
-        self.apply_roles(&mut unopened, image, &partitions, usize::MAX, true);
-        self.lanes.announce();
-    }
-
-    /// Waits until logs are queued for deletion.
-    pub async fn has_removed(&self) {
-        self.removed.added().await;
-    }
-
-    /// Deletes the next logs of removed partitions, and returns whether more may be queued. Blocks.
-    pub fn delete_next(&self) -> bool {
-        self.removed.delete_next(&self.directories, DELETED_TOGETHER)
-    }
-
-    fn configure(&self, image: &MetadataImage, changes: &MetadataChanges) {
-        if changes.configs.is_empty() && !changes.features {
-            return;
-        }
-        let brokers_changed =
-            changes.configs.iter().any(|resource| resource.kind == ConfigResource::BROKER);
-        let bucket_changed = self.note_bucket(image);
-        let changed = |topic: &TopicImage| {
-            brokers_changed
-                || bucket_changed
-                || changes.features
-                || changes.configs.contains(&ConfigResource::topic(topic.name().clone()))
-        };
-        let resolver = self.configs.resolver(image);
-        if self.lanes.resize(resolver.broker(broker_keys::NUM_REPLICA_FETCHERS)) {
-            for partition in self.registry.all().iter().filter(|it| !it.is_leading()) {
-                self.lanes.assign(partition, partition.leader());
-            }
-        }
-        if self.shared.throttles().set_limits(throttled_rates(&resolver)) {
-            self.lanes.wake_all_throttled();
-        }
-        for topic in image.topics().filter(|topic| changed(topic)) {
-            let config = self.configs.topic(image, topic.name());
-            for partition in self.registry.of_topic(topic.id()) {
-                partition.tier().set_switched_off(config.is_switched_off);
-                partition.configure(config.log.clone(), config.leader);
-                let placed = topic.partition(partition.index());
-                partition.update_synced_mark(placed.map_or(0, |it| it.replicas.len()));
-                // Partitions whose records are all synced have lanes of their own.
-                self.lanes.reassign_lane(&partition);
-                self.throttle(&partition, &config);
-                self.configure_tiering(&partition, &config);
-            }
-        }
+        self.queues.iter().map(|it| it.unopened.waiting_count()).sum()
     }
 }

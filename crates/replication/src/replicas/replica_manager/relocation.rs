@@ -8,7 +8,7 @@ use milena_cluster::metadata::batch::DIRECTORIES;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::fits_future_name;
+use milena_storage::{LogDirectory, fits_future_name};
 
 use super::super::partition::Partition;
 use super::ReplicaManager;
@@ -43,25 +43,28 @@ impl ReplicaManager {
         if target.is_offline() {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
-        // Replicas come and go only under this lock.
-        let _unopened = self.unopened.lock();
         let image = self.image();
         let known = image.topic(topic).filter(|topic| topic.partition(index).is_some());
-        let topic_id = known.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.id();
-        let hosted = self.registry.find(&topic_id, index);
+        let known = known.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        let key = TopicIdPartition::new(known.id(), index);
+        self.holding_replica((known.name(), key), || self.request_move(key, target))
+    }
+
+    fn request_move(&self, key: TopicIdPartition, target: &LogDirectory) -> Result<(), ErrorCode> {
+        let (image, hosted) = (self.image(), self.find(key));
         let is_there = hosted.as_ref().is_some_and(|it| it.directory_id() == target.id());
         let cordoned = image.broker(self.node).and_then(|it| it.cordoned_log_dirs.as_deref());
         if !is_there && cordoned.is_some_and(|cordoned| cordoned.contains(&target.id())) {
             return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
         }
-        if self.failed.read().contains(&TopicIdPartition::new(topic_id, index)) {
+        if self.failed.read().contains(&key) {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
         let Some(partition) = hosted else {
-            self.requests.keep(TopicIdPartition::new(topic_id, index), target.id());
+            self.requests.keep(key, target.id());
             return Err(ErrorCode::REPLICA_NOT_AVAILABLE);
         };
-        let known = self.moves.find(TopicIdPartition::new(topic_id, index));
+        let known = self.moves.find(key);
         if known.as_ref().is_some_and(|it| it.target_id() == target.id()) && !is_there {
             return Ok(());
         }
@@ -71,7 +74,7 @@ impl ReplicaManager {
         if partition.directory_id() != target.id() {
             self.begin_move(&partition, target.id());
             // Only now, or cancelling the previous move would remove this entry.
-            self.move_targets.keep(TopicIdPartition::new(topic_id, index), target.id());
+            self.move_targets.keep(key, target.id());
         }
         Ok(())
     }

@@ -5,7 +5,6 @@
 
 use std::sync::atomic::Ordering;
 
-use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::PartitionEpochState;
@@ -14,6 +13,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 use super::super::log_config::TopicConfig;
 use super::super::partition::Partition;
 use super::ReplicaManager;
+use crate::replicas::disks::pending_changes::Outdated;
 
 impl ReplicaManager {
     /// Returns whether the cluster has got a bucket since the last call.
@@ -34,7 +34,8 @@ impl ReplicaManager {
     }
 
     /// Starts, wakes or ends a partition's tiering task after a change of its configuration.
-    pub(super) fn configure_tiering(&self, hosted: &Partition, config: &TopicConfig) {
+    /// Returns whether that has ended its wait for the bucket.
+    pub(super) fn configure_tiering(&self, hosted: &Partition, config: &TopicConfig) -> bool {
         Self::warn_if_not_tiered(hosted, config);
         if hosted.tier().set_managed(config.uses_remote_tier) || config.uses_remote_tier {
             self.shared.tier_changes().note(hosted.key());
@@ -46,9 +47,11 @@ impl ReplicaManager {
                 // Only the bucket knows which offsets are taken.
                 hosted.tier().note_behind(epoch);
             } else {
-                self.stop_awaiting_bucket(hosted, epoch);
+                hosted.tier().clear(epoch);
+                return true;
             }
         }
+        false
     }
 
     /// Whether a new leader must compare its log with the bucket: after an unclean election, with
@@ -94,10 +97,6 @@ impl ReplicaManager {
     }
 
     fn reapply_role(&self, hosted: &Partition) {
-        let mut unopened = self.unopened.lock();
-        let mut partitions = OrdMap::<_, OrdSet<_>>::new();
-        partitions.entry(hosted.topic_id()).or_default().insert(hosted.index());
-        self.apply_roles(&mut unopened, &self.image(), &partitions, usize::MAX, false);
-        self.lanes.announce();
+        self.apply_pending(self.queue(hosted.topic(), hosted.key(), Outdated::Role));
     }
 }

@@ -43,6 +43,8 @@ struct ReplicaAssignment<'a> {
     mirror: MirrorRole,
     /// Whether the replica is older than this process, so that its log should be there.
     is_expected: bool,
+    /// The index of the directory that applies it.
+    directory: usize,
 }
 
 impl ReplicaAssignment<'_> {
@@ -72,19 +74,22 @@ impl ReplicaManager {
     /// were queued as new.
     pub(super) fn apply_roles(
         &self,
-        unopened: &mut UnopenedLogs,
+        (directory, unopened): (usize, &mut UnopenedLogs),
         image: &MetadataImage,
         partitions: &OrdMap<Uuid, OrdSet<PartitionIndex>>,
         logs: usize,
         are_expected: bool,
     ) {
+        if partitions.is_empty() {
+            return;
+        }
         let mut configs: OrdMap<Uuid, TopicConfig> = OrdMap::new();
         for topic_id in partitions.keys() {
             if let Some(topic) = image.topic_by_id(*topic_id) {
                 configs.insert(*topic_id, self.configs.topic(image, topic.name()));
             }
         }
-        let (mut to_open, mut to_remove, mut replacements) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut to_open, mut to_remove) = (Vec::new(), Vec::new());
         for (topic_id, indexes) in partitions {
             let (Some(topic), Some(config)) = (image.topic_by_id(*topic_id), configs.get(topic_id))
             else {
@@ -95,9 +100,6 @@ impl ReplicaManager {
                 let Some(partition) = topic.partition(index) else { continue };
                 let is_kept = partition.replicas.contains(&self.node);
                 let key = TopicIdPartition::new(*topic_id, index);
-                if self.is_replacement(partition) {
-                    replacements.push(key);
-                }
                 let is_new = unopened.is_new(&key);
                 let was_unopened = unopened.remove(&key);
                 let is_expected = !is_new && (are_expected || was_unopened);
@@ -110,6 +112,7 @@ impl ReplicaManager {
                     config,
                     mirror,
                     is_expected,
+                    directory,
                 };
                 match self.registry.find(topic_id, index) {
                     Some(hosted) if is_kept && self.can_replace_offline_log(&hosted, partition) => {
@@ -132,13 +135,14 @@ impl ReplicaManager {
                     None => {
                         self.failed.write().remove(&key);
                         if was_unopened {
-                            self.removed.add_unopened(topic.name(), key);
+                            self.queues[directory].removed.add_unopened(topic.name(), key);
                         }
                     }
                 }
             }
         }
-        self.remove(to_remove);
+        to_remove.iter().for_each(|hosted| hosted.notify(PartitionEvent::Deleted));
+        self.discard(directory, to_remove);
         if to_open.len() > logs {
             // Coordinators need the internal topics, and an older log whose role has changed may be
             // needed for a failover.
@@ -156,7 +160,22 @@ impl ReplicaManager {
         let new: OrdSet<TopicIdPartition> = new.collect();
         unopened.mark_new(deferred.iter().copied().filter(|key| new.contains(key)));
         unopened.defer(deferred);
-        self.replacements.lock().extend(replacements);
+    }
+
+    /// Notes those of the changed partitions in which this broker replaces another.
+    pub(super) fn note_replacements(
+        &self,
+        image: &MetadataImage,
+        changed: impl Iterator<Item = TopicIdPartition>,
+    ) {
+        for key in changed {
+            if image
+                .partition(key.topic_id, key.partition)
+                .is_some_and(|it| self.is_replacement(it))
+            {
+                self.replacements.lock().insert(key);
+            }
+        }
     }
 
     fn is_replacement(&self, partition: &PartitionImage) -> bool {
@@ -295,21 +314,15 @@ impl ReplicaManager {
         }
     }
 
-    /// Discards partitions that the committed metadata no longer assigns to this broker.
-    fn remove(&self, partitions: Vec<Arc<Partition>>) {
-        if !partitions.is_empty() {
-            self.registry.remove(partitions.iter().map(|hosted| hosted.key()));
+    /// Takes partitions out of service, and queues their logs for deletion.
+    pub(super) fn discard(&self, directory: usize, partitions: Vec<Arc<Partition>>) {
+        if partitions.is_empty() {
+            return;
         }
-        for hosted in partitions {
-            hosted.notify(PartitionEvent::Deleted);
-            self.discard(hosted);
-        }
-    }
-
-    /// Takes a partition out of service, and queues its log for deletion.
-    pub(super) fn discard(&self, hosted: Arc<Partition>) {
-        self.retire(&hosted);
-        self.removed.add(hosted);
+        // While the disk holds this up, the registry must still have them, so that they are fenced.
+        partitions.iter().for_each(|hosted| self.retire(hosted));
+        self.registry.remove(partitions.iter().map(|hosted| hosted.key()));
+        partitions.into_iter().for_each(|hosted| self.queues[directory].removed.add(hosted));
     }
 
     /// Whether a log is offline on its own, and another replica leads without it. Otherwise it
@@ -345,7 +358,8 @@ impl ReplicaManager {
     fn open(&self, assignments: &[ReplicaAssignment<'_>]) -> Vec<TopicIdPartition> {
         // All before the first is opened, because that rewrites the checkpoints of deleted logs.
         for ReplicaAssignment { topic, index, .. } in assignments {
-            self.removed.delete(&self.directories, &(topic.name().clone(), *index));
+            let name = (topic.name().clone(), *index);
+            self.queues.iter().for_each(|it| it.removed.delete(&self.directories, &name));
         }
         let mut opened = OpenedReplicas::default();
         if assignments.len() < PARALLEL_FROM || milena_client::simulation::is_active() {
@@ -364,8 +378,8 @@ impl ReplicaManager {
                 }
             });
         }
-        if assignments.iter().any(|assignment| assignment.is_expected) {
-            self.directories().iter().for_each(|directory| directory.write_outdated_checkpoints());
+        if let Some(expected) = assignments.iter().find(|assignment| assignment.is_expected) {
+            self.directories()[expected.directory].write_outdated_checkpoints();
         }
         let mut failed = self.failed.write();
         for partition in &opened.partitions {
@@ -374,10 +388,15 @@ impl ReplicaManager {
         failed.extend(opened.failed);
         drop(failed);
         if !opened.partitions.is_empty() {
-            let tiered = opened.partitions.iter().filter(|partition| partition.tier().is_managed());
-            let tiered: Vec<Arc<Partition>> = tiered.cloned().collect();
-            self.registry.insert(opened.partitions);
-            tiered.iter().for_each(|partition| partition.notify_tiering());
+            self.registry.insert(opened.partitions.clone());
+            // An image that was published meanwhile could not fence them.
+            let latest = self.image();
+            for partition in &opened.partitions {
+                partition.fence_if_outdated(&latest);
+                if partition.tier().is_managed() {
+                    partition.notify_tiering();
+                }
+            }
         }
         opened.deferred
     }
@@ -412,11 +431,9 @@ impl ReplicaManager {
         let key = assignment.key();
         let requested = self.requests.find(key);
         let named = requested.or_else(|| partition.directory_of(self.node));
-        let own = assignment.image.broker(self.node);
-        let is_cordoned = |id| own.is_some_and(|broker| broker.is_cordoned(id));
         let OpenedLog { mut log, directory_id, is_orphan } = self.directories.open_log(
             named,
-            is_cordoned,
+            (assignment.directory, assignment.image.broker(self.node)),
             (topic.name().as_str(), topic.id(), *index),
             &config.log,
             assignment.is_expected,
@@ -436,6 +453,7 @@ impl ReplicaManager {
         let (topic, topic_id, index) = (topic.name().clone(), topic.id(), *index);
         let identity = PartitionIdentity { topic, topic_id, index, directory_id };
         let hosted = Arc::new(Partition::host(identity, log, Arc::clone(&self.shared)));
+        hosted.fence().note_configured(assignment.image.offset());
         hosted.tier().set_switched_off(config.is_switched_off);
         hosted.tier().set_managed(config.uses_remote_tier);
         Self::warn_if_not_tiered(&hosted, config);

@@ -22,7 +22,9 @@ use parking_lot::Mutex;
 /// The requested directory of each replica.
 pub(crate) struct RequestedDirectories {
     place: Option<(Arc<LogDirectory>, PathBuf)>,
+    /// Never held during IO.
     requests: Mutex<OrdMap<TopicIdPartition, Uuid>>,
+    writing: Mutex<()>,
 }
 
 impl RequestedDirectories {
@@ -42,7 +44,7 @@ impl RequestedDirectories {
         let stored = place.as_ref().and_then(|(directory, path)| {
             Frame::OptionalTrailer.read(&**directory.disk(), path, parse).ok()?
         });
-        Self { place, requests: Mutex::new(stored.unwrap_or_default()) }
+        Self { place, requests: Mutex::new(stored.unwrap_or_default()), writing: Mutex::new(()) }
     }
 
     pub fn find(&self, replica: TopicIdPartition) -> Option<Uuid> {
@@ -53,7 +55,8 @@ impl RequestedDirectories {
     pub fn keep(&self, replica: TopicIdPartition, directory: Uuid) {
         let mut requests = self.requests.lock();
         if requests.insert(replica, directory) != Some(directory) {
-            self.write(&requests);
+            drop(requests);
+            self.write();
         }
     }
 
@@ -64,12 +67,15 @@ impl RequestedDirectories {
         let before = requests.len();
         requests.retain(|replica, _| !is_over(replica));
         if requests.len() < before {
-            self.write(&requests);
+            drop(requests);
+            self.write();
         }
     }
 
-    fn write(&self, requests: &OrdMap<TopicIdPartition, Uuid>) {
+    fn write(&self) {
         let Some((directory, path)) = &self.place else { return };
+        let _alone = self.writing.lock();
+        let requests = self.requests.lock().clone();
         let lines = requests.iter().map(|(TopicIdPartition { topic_id, partition }, directory)| {
             format!("{topic_id} {partition} {directory}\n")
         });
