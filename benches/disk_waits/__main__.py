@@ -48,6 +48,7 @@ ROWS = {
     ),
     "uploads": Row(background.upload, Layout(1, has_store=True)),
 }
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 BROKERS: dict[str, type[Cluster]] = {"milena": Milena, "kafka": Kafka}
 KAFKA_LAYOUTS = [
     Layout(1, disks_per_node=2, has_faulty_device=True, has_store=True),
@@ -142,10 +143,18 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
+def interrupt(*_: object) -> None:
+    """Ends the run. Further signals are ignored, because they would interrupt the cleanup."""
+    for number in STOP_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+    raise KeyboardInterrupt
+
+
 def main() -> int:
     arguments = parse_arguments()
     options = Options(**{it.name: getattr(arguments, it.name) for it in fields(Options)})
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for number in STOP_SIGNALS:
+        signal.signal(number, interrupt)
     (options.output / "logs").mkdir(parents=True, exist_ok=True)
     if "kafka" in arguments.brokers:
         Kafka.install(options)
@@ -167,4 +176,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(128 + signal.SIGINT)

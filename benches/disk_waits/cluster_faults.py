@@ -3,12 +3,13 @@
 import contextlib
 import math
 import time
+from dataclasses import replace
 
 from disk_rig import check
 
 from .client import Sample, Stream
 from .clusters import Cluster
-from .node_faults import SETTLE_SECONDS
+from .node_faults import SETTLE_SECONDS, VERSIONS
 from .report import Measurement
 from .trial import Trial
 
@@ -38,6 +39,8 @@ def freeze_follower(trial: Trial) -> None:
     streams = [
         Stream("Produce", 25, topic=topic, partition=it, value_bytes=100_000) for it in (0, 1)
     ]
+    # The follower has clients of its own.
+    streams += [replace(VERSIONS, node=FAULTY_NODE)] * 4
     with trial.load(streams, warm_up_seconds=2), trial.window() as window:
         check_in_sync(cluster, topic)
         with cluster.disks[FAULTY_NODE][0].frozen():
@@ -45,6 +48,8 @@ def freeze_follower(trial: Trial) -> None:
             note_roles(trial, topic)
         time.sleep(SETTLE_SECONDS)
     trial.record_longest("Produce", [window], 2000)
+    longest_ms = trial.latency(VERSIONS.name, [window]).max_ms
+    trial.note(f"The follower's own longest ApiVersions took {longest_ms:,.0f} ms.")
 
 
 def hang_node(trial: Trial) -> None:
@@ -65,7 +70,7 @@ def hang_node(trial: Trial) -> None:
             note_roles(trial, topic)
     for stream in ("Produce", name):
         trial.record_longest(stream, [window], 7000)
-    trial.record(Measurement("Stops naming itself as leader", claim.ms / 1000, "s", 7), [claim])
+    trial.record(Measurement("Names itself as leader for", claim.ms / 1000, "s", 7), [claim])
 
 
 def watch_claim_to_lead(cluster: Cluster, topic: str) -> Sample:
@@ -96,4 +101,4 @@ def slow_syncs(trial: Trial) -> None:
     slow = [it for it in trial.sent_in("Produce", [window]) if it.ms > normal_ms]
     seconds = max((it.done_at - window.began_at for it in slow), default=0)
     seconds = seconds if seconds < SLOW_SECONDS else math.inf
-    trial.record(Measurement("Produce: normal again", seconds, "s", 15, latency, baseline), slow)
+    trial.record(Measurement("Produce: slow for", seconds, "s", 15, latency, baseline), slow)

@@ -319,4 +319,13 @@ class Kafka(Cluster):
         }
 
     def spread(self, topic: str) -> None:
-        self.run(f"topic move {topic} --to {','.join(map(str, self.ids))} --throttle {50 << 20}")
+        self.run(f"cluster config set follower.replication.throttled.rate={50 << 20} --broker 1")
+        self.run(f"topic alter {topic} --set follower.replication.throttled.replicas=*")
+        partitions = self.partitions(topic)
+        wanted = [it[: len(partitions[0].replicas)] for it in self.even_assignment(len(partitions))]
+        self.call(1, messages.reassign_request(topic, wanted))
+
+        def has_ended() -> bool:
+            return all(list(it.replicas) == wanted[at] for at, it in self.partitions(topic).items())
+
+        until("the reassignment has ended", has_ended, 60, 0.25)

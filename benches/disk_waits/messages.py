@@ -10,7 +10,7 @@ from functools import cache
 from mirror.protocol import PRODUCE, Connection, Response, crc32c, one_topic, sized, string
 
 METADATA, JOIN_GROUP, HEARTBEAT, SYNC_GROUP = 3, 11, 12, 14
-API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS = 18, 19, 20
+API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS, ALTER_REASSIGNMENTS = 18, 19, 20, 45
 TIMEOUT_MS = 60_000
 BATCH_VARIANTS = 5
 
@@ -103,6 +103,16 @@ def create_request(
 
 def delete_request(topic: str) -> Request:
     return DELETE_TOPICS, 1, array([string(topic)]) + TIMEOUT_MS.to_bytes(4)
+
+
+def reassign_request(topic: str, assignment: Sequence[Sequence[int]]) -> Request:
+    """Takes at most 126 partitions. Each zero byte is an empty list of tagged fields."""
+    partitions = b"".join(
+        struct.pack(f">iB{len(replicas)}ix", index, len(replicas) + 1, *replicas)
+        for index, replicas in enumerate(assignment)
+    )
+    head = struct.pack(">xiBB", TIMEOUT_MS, 2, len(topic) + 1) + topic.encode()
+    return ALTER_REASSIGNMENTS, 0, head + bytes([len(assignment) + 1]) + partitions + bytes(2)
 
 
 def topic_error(response: Response) -> int:

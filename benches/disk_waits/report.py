@@ -61,7 +61,7 @@ class Measurement:
             self.is_met = None
 
     def cells(self) -> list[str]:
-        value = "never" if math.isinf(self.value) else f"{format_number(self.value)} {self.unit}"
+        value = "unending" if math.isinf(self.value) else f"{format_number(self.value)} {self.unit}"
         goal = f"{'≥' if self.is_goal_minimum else '≤'} {format_number(self.goal)}"
         periods = [it.cells() for it in (self.baseline, self.latency) if it]
         details = map(" → ".join, zip(*periods, strict=True))
