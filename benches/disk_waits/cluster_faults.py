@@ -35,7 +35,7 @@ def note_roles(trial: Trial, topic: str) -> None:
 def freeze_follower(trial: Trial) -> None:
     """A follower's disk is frozen for 14 s at 5 MB/s, by default with 8 runtime threads."""
     cluster, topic = trial.cluster, "followed"
-    cluster.create_topic(topic, [[1, 2, 3], [2, 1, 3]])
+    cluster.create_topic(topic, [[1, 2, 3]] * 2)
     streams = [
         Stream("Produce", 25, topic=topic, partition=it, value_bytes=100_000) for it in (0, 1)
     ]
