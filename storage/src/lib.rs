@@ -48,6 +48,7 @@ mod relocation;
 mod repair;
 mod segment;
 mod space;
+mod wait_timer;
 
 pub use compaction::{
     CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats, DetachedCompaction,
@@ -103,3 +104,4 @@ pub use repair::scrub::{SegmentScrub, inspect_damage};
 pub use repair::{LogMerge, LogRepair, RepairError, RepairRules, SafeRepairRules, SkipPlan};
 pub use segment::batch_check::{DamageKind, DamagedRange};
 pub use space::{DirectorySpace, MetadataReserve, Shortage, SpaceState};
+pub use wait_timer::{TimedWait, WaitTimer};

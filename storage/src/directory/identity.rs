@@ -163,7 +163,7 @@ fn is_damaged(root: &Path, copy: &str, (node, cluster): (Option<NodeId>, Option<
 /// process, and with `fcntl` against Apache Kafka. Neither kind of lock sees the other.
 pub(super) fn lock(root: &Path) -> Result<File, OpenDirectoryError> {
     let path = root.join(".lock");
-    let open = File::options().create(true).truncate(false).write(true).open(&path);
+    let open = File::options().create(true).truncate(false).read(true).write(true).open(&path);
     let file = open.map_err(|error| OpenDirectoryError::Io { path: path.clone(), error })?;
     let exclusive = FlockOperation::NonBlockingLockExclusive;
     // Apache Kafka cannot run where this kind of lock is not supported.

@@ -3,7 +3,7 @@
 //!
 //! | name | what |
 //! |---|---|
-//! | `.lock` | held with `flock` and `fcntl` while the process lives |
+//! | `.lock` | held with `flock` and `fcntl` while the process lives; disk checks write a byte |
 //! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
 //! | `milena-identity` | a copy of those ids, from which the file is restored |
 //! | `reserve`, `reserve-*` | space to fall back on: see `environment/space` |
@@ -53,6 +53,7 @@ use crate::fast_writes::file_witness::add_mirror_guard;
 use crate::fast_writes::write_options::WriteOptions;
 use crate::marks::LogMark;
 use crate::space::{DirectorySpace, MetadataReserve, SpaceMonitor};
+use crate::wait_timer::WaitTimer;
 
 mod adoption;
 pub mod future_logs;
@@ -351,6 +352,18 @@ impl LogDirectory {
     /// directory.
     pub fn lock(&self) -> Weak<File> {
         Arc::downgrade(&self.lock)
+    }
+
+    /// Times the syncs for which acknowledgements wait. Background syncs do not count.
+    pub fn awaited_syncs(&self) -> &WaitTimer {
+        &self.registry.environment.awaited_syncs
+    }
+
+    /// Writes and syncs one byte, so that the caller can time the disk. Blocks. The byte means
+    /// nothing, so a failure leaves the directory online.
+    pub fn check_disk(&self) -> io::Result<()> {
+        self.disk().write_at(&self.lock, b"\n", 0)?;
+        self.disk().sync_data(&self.lock)
     }
 
     pub fn id(&self) -> Uuid {

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::mount_identity::MountIdentity;
 
@@ -146,6 +147,11 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// Returns the kernel, mount and file system that hold `path`, or `None` if they are hidden.
     fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
         MountIdentity::of(path)
+    }
+    /// In a simulation, whose calls take no time: how long a sync in `directory` takes, or how long
+    /// the directory has hung.
+    fn simulated_wait(&self, _directory: &Path) -> Duration {
+        Duration::ZERO
     }
     /// Called when a state file is found damaged, so that the operator can be notified.
     fn report_damaged_file(&self, _file: &DamagedFile) {}

@@ -28,6 +28,7 @@ use crate::fast_writes::write_options::WriteOptions;
 use crate::health::DirectoryHealth;
 use crate::marks::MarkStore;
 use crate::space::{Purpose, SpaceMonitor};
+use crate::wait_timer::WaitTimer;
 
 pub(crate) mod background;
 pub(crate) mod checkpoint_store;
@@ -62,6 +63,8 @@ pub(crate) struct DirectoryEnvironment {
     /// The logs that have a file `lost-records`.
     pub(crate) loss_reports: Mutex<OrdSet<TopicPartition>>,
     pub(crate) suspected_logs: SuspectedLogs,
+    /// The syncs for which acknowledgements wait.
+    pub(crate) awaited_syncs: WaitTimer,
     started: Instant,
     next_log: AtomicU64,
 }
@@ -98,6 +101,7 @@ impl DirectoryEnvironment {
             marks,
             loss_reports: Mutex::default(),
             suspected_logs: SuspectedLogs::default(),
+            awaited_syncs: WaitTimer::default(),
             started: Instant::now(),
             next_log: AtomicU64::new(0),
         }

@@ -48,6 +48,7 @@ impl FlushHandle {
     /// earlier sync failed, which takes the directory offline.
     pub fn flush(&self, upto: Offset) -> Result<(), StorageError> {
         self.place.with(|state| {
+            let _wait = state.is_awaited().then(|| state.environment.awaited_syncs.begin());
             let upto = upto.min(state.log_end());
             if state.durable_end() < upto {
                 let entry = state.stage_entry(JournalUse::Awaited);
@@ -60,6 +61,7 @@ impl FlushHandle {
     /// Blocks until the followed epoch of a log whose records are durable survives a power loss.
     pub fn flush_marks(&self) -> Result<(), StorageError> {
         self.place.with(|state| {
+            let _wait = state.environment.awaited_syncs.begin();
             state.refresh_durable_mark();
             state.environment.sync_marks()
         })
@@ -85,6 +87,7 @@ impl FlushHandle {
         // A log may have moved to another directory.
         for logs in logs.chunk_by(|(_, a), (_, b)| Arc::ptr_eq(&a.environment, &b.environment)) {
             let Some((_, first)) = logs.first() else { continue };
+            let _wait = first.environment.awaited_syncs.begin();
             let unsynced = logs.iter().filter(|(end, state)| state.durable_end() < *end);
             let entries = unsynced.filter_map(|(_, state)| state.stage_entry(JournalUse::Awaited));
             write_to_journal(&first.environment.sync_journal, JournalUse::Awaited, entries);
