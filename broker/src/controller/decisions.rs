@@ -39,7 +39,7 @@ impl ControllerDriver {
         // If this controller is not active, the job is dropped, which notifies the caller.
         let Some(duties) = self.duties.as_mut() else { return Ok(()) };
         assert_eq!(duties.epoch(), self.quorum.member.epoch(), "a decision in an earlier epoch");
-        let view = self.quorum.store.controller().with_space(duties.sessions.space());
+        let view = self.quorum.store.controller().with_reports(&duties.sessions);
         let (records, reply) =
             job(DecisionContext { controller: &view, sessions: &mut duties.sessions, now });
         drop(view);

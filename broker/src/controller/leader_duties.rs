@@ -85,7 +85,7 @@ impl LeaderDuties {
             return Vec::new();
         }
         let ControllerDecision { records, response: partitions } =
-            controller.with_space(self.sessions.space()).run_maintenance();
+            controller.with_reports(&self.sessions).run_maintenance();
         self.next_leader_check = now.plus(controller.maintenance_interval(partitions));
         if partitions > 0 {
             info!(partitions, "elected preferred leaders, or leaders for offline partitions");

@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use milena_cluster::controller::ControllerDecision;
 use milena_cluster::wire::ControllerApi;
-use milena_protocol::api::broker_heartbeat::BrokerHeartbeatResponse;
 use milena_protocol::api::broker_registration::{
     BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
-use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
+use milena_protocol::api::node_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_runtime::request::RequestContext;

@@ -30,7 +30,8 @@ pub(super) use heartbeat_request;
 
 heartbeat_request! {}
 
-message! {
+/// Declares the response with additional fields.
+macro_rules! heartbeat_response { ($($fields:tt)*) => { message! {
     /// The broker's state as the controller sees it.
     pub struct BrokerHeartbeatResponse: 0..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.
@@ -42,7 +43,11 @@ message! {
         is_fenced: bool [0.., default true],
         /// Whether the broker may shut down now.
         should_shut_down: bool [0..],
+        $($fields)*
     }
-}
+} } }
+pub(super) use heartbeat_response;
+
+heartbeat_response! {}
 
 request!(BrokerHeartbeat, BrokerHeartbeatRequest => BrokerHeartbeatResponse);

@@ -1,10 +1,12 @@
-//! The BrokerHeartbeat request as nodes send and decode it, with tagged fields that only Milena
+//! BrokerHeartbeat as nodes send and decode it, with tagged fields that only Milena
 //! knows. Apache Kafka and earlier releases skip these fields.
 //!
-//! The type in [`super::broker_heartbeat`] is released, so it cannot gain a field.
+//! The types in [`super::broker_heartbeat`] are released, so they cannot gain a field.
 
-use super::broker_heartbeat::{BrokerHeartbeatResponse, heartbeat_request};
+use super::broker_heartbeat::{heartbeat_request, heartbeat_response};
 use super::request;
+use crate::codec::Text;
+use crate::error_code::ErrorCode;
 use crate::ids::{BrokerEpoch, NodeId, Offset, Uuid};
 use crate::message;
 
@@ -15,6 +17,35 @@ heartbeat_request! {
     full_log_dirs: Vec<Uuid> [1.., tag 10001],
     /// Whether an in-sync replica that replaces another in a reassignment is not synced yet.
     has_unsynced_replacement: bool [1.., tag 10002],
+    /// Directories that are much slower than those of other brokers, or were so recently.
+    degraded_log_dirs: Vec<HeartbeatDegradedDirectory> [1.., tag 10003],
+}
+
+heartbeat_response! {
+    /// The brokers that are kept out of ISRs because of their disks: at most one.
+    disk_holds: Vec<HeartbeatDiskHold> [1.., tag 10000],
+}
+
+message! {
+    /// A directory whose disk is slow or hangs.
+    pub struct HeartbeatDegradedDirectory {
+        directory_id: Uuid [1..],
+        path: Text [1..],
+        /// 0 if it is recovering, 1 if slow, 2 if hung, and 3 if it also blocks the metadata.
+        condition: i8 [1..],
+        /// How long its last slow sync took, or has taken so far.
+        latency_ms: i32 [1..],
+    }
+
+    /// A broker whose degraded directories are kept out of the write path.
+    pub struct HeartbeatDiskHold {
+        broker_id: NodeId [1..],
+        directories: Vec<HeartbeatDegradedDirectory> [1..],
+        /// The last metadata record that demoted or fenced it, or −1.
+        demotion_offset: Offset [1..],
+        /// Whether it still leads a partition.
+        is_leading: bool [1..],
+    }
 }
 
 request!(BrokerHeartbeat, BrokerHeartbeatRequest => BrokerHeartbeatResponse);

@@ -25,6 +25,8 @@ pub struct BrokerLoad {
     pub free_bytes: u64,
     /// The ids of its directories that are low on space or full.
     pub short_directories: OrdSet<String>,
+    /// Whether one of its directories is degraded, so that it gets no replicas.
+    pub is_degraded: bool,
     /// By topic and partition.
     pub replicas: OrdMap<String, OrdMap<i32, ReplicaLoad>>,
 }
@@ -176,13 +178,12 @@ impl<'a> Survey<'a> {
         let brokers = self.totals.keys().map(|id| {
             let registered = image.broker(*id);
             let is_active = registered.is_some_and(|broker| broker.is_active());
+            let is_open = is_active && !input.loads.get(id).is_some_and(|it| it.is_degraded);
             let role = match (orders.drains.get(id), registered) {
                 (Some(drain), _) if !drain.is_complete => {
                     BrokerRole::Draining { may_shrink: drain.may_shrink, is_active }
                 }
-                (None, Some(broker)) if is_active && broker.takes_new_replicas() => {
-                    BrokerRole::Open
-                }
+                (None, Some(broker)) if is_open && broker.takes_new_replicas() => BrokerRole::Open,
                 _ if is_active => BrokerRole::Closed,
                 (_, Some(_)) if watch.absent_for(*id, input.now.instant) < dead_after => {
                     BrokerRole::Absent

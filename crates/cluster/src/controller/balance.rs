@@ -173,6 +173,7 @@ impl Controller {
         let partition = self.image.partition(planned.topic_id, planned.id.partition);
         partition.is_some_and(|it| it.replicas == planned.before && !it.is_reassigning())
             && planned.after.iter().all(|id| self.is_active(*id))
+            && !planned.added().any(|id| self.has_hold(id))
             && (planned.reason == MoveReason::Drain
                 || !ledger::is_pinned(&self.image, planned.topic_id))
     }

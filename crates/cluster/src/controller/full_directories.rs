@@ -91,7 +91,7 @@ mod tests {
         }
         let values = StaticValues::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
         let controller = Controller::new(NodeId(0), values, MetadataImage::default());
-        let mut controller = controller.with_space(&space).into_owned();
+        let mut controller = Controller { space, ..controller };
         let mut apply = |decide: &dyn Fn(&Controller) -> Vec<MetadataRecord>| {
             controller.replay_next(&decide(&controller));
         };

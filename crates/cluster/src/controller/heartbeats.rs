@@ -12,6 +12,7 @@ use super::directories::has_lost_all;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
 use super::space_reports::ShortDirectories;
+use crate::liveness::{DegradedDirectory, is_demotion_enabled};
 use crate::metadata::image::BrokerImage;
 use crate::time::MonotonicTime;
 
@@ -34,6 +35,7 @@ pub struct BrokerHeartbeat {
     pub short_log_dirs: ShortDirectories,
     /// Whether an in-sync replica that replaces another in a reassignment is not synced yet.
     pub has_unsynced_replacement: bool,
+    pub degraded_log_dirs: Vec<DegradedDirectory>,
 }
 
 impl BrokerHeartbeat {
@@ -49,6 +51,7 @@ impl BrokerHeartbeat {
             cordoned_log_dirs: None,
             short_log_dirs: ShortDirectories::default(),
             has_unsynced_replacement: false,
+            degraded_log_dirs: Vec::new(),
         }
     }
 }
@@ -72,6 +75,19 @@ enum BrokerTransition {
 }
 
 impl Controller {
+    /// Grants, renews or ends the hold of a broker, before its heartbeat is handled.
+    pub(crate) fn update_hold(
+        &self,
+        now: MonotonicTime,
+        beat: &BrokerHeartbeat,
+        sessions: &mut BrokerSessions,
+    ) {
+        if self.registered(beat.id, beat.epoch).is_ok() && is_demotion_enabled(&self.static_values)
+        {
+            sessions.record_degraded(now, beat.id, &beat.degraded_log_dirs);
+        }
+    }
+
     /// Handles a heartbeat that [`BrokerSessions::record_heartbeat`] has already recorded.
     ///
     /// Failed directories are handled first, because they change leaders and ISRs. Any other
@@ -92,8 +108,12 @@ impl Controller {
         let next =
             if is_idle { self.next(broker, beat, sessions) } else { BrokerTransition::Stays };
         records.extend(self.step(broker, next));
+        let view = self.with_reports(sessions);
         if records.is_empty() {
-            records = self.with_space(sessions.space()).hand_over_full_directories(broker);
+            records = view.demote_held_replicas(beat.id);
+        }
+        if records.is_empty() {
+            records = view.hand_over_full_directories(broker);
         }
         records.extend(self.cordon(broker, beat.cordoned_log_dirs.as_deref()));
         // Other records may change the same partitions.
@@ -118,7 +138,8 @@ impl Controller {
         sessions: &BrokerSessions,
     ) -> BrokerTransition {
         let is_lost = has_lost_all(broker, &beat.offline_log_dirs);
-        let wants_fence = beat.wants_fence || is_lost;
+        let wants_fence =
+            beat.wants_fence || is_lost || self.is_blocked_and_unneeded(beat.id, sessions);
         if broker.fenced {
             // A broker that has started a controlled shutdown must register again.
             let may_return = !broker.in_controlled_shutdown && has_read_registration(broker, beat);

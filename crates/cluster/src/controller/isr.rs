@@ -89,14 +89,15 @@ impl Controller {
         })?;
         check_epochs(broker, partition, wanted)?;
         check_members(broker, partition, wanted)?;
-        self.check_eligible(partition, wanted)?;
+        self.check_eligible(topic, partition, wanted)?;
         Ok((topic, partition))
     }
 
     /// Checks that replicas that join the ISR are active and have not restarted since the leader
-    /// saw them (KIP-841, KIP-903).
+    /// saw them (KIP-841, KIP-903), and are not held.
     fn check_eligible(
         &self,
+        topic: &TopicImage,
         partition: &PartitionImage,
         wanted: &IsrChange,
     ) -> Result<(), ControllerError> {
@@ -106,6 +107,11 @@ impl Controller {
             if !is_same || !self.is_reachable(partition, *id) {
                 let message =
                     format!("broker {id} is fenced, is shutting down or has registered again");
+                return Err(ControllerError::new(ErrorCode::INELIGIBLE_REPLICA, message));
+            }
+            let others = wanted.isr.len() - 1;
+            if !partition.isr.contains(id) && self.stays_out(topic, partition, *id, others) {
+                let message = format!("the disk of broker {id} is degraded");
                 return Err(ControllerError::new(ErrorCode::INELIGIBLE_REPLICA, message));
             }
         }

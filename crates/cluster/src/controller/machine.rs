@@ -11,8 +11,10 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId,
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 use milena_protocol::partition::TopicIdPartition;
 
+use super::sessions::BrokerSessions;
 use super::space_reports::SpaceReports;
 use crate::configs::{ConfigResolver, StaticValues, broker_keys};
+use crate::liveness::DiskHold;
 use crate::metadata::delta::ReplayError;
 use crate::metadata::image::{BrokerImage, MetadataImage};
 use crate::metadata::topic_names::ambiguous_metric_name;
@@ -55,8 +57,10 @@ pub struct Controller {
     pub(super) image: MetadataImage,
     /// Topics whose names contain dots or underscores, by their name in metrics.
     pub(super) metric_names: Arc<OrdMap<String, OrdSet<Text>>>,
-    /// Empty, except in a view from [`Controller::with_space`].
+    /// Empty, except in a view from [`Controller::with_reports`].
     pub(super) space: SpaceReports,
+    /// Likewise.
+    pub(super) hold: Option<DiskHold>,
     /// The reassignments that remove replicas, each with an offset by which it had its target.
     pub(super) removals: OrdMap<TopicIdPartition, Offset>,
 }
@@ -68,18 +72,20 @@ impl Controller {
         let removals = removals
             .map(|(topic, index, _)| (TopicIdPartition::new(topic.id(), index), image.offset()))
             .collect();
-        let (metric_names, space) = Default::default();
-        let mut controller = Self { node, static_values, image, metric_names, space, removals };
+        let (metric_names, space, hold) = Default::default();
+        let mut controller =
+            Self { node, static_values, image, metric_names, space, hold, removals };
         names.into_iter().for_each(|name| controller.note_name(name));
         controller
     }
 
-    /// A view whose decisions avoid the directories that are short of space.
-    pub fn with_space(&self, space: &SpaceReports) -> Cow<'_, Self> {
-        if self.space == *space {
+    /// A view whose decisions avoid the directories that are short of space or degraded.
+    pub fn with_reports(&self, sessions: &BrokerSessions) -> Cow<'_, Self> {
+        let (space, hold) = (sessions.space(), sessions.hold());
+        if self.space == *space && self.hold.as_ref() == hold {
             return Cow::Borrowed(self);
         }
-        Cow::Owned(Self { space: space.clone(), ..self.clone() })
+        Cow::Owned(Self { space: space.clone(), hold: hold.cloned(), ..self.clone() })
     }
 
     /// The metadata up to the last appended record.

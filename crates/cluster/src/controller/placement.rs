@@ -23,8 +23,10 @@ impl Controller {
         let is_open = |broker: &BrokerImage| broker.is_active() && !drains.contains_key(&broker.id);
         // Drained brokers are a last resort, like fenced ones.
         let has_open = self.image.brokers().any(|it| is_open(it) && it.takes_new_replicas());
-        // So are brokers that are short of space.
-        let has_space = |broker: &BrokerImage| is_open(broker) && !self.space.is_short(broker);
+        // So are brokers that are short of space, or have a degraded disk.
+        let has_space = |broker: &BrokerImage| {
+            is_open(broker) && !self.space.is_short(broker) && !self.has_hold(broker.id)
+        };
         let any_has_space = self.image.brokers().any(|it| has_space(it) && it.takes_new_replicas());
         let brokers = brokers.map(|broker| BrokerState {
             id: broker.id,

@@ -14,6 +14,7 @@ use milena_base::collections::OrdMap;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
 use super::space_reports::{ShortDirectories, SpaceReports};
+use crate::liveness::{DegradedDirectory, DiskHold, worst_condition};
 use crate::metadata::image::{BrokerImage, MetadataImage};
 use crate::time::MonotonicTime;
 
@@ -23,6 +24,7 @@ pub struct BrokerSessions {
     timeout: Duration,
     brokers: OrdMap<NodeId, BrokerSession>,
     space: SpaceReports,
+    pub(super) hold: Option<DiskHold>,
 }
 
 #[derive(Clone, Debug)]
@@ -73,7 +75,7 @@ impl BrokerSessions {
             (broker.id, BrokerSession { is_inherited: true, ..session })
         };
         let brokers = image.brokers().map(known).collect();
-        let mut sessions = Self { timeout, brokers, space: SpaceReports::default() };
+        let mut sessions = Self { timeout, brokers, space: SpaceReports::default(), hold: None };
         sessions.update_from_image(now, image);
         sessions
     }
@@ -84,6 +86,7 @@ impl BrokerSessions {
     pub fn update_from_image(&mut self, now: MonotonicTime, image: &MetadataImage) {
         self.brokers
             .retain(|id, known| image.broker(*id).is_some_and(|it| it.epoch == known.epoch));
+        self.hold.take_if(|hold| !self.brokers.contains_key(&hold.broker));
         for broker in image.brokers() {
             let known = self
                 .brokers
@@ -128,6 +131,35 @@ impl BrokerSessions {
         if let Some(known) = self.brokers.get_mut(&id).filter(|known| known.epoch == epoch) {
             known.has_unsynced_replacement = has_unsynced;
         }
+    }
+
+    /// Records the directories that a heartbeat reports as degraded. One broker has the hold, until
+    /// it has recovered, its session has expired, or another one is in a worse condition.
+    pub(super) fn record_degraded(
+        &mut self,
+        now: MonotonicTime,
+        broker: NodeId,
+        directories: &[DegradedDirectory],
+    ) {
+        let (known, condition) = (self.hold.take(), worst_condition(directories));
+        let directories = directories.to_vec();
+        self.hold = match known.filter(|hold| self.is_live(now, hold.broker)) {
+            Some(hold) if hold.broker == broker => {
+                condition.map(|_| DiskHold { directories, ..hold })
+            }
+            Some(hold) if worst_condition(&hold.directories) >= condition => Some(hold),
+            _ => condition.map(|_| DiskHold {
+                broker,
+                directories,
+                demotion_offset: Offset::NONE,
+                is_leading: true,
+            }),
+        };
+    }
+
+    /// The broker whose degraded directories are kept out of the write path.
+    pub fn hold(&self) -> Option<&DiskHold> {
+        self.hold.as_ref()
     }
 
     pub fn space(&self) -> &SpaceReports {

@@ -5,11 +5,22 @@
 //! with a request that needs neither its disk nor its controller. A peer that does not respond to
 //! the probes either is *unresponsive*.
 //!
-//! Safety never depends on this verdict: it only starts an election or shrinks an ISR, which may
+//! A node with a slow or hung disk still responds, so it judges its own directories
+//! ([`DiskMonitor`]) and reports them in its heartbeats. The controller grants one [`DiskHold`].
+//!
+//! Safety never depends on a verdict: it only starts an election or shrinks an ISR, which may
 //! happen at any time.
 
+mod client_redirect;
 mod detector;
+mod disk_hold;
+mod disk_monitor;
 mod rules;
 
+pub use client_redirect::{ClientRedirect, ClientService};
 pub use detector::{DetectorInput, DetectorOutput, FailureDetector};
+pub use disk_hold::{
+    DegradedDirectory, DiskCondition, DiskHold, HeldReplica, is_demotion_enabled, worst_condition,
+};
+pub use disk_monitor::{DirectorySample, DiskMonitor, DiskOutput, DiskSample};
 pub use rules::{DefaultDetectorRules, DetectorRules};

@@ -4,7 +4,6 @@
 use milena_protocol::api::allocate_producer_ids::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse,
 };
-use milena_protocol::api::broker_heartbeat::BrokerHeartbeatResponse;
 use milena_protocol::api::broker_registration::{
     BrokerRegistrationFeature, BrokerRegistrationListener, BrokerRegistrationRequest,
     BrokerRegistrationResponse,
@@ -13,7 +12,7 @@ use milena_protocol::api::controller_registration::{
     ControllerRegistrationFeature, ControllerRegistrationListener, ControllerRegistrationRequest,
     ControllerRegistrationResponse,
 };
-use milena_protocol::api::node_heartbeat::BrokerHeartbeatRequest;
+use milena_protocol::api::node_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use milena_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use milena_protocol::api::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
@@ -30,6 +29,7 @@ use crate::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use crate::controller::{
     BrokerSessions, Controller, ControllerDecision, ControllerError, ShortDirectories,
 };
+use crate::liveness::{DegradedDirectory, DiskHold};
 use crate::metadata::image::EndpointImage;
 use crate::time::ClockReading;
 
@@ -129,6 +129,11 @@ impl BrokerHeartbeat {
                 full: request.full_log_dirs.clone(),
             },
             has_unsynced_replacement: request.has_unsynced_replacement,
+            degraded_log_dirs: request
+                .degraded_log_dirs
+                .iter()
+                .map(DegradedDirectory::from_wire)
+                .collect(),
         }
     }
 
@@ -144,6 +149,11 @@ impl BrokerHeartbeat {
             low_log_dirs: self.short_log_dirs.low.clone(),
             full_log_dirs: self.short_log_dirs.full.clone(),
             has_unsynced_replacement: self.has_unsynced_replacement,
+            degraded_log_dirs: self
+                .degraded_log_dirs
+                .iter()
+                .map(DegradedDirectory::to_wire)
+                .collect(),
         }
     }
 }
@@ -161,7 +171,7 @@ impl HeartbeatAnswer {
 }
 
 impl ControllerApi for BrokerHeartbeatRequest {
-    type Reply = HeartbeatAnswer;
+    type Reply = (HeartbeatAnswer, Option<DiskHold>);
 
     /// Records the heartbeat first, because even a rejected request shows that the broker is alive.
     fn decide_result(
@@ -169,16 +179,21 @@ impl ControllerApi for BrokerHeartbeatRequest {
         now: ClockReading,
         controller: &Controller,
         sessions: &mut BrokerSessions,
-    ) -> ControllerDecision<Result<HeartbeatAnswer, ControllerError>> {
+    ) -> ControllerDecision<Result<Self::Reply, ControllerError>> {
         let beat = BrokerHeartbeat::in_request(self);
         sessions.record_heartbeat(now.instant, beat.id, beat.epoch, beat.metadata_offset);
         sessions.record_space(beat.id, beat.epoch, &beat.short_log_dirs);
         sessions.record_replacements(beat.id, beat.epoch, beat.has_unsynced_replacement);
-        controller.heartbeat(&beat, sessions)
+        controller.update_hold(now.instant, &beat, sessions);
+        let ControllerDecision { records, response } = controller.heartbeat(&beat, sessions);
+        controller.note_demotion(beat.id, &records, sessions);
+        let response = response.map(|response| (response, sessions.hold().cloned()));
+        ControllerDecision { records, response }
     }
 
-    fn to_response(&self, response: HeartbeatAnswer) -> BrokerHeartbeatResponse {
+    fn to_response(&self, (response, hold): Self::Reply) -> BrokerHeartbeatResponse {
         BrokerHeartbeatResponse {
+            disk_holds: hold.iter().map(DiskHold::to_wire).collect(),
             is_caught_up: response.is_caught_up,
             is_fenced: response.is_fenced,
             should_shut_down: response.should_shut_down,

@@ -19,6 +19,7 @@
 mod brokers;
 mod change_voters;
 mod controller_api;
+mod disk_holds;
 mod election_response;
 mod epoch;
 mod fetch;

@@ -4,6 +4,7 @@
 mod balance_sim;
 mod beginning;
 mod controller_sim;
+mod degraded_sim;
 mod liveness_sim;
 mod node;
 mod quorum_sim;

@@ -104,7 +104,10 @@ impl Controller {
                 ControllerError::new(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
             })?
         } else {
-            if !self.may_lead(partition, preferred) || !partition.isr.contains(&preferred) {
+            if !self.may_lead(partition, preferred)
+                || !partition.isr.contains(&preferred)
+                || has_leader && self.held_replica(partition, preferred).is_some()
+            {
                 let message = format!(
                     "The preferred leader was not available. Wait until broker {preferred} is \
                      running and in sync, and its disk is not full."
@@ -295,6 +298,7 @@ impl Controller {
                 && partition.isr.contains(&preferred)
                 && self.may_lead(partition, preferred)
                 && !self.is_full(partition, preferred)
+                && self.held_replica(partition, preferred).is_none()
                 && is_imbalanced(preferred)
         };
         let mut records = self.change_each(involves, |_, partition| {

@@ -23,6 +23,7 @@ use super::proposal::{CommittedIsr, IsrProposal, ProposalId, ProposalTracker};
 use super::read_replica::ReadReplica;
 use super::rules::{KafkaReplicaRules, ReplicaRules};
 use crate::configs;
+use crate::liveness::HeldReplica;
 use crate::time::MonotonicTime;
 
 /// The state of a broker when it starts to lead a partition.
@@ -59,6 +60,8 @@ pub enum LeaderInput {
     /// The metadata of the partition or its brokers changed.
     Learned(PartitionEpochState),
     Configured(LeaderSettings),
+    /// The follower that the controller keeps out of the ISR because of its disk, if any.
+    Held(Option<HeldReplica>),
     /// The controller responded to a proposal. If no response will come, the result is an error
     /// such as REQUEST_TIMED_OUT or NETWORK_EXCEPTION.
     Answered {
@@ -89,6 +92,7 @@ pub struct PartitionLeader<R = KafkaReplicaRules> {
     high_watermark: Offset,
     followers: OrdMap<NodeId, FollowerProgress>,
     proposals: ProposalTracker,
+    held: Option<HeldReplica>,
     /// The producers whose first sequence gap has been returned as retriable.
     retried_gaps: OrdSet<ProducerId>,
     stepped_at: MonotonicTime,
@@ -116,6 +120,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             high_watermark: high_watermark.min(log_end_offset),
             followers: followers.collect(),
             proposals: ProposalTracker::default(),
+            held: None,
             retried_gaps: OrdSet::new(),
             standing,
             stepped_at: now,
@@ -141,6 +146,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             LeaderInput::Fetched(fetch) => self.fetched(now, &fetch),
             LeaderInput::Learned(standing) => self.learn(standing),
             LeaderInput::Configured(settings) => self.settings = settings,
+            LeaderInput::Held(held) => self.held = held,
             LeaderInput::Answered { proposal, response } => {
                 self.on_response(now, proposal, response)
             }
@@ -370,12 +376,16 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             && self.is_eligible(id, now)
     }
 
-    /// Whether the controller would accept it, as far as is known: its broker is active, and
-    /// fetches with its current broker epoch.
+    /// Whether the controller would accept it, as far as is known: its broker is active,
+    /// fetches with its current broker epoch, and is not held.
     fn is_eligible(&self, id: NodeId, now: MonotonicTime) -> bool {
         let fetches = self.followers.get(&id).and_then(|progress| progress.broker_epoch);
         let is_same = |peer: &ReplicaBroker| fetches.is_none_or(|epoch| epoch == peer.epoch);
+        let stays_out = |held: HeldReplica| {
+            held.broker == id && held.stays_out(self.standing.isr.len(), self.min_in_sync())
+        };
         self.proposals.may_join(now)
+            && !self.held.is_some_and(stays_out)
             && self.peer(id).is_some_and(|peer| peer.is_active && is_same(peer))
     }
 

@@ -469,3 +469,16 @@ fn a_follower_without_space_leaves_the_isr_at_once_and_returns_when_it_has_caugh
     fixture.fetched(3, 7);
     assert_eq!(fixture.proposed_isr(), Some(vec![1, 2, 3]));
 }
+
+#[test]
+fn a_held_follower_is_neither_awaited_nor_proposed_until_it_is_needed() {
+    let mut fixture = LeaderFixture::begin(&[1, 2], 1);
+    fixture.step(LeaderInput::Held(Some(HeldReplica { broker: NodeId(3), is_hung: false })));
+    fixture.fetched(3, 5);
+    fixture.appended(9);
+    assert_eq!(fixture.fetched(2, 9), Offset(9));
+    fixture.fetched(3, 9);
+    assert_eq!(fixture.proposed_isr(), None);
+    fixture.step(LeaderInput::Learned(standing(&[1], 10)));
+    assert_eq!(fixture.proposed_isr(), Some(vec![1, 3]));
+}

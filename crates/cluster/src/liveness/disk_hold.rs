@@ -1,0 +1,92 @@
+//! What a broker reports about its degraded directories, and the hold that keeps their replicas out
+//! of the ISRs. Neither is in the metadata log: every heartbeat and its response repeat them.
+
+use std::time::Duration;
+
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{NodeId, Offset, Uuid};
+
+use crate::configs::{StaticValues, broker_keys};
+use crate::metadata::image::{MetadataImage, PartitionImage};
+
+/// Whether brokers may be demoted. An operator who sets a timeout expects no failover before it.
+pub fn is_demotion_enabled(values: &StaticValues) -> bool {
+    !values.contains_key(broker_keys::BROKER_SESSION_TIMEOUT_MS.name())
+        && !values.contains_key(broker_keys::REPLICA_LAG_TIME_MAX_MS.name())
+}
+
+/// The state of a degraded directory, in order of severity. The numbers are part of the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskCondition {
+    /// It is fast again, but not yet for long enough.
+    Recovering = 0,
+    Slow = 1,
+    /// A sync has taken more than five seconds.
+    Hung = 2,
+    /// It is hung, and the broker cannot apply metadata. That affects all its replicas.
+    BlocksMetadata = 3,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DegradedDirectory {
+    pub id: Uuid,
+    pub path: Text,
+    pub condition: DiskCondition,
+    /// How long its last slow sync took, or has taken so far.
+    pub latency: Duration,
+}
+
+/// The worst condition of these directories; `None` if there are none.
+pub fn worst_condition(directories: &[DegradedDirectory]) -> Option<DiskCondition> {
+    directories.iter().map(|directory| directory.condition).max()
+}
+
+/// The one broker whose degraded directories are kept out of the write path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DiskHold {
+    pub broker: NodeId,
+    pub directories: Vec<DegradedDirectory>,
+    /// The last metadata record that demoted or fenced it; −1 if this controller wrote none.
+    pub demotion_offset: Offset,
+    /// Whether it still leads a partition.
+    pub is_leading: bool,
+}
+
+impl DiskHold {
+    /// Returns the replica of a partition to which the hold applies, if any.
+    pub fn replica_of(
+        &self,
+        image: &MetadataImage,
+        partition: &PartitionImage,
+    ) -> Option<HeldReplica> {
+        let id = partition.directory_of(self.broker)?;
+        let condition_of =
+            |id: &Uuid| self.directories.iter().find(|it| it.id == *id).map(|it| it.condition);
+        let condition = match condition_of(&id) {
+            _ if self.blocks_metadata() => DiskCondition::BlocksMetadata,
+            Some(condition) => condition,
+            // A replica that is not assigned yet is in one of them.
+            None => image.broker(self.broker)?.log_dirs.iter().map(condition_of).min()??,
+        };
+        Some(HeldReplica { broker: self.broker, is_hung: condition >= DiskCondition::Hung })
+    }
+
+    pub fn blocks_metadata(&self) -> bool {
+        worst_condition(&self.directories) == Some(DiskCondition::BlocksMetadata)
+    }
+}
+
+/// A replica in a degraded directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeldReplica {
+    pub broker: NodeId,
+    pub is_hung: bool,
+}
+
+impl HeldReplica {
+    /// Whether it belongs outside an ISR that has this many other members. Lower latency is not
+    /// worth the last redundancy, but a hung replica provides none.
+    pub fn stays_out(self, others: usize, min_in_sync: usize) -> bool {
+        others >= min_in_sync.max(if self.is_hung { 1 } else { 2 })
+    }
+}
