@@ -18,6 +18,7 @@ use milena_runtime::telemetry::topic_rates::{
 };
 
 use crate::broker::Broker;
+use crate::controller::disk_status::DiskCheckQuery;
 use crate::services::backup::flush_report;
 use crate::services::balancer::{self, LoadQuery};
 use crate::services::ca::{CaStatus, CaStatusQuery};
@@ -167,6 +168,10 @@ reports! {
     }
     MirrorProgress: MirrorProgressQuery<'_> {
         build: broker.mirrors.progress(name),
+        hide: { /* It names nothing. */ },
+    }
+    DiskCheck: DiskCheckQuery {
+        build: broker.controllers.local.disks().check_for_peer(&broker.replicas).await,
         hide: { /* It names nothing. */ },
     }
     MirrorCheck: SourceCheckQuery {

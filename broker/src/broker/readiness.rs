@@ -1,9 +1,10 @@
 //! Tracks whether the node serves clients and is connected to its cluster. A listener that clients
 //! share with the quorum accepts connections before clients are served.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
+use milena_cluster::liveness::ClientService;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -21,6 +22,7 @@ pub struct Readiness {
     reached_at: watch::Sender<Option<Instant>>,
     is_cut_off: AtomicBool,
     has_caught_up: AtomicBool,
+    client_service: AtomicU8,
 }
 
 impl Readiness {
@@ -35,6 +37,19 @@ impl Readiness {
     pub async fn ready(&self) {
         // Cannot fail: `self` owns the sender.
         let _ = self.serves_clients.subscribe().wait_for(|is_ready| *is_ready).await;
+    }
+
+    pub fn set_client_service(&self, service: ClientService) {
+        self.client_service.store(service as u8, Ordering::Relaxed);
+    }
+
+    /// What the node serves, which is limited while a degraded disk keeps its metadata outdated.
+    pub fn client_service(&self) -> ClientService {
+        match self.client_service.load(Ordering::Relaxed) {
+            0 => ClientService::Full,
+            1 => ClientService::WithoutMetadata,
+            _ => ClientService::None,
+        }
     }
 
     /// Records that another broker has connected to this one's advertised address.

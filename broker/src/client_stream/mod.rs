@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, IoSlice, Read, Write};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _, RawFd};
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
@@ -59,6 +59,15 @@ impl ClientStream {
             Self::Tls(stream) => (&stream.socket, bytes.saturating_sub(TLS_RECORD_BYTES).max(1)),
         };
         tcp::of_system(socket).is_some_and(|it| setsockopt(it, ReceiveLowWater, &bytes).is_ok())
+    }
+
+    /// The socket's descriptor; `None` in a simulation.
+    pub fn descriptor(&self) -> Option<RawFd> {
+        let socket = match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(stream) => &stream.socket,
+        };
+        Some(tcp::of_system(socket)?.as_raw_fd())
     }
 
     /// Waits until the socket may be writable.

@@ -15,6 +15,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 use milena_runtime::system::environment::NodeEnvironment;
 use tokio::sync::oneshot;
 
+use super::disk_status::DiskStatus;
 use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerInbox, QuorumView};
 use super::leader_duties::LeaderDuties;
@@ -47,6 +48,7 @@ pub struct ControllerDriver {
     /// The duties of the active controller, while this node leads the quorum.
     pub(super) duties: Option<LeaderDuties>,
     pub(super) detector: Arc<SharedDetector>,
+    pub(super) disks: Arc<DiskStatus>,
     linger: SyncLinger,
     idle_interval: Option<Duration>,
     /// The records with which the directory was formatted for a new cluster, if there are any.
@@ -76,6 +78,7 @@ impl ControllerDriver {
             quorum: QuorumDriver::new(member, store, rules, clock),
             duties: None,
             detector: Arc::default(),
+            disks: Arc::default(),
             linger: SyncLinger::new(timing.linger),
             idle_interval: timing.idle_interval,
             first_records: Vec::new(),
@@ -109,8 +112,13 @@ impl ControllerDriver {
     }
 
     /// Publishes committed images through `publish`, on a thread of their own.
-    pub fn publish_to(&mut self, publish: PublishCallback) -> std::io::Result<()> {
-        let queue = PublishQueue::open(publish, self.environment.threads)?;
+    pub fn publish_to(&mut self, mut publish: PublishCallback) -> std::io::Result<()> {
+        let disks = Arc::clone(&self.disks);
+        let timed: PublishCallback = Box::new(move |image, changes| {
+            let _wait = disks.metadata_work.begin();
+            publish(image, changes);
+        });
+        let queue = PublishQueue::open(timed, self.environment.threads)?;
         self.quorum.decisions.publish_to(queue);
         Ok(())
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use milena_base::collections::OrdSet;
 use milena_cluster::configs::broker_keys;
-use milena_cluster::liveness::{DetectorInput, DetectorOutput};
+use milena_cluster::liveness::{DetectorInput, DetectorOutput, is_demotion_enabled};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::{BrokerConnector, NodeDialer, PeerPurpose};
@@ -105,8 +105,7 @@ impl PeerWatch {
         Self {
             to_brokers: BrokerConnector::new(PeerPurpose::BrokerProbe, config, metadata.clone()),
             to_leader: NodeDialer::new(PeerPurpose::ControllerProbe, config),
-            watches_brokers: is_default(broker_keys::BROKER_SESSION_TIMEOUT_MS)
-                && is_default(broker_keys::REPLICA_LAG_TIME_MAX_MS),
+            watches_brokers: is_demotion_enabled(config.static_values()),
             watches_leader: is_default(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS),
             controller,
             metadata,

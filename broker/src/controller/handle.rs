@@ -20,6 +20,7 @@ use milena_runtime::telemetry::state::QuorumPerformance;
 use milena_storage::LogReader;
 use tokio::sync::{oneshot, watch};
 
+use super::disk_status::DiskStatus;
 use super::quorum_meter::QuorumMeter;
 use super::shared_detector::SharedDetector;
 use super::work_queue::WorkSender;
@@ -193,6 +194,7 @@ pub struct ControllerHandle {
     pub(super) view: watch::Receiver<QuorumView>,
     pub(super) meter: Arc<QuorumMeter>,
     pub(super) detector: Arc<SharedDetector>,
+    pub(super) disks: Arc<DiskStatus>,
     pub(super) log: Option<Arc<LogReader>>,
 }
 
@@ -208,6 +210,7 @@ impl ControllerHandle {
             view,
             meter: Arc::default(),
             detector: Arc::default(),
+            disks: Arc::default(),
             log: None,
         }
     }
@@ -305,6 +308,10 @@ impl ControllerHandle {
     /// The failure detector, which knows when each member of the quorum was last in contact.
     pub fn detector(&self) -> &SharedDetector {
         &self.detector
+    }
+
+    pub fn disks(&self) -> &DiskStatus {
+        &self.disks
     }
 
     /// Demotes an unresponsive broker, if this node's controller is the active one.

@@ -15,6 +15,7 @@ mod copy_repair;
 mod decisions;
 pub mod decoy_secret;
 pub mod directory_assignments;
+pub mod disk_status;
 mod driver;
 mod error;
 pub mod failure_detection;

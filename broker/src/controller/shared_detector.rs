@@ -5,12 +5,14 @@ use milena_cluster::liveness::{DetectorInput, DetectorOutput, FailureDetector};
 use milena_protocol::ids::NodeId;
 use milena_runtime::system::clock::SteadyClock;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 #[derive(Debug, Default)]
 pub struct SharedDetector {
     machine: Mutex<FailureDetector>,
     clock: SteadyClock,
+    stepped: Notify,
 }
 
 impl SharedDetector {
@@ -22,7 +24,13 @@ impl SharedDetector {
     pub fn step(&self, input: DetectorInput) -> Vec<DetectorOutput> {
         let mut outputs = Vec::new();
         self.machine.lock().step(self.clock.now(), input, &mut outputs);
+        self.stepped.notify_waiters();
         outputs
+    }
+
+    /// Waits for the next step, so that periodic work needs no wake-up of its own.
+    pub async fn stepped(&self) {
+        self.stepped.notified().await;
     }
 
     /// When the next tick is due; none while no peer is watched.

@@ -47,6 +47,7 @@ impl ControllerDriver {
             view: self.quorum.watch(),
             meter: self.quorum.meter().clone(),
             detector: self.detector.clone(),
+            disks: self.disks.clone(),
             log: Some(self.quorum.store.log.reader()),
         };
         match events {
@@ -83,12 +84,14 @@ impl ControllerDriver {
 
     fn run(&mut self, events: &Receiver<ControllerEvent>) -> Result<(), FatalError> {
         self.quorum.may_block = true;
+        let disks = self.disks.clone();
         let mut stalls = StallDetector::default();
         while !self.is_stopped {
             let first = match events.recv_timeout(self.idle_time()) {
                 Err(RecvTimeoutError::Disconnected) => break,
                 received => received.ok(),
             };
+            let _wait = disks.metadata_work.begin();
             self.process_batch(&mut first.into_iter().chain(events.try_iter()), &mut stalls)?;
         }
         Ok(())

@@ -7,6 +7,7 @@
 //! requests.
 
 use std::future::{Future, poll_fn};
+use std::os::fd::RawFd;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -16,8 +17,10 @@ use milena_base::sort::StableSort;
 use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_replication::peers::PeerPurpose;
 use milena_runtime::request::RequestContext;
 use milena_runtime::system::striped::Striped;
+use nix::sys::socket::{Shutdown, shutdown};
 use parking_lot::Mutex;
 
 /// Requests in a ring.
@@ -89,12 +92,48 @@ impl RequestMark {
 pub struct ConnectionActivity {
     request: AtomicU64,
     client: OnceLock<Text>,
+    socket: Mutex<Option<RawFd>>,
+}
+
+/// While this exists, [`FlightRecorder::disconnect_clients`] may shut a socket down. It must be
+/// dropped before the socket is closed.
+pub struct ClosableSocket(Arc<ConnectionActivity>);
+
+impl ClosableSocket {
+    pub fn new(activity: &Arc<ConnectionActivity>, socket: Option<RawFd>) -> Self {
+        *activity.socket.lock() = socket;
+        Self(Arc::clone(activity))
+    }
+}
+
+impl Drop for ClosableSocket {
+    fn drop(&mut self) {
+        *self.0.socket.lock() = None;
+    }
 }
 
 impl ConnectionActivity {
     /// Notes the request that the connection is busy with, or none.
     pub fn set(&self, mark: Option<RequestMark>) {
         self.request.store(mark.unwrap_or_default().0, Ordering::Relaxed);
+    }
+
+    fn open_request(&self, now_ms: u64) -> Option<OpenRequest> {
+        let word = self.request.load(Ordering::Relaxed);
+        let stage = match word >> STAGE_SHIFT {
+            1 => Stage::Running,
+            2 => Stage::Waiting,
+            3 => Stage::Sending,
+            _ => return None,
+        };
+        let came_at_ms = word & ((1 << API_SHIFT) - 1);
+        Some(OpenRequest {
+            api: ApiKey::from_number(i16::from((word >> API_SHIFT) as u8))?,
+            client: self.client.get().cloned().unwrap_or_default(),
+            stage,
+            age: Duration::from_millis(now_ms.saturating_sub(came_at_ms)),
+            mark: RequestMark(word),
+        })
     }
 
     /// Drives the handler of a request, and shows whether it runs or waits.
@@ -170,6 +209,30 @@ impl FlightRecorder {
         activity
     }
 
+    /// Disconnects all clients other than nodes, or only those whose write or running request has
+    /// been blocked for `blocked_for`. This works even if their tasks are blocked in the kernel.
+    pub fn disconnect_clients(&self, blocked_for: Option<Duration>) {
+        let now_ms = self.began.elapsed().as_millis() as u64;
+        let connections = self.connections.lock().clone();
+        for connection in connections.iter().filter_map(Weak::upgrade) {
+            let is_selected = match blocked_for {
+                None => {
+                    !connection.client.get().is_some_and(|it| PeerPurpose::is_node_client_id(it))
+                }
+                Some(limit) => connection.open_request(now_ms).is_some_and(|it| {
+                    it.age >= limit
+                        && (it.stage == Stage::Running
+                            || matches!(it.api, ApiKey::Produce | ApiKey::OffsetCommit))
+                }),
+            };
+            let mut socket = connection.socket.lock();
+            if let Some(socket) = socket.take_if(|_| is_selected) {
+                // The client may have disconnected already.
+                let _ = shutdown(socket, Shutdown::Both);
+            }
+        }
+    }
+
     /// Notes that a connection begins to handle a request. Returns the mark for its later stages.
     pub fn begin(&self, connection: &ConnectionActivity, context: &RequestContext) -> RequestMark {
         if connection.client.get().is_none() && !context.client_id.is_empty() {
@@ -216,23 +279,7 @@ impl FlightRecorder {
         let mut open: Vec<OpenRequest> = connections
             .iter()
             .filter_map(Weak::upgrade)
-            .filter_map(|connection| {
-                let word = connection.request.load(Ordering::Relaxed);
-                let stage = match word >> STAGE_SHIFT {
-                    1 => Stage::Running,
-                    2 => Stage::Waiting,
-                    3 => Stage::Sending,
-                    _ => return None,
-                };
-                let came_at_ms = word & ((1 << API_SHIFT) - 1);
-                Some(OpenRequest {
-                    api: ApiKey::from_number(i16::from((word >> API_SHIFT) as u8))?,
-                    client: connection.client.get().cloned().unwrap_or_default(),
-                    stage,
-                    age: Duration::from_millis(now_ms.saturating_sub(came_at_ms)),
-                    mark: RequestMark(word),
-                })
-            })
+            .filter_map(|connection| connection.open_request(now_ms))
             .collect();
         open.stable_sort_by_key(|request| std::cmp::Reverse(request.age));
         open

@@ -4,6 +4,7 @@
 
 mod bootstrap_record;
 mod controller_registration;
+pub mod degraded_disks;
 mod discovery;
 mod duplicate_node_id;
 mod formation;

@@ -39,7 +39,7 @@ use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::client_stream::{ClientStream, is_temporary};
 use crate::controller::broker_liveness;
-use crate::diagnostics::flight_recorder::{ConnectionActivity, RequestMark, Stage};
+use crate::diagnostics::flight_recorder::{ClosableSocket, ConnectionActivity, RequestMark, Stage};
 
 /// The maximum number of in-flight produces per connection; beyond it, no request is read.
 const MAX_PENDING: usize = 64;
@@ -90,6 +90,8 @@ pub enum DisconnectReason {
     OutOfMemory,
     /// The client did not read a response, and others needed its memory.
     Evicted,
+    /// The client has to use another broker, because this one cannot apply metadata.
+    Redirected,
     Failed(io::Error),
 }
 
@@ -165,6 +167,9 @@ fn log_closed(
         DisconnectReason::SessionEnded(end) => {
             debug!(%address, listener, "connection closed: {end}");
         }
+        DisconnectReason::Redirected => {
+            debug!(%address, listener, "connection closed: this broker's metadata is outdated");
+        }
         DisconnectReason::OutOfMemory => {
             debug!(%address, listener, "connection closed: no memory for requests");
         }
@@ -187,6 +192,8 @@ struct PendingProduce {
 
 struct ClientConnection<'a> {
     broker: &'a Arc<Broker>,
+    /// Declared before the stream, so that it is dropped before the descriptor can be reused.
+    _closable: ClosableSocket,
     stream: ClientStream,
     peer: Arc<ConnectionPeer>,
     permit: &'a ConnectionPermit,
@@ -224,8 +231,11 @@ impl<'a> ClientConnection<'a> {
         peer: Arc<ConnectionPeer>,
         permit: &'a ConnectionPermit,
     ) -> Self {
+        let activity = broker.diagnostics.requests.connected();
+        let socket = stream.descriptor().filter(|_| peer.scope != ListenerScope::Controllers);
         Self {
             broker,
+            _closable: ClosableSocket::new(&activity, socket),
             stream,
             revocation: peer.session.as_ref().map(|it| it.watch()).unwrap_or_default(),
             peer,
@@ -241,7 +251,7 @@ impl<'a> ClientConnection<'a> {
             accounting: ResponseAccounting::default(),
             traced: Vec::new(),
             frame_began_at: None,
-            activity: broker.diagnostics.requests.connected(),
+            activity,
             latest: None,
         }
     }
@@ -306,6 +316,9 @@ impl<'a> ClientConnection<'a> {
         let request =
             dispatch::read_header(&self.peer, frame).map_err(DisconnectReason::BadRequest)?;
         self.has_requested = true;
+        if dispatch::is_redirected(self.broker, &request) {
+            return Err(DisconnectReason::Redirected);
+        }
         if self.peer.scope == ListenerScope::All && !self.broker.readiness.is_ready() {
             dispatch::wait_until_ready(self.broker, &request).await;
         }

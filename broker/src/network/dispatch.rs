@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use milena_cluster::liveness::ClientService;
 use milena_protocol::api::header::RequestHeader;
 use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::api::produce::{ProduceRequest, ProduceResponse};
@@ -21,6 +22,7 @@ use milena_protocol::api::{self, ApiKey, Request};
 use milena_protocol::codec::Reader;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
+use milena_replication::peers::PeerPurpose;
 use milena_runtime::request::api_table::{self, RespondingNode};
 use milena_runtime::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
@@ -76,6 +78,24 @@ pub async fn wait_until_ready(broker: &Broker, request: &IncomingRequest) {
         .is_some_and(|api| api.is_served_on(ListenerScope::Controllers));
     if !is_for_controllers {
         broker.readiness.ready().await;
+    }
+}
+
+/// Whether a request must go to another broker, because this one's metadata is outdated.
+pub fn is_redirected(broker: &Broker, request: &IncomingRequest) -> bool {
+    let service = broker.readiness.client_service();
+    if service == ClientService::Full || request.context.peer.scope == ListenerScope::Controllers {
+        return false;
+    }
+    match request.key {
+        ApiKey::Metadata | ApiKey::DescribeTopicPartitions | ApiKey::FindCoordinator => true,
+        // Probes, and DescribeNodeStatus, which has the key of DescribeCluster.
+        ApiKey::ApiVersions | ApiKey::DescribeCluster => false,
+        ApiKey::Produce => service == ClientService::None,
+        _ => {
+            service == ClientService::None
+                && !PeerPurpose::is_node_client_id(&request.context.client_id)
+        }
     }
 }
 

@@ -41,7 +41,7 @@ use crate::controller::metadata_scrubber::scrub_metadata;
 use crate::controller::{broker_liveness, decoy_secret};
 use crate::diagnostics::stall_watch::{self, WatchedNode};
 use crate::membership::registration::{BrokerLifecycle, EndOfLife};
-use crate::membership::{self, reachability, removal_notice::RemovalNotice};
+use crate::membership::{self, degraded_disks, reachability, removal_notice::RemovalNotice};
 use crate::network::listener::{self, BoundListener};
 use crate::network::{truststores, zookeeper};
 use crate::services::backup;
@@ -356,6 +356,9 @@ fn start_background_tasks(
 ) {
     let tasks = &broker.diagnostics.tasks;
     tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
+    tasks.spawn("disk monitor", degraded_disks::watch_disks(broker.clone()));
+    tasks::spawn(degraded_disks::redirect_clients(broker.clone()));
+    tasks::spawn(degraded_disks::exclude_held_followers(broker.clone()));
     tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
     maintenance::spawn_tasks(logs, tasks);
     let peers = broker.peers.questions.apart();

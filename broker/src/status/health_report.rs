@@ -14,6 +14,7 @@ use milena_storage::{LogDirectory, SpaceState};
 use tokio::time::timeout;
 
 use super::blocked_consumers::BlockedConsumers;
+use super::disk_latency::degraded_disks;
 use crate::broker::Broker;
 use crate::services::ca::certificates::expiring_certificates;
 use crate::services::tiering::tier_problems;
@@ -59,6 +60,7 @@ pub fn observations(broker: &Broker) -> NodeObservations {
         // Not from the last sample: a node that has just started must not seem healthy.
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
         exhaustion: broker.replicas.recent_exhaustion().map(|error| error.to_string()),
+        degraded_disks: degraded_disks(broker),
         replica_losses: broker.replicas.losses(),
         tier: tier_problems(&broker.tier_sources()),
         mirrors: MirrorProblems::of(&broker.mirrors.report("")),

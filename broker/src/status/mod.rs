@@ -5,6 +5,7 @@
 //! DescribeNodeStatus.
 
 mod blocked_consumers;
+mod disk_latency;
 pub mod group_lag;
 mod group_samples;
 mod group_scrape;

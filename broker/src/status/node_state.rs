@@ -19,6 +19,7 @@ use milena_runtime::telemetry::state::{
 use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 
+use super::disk_latency::LatencyMetrics;
 use super::group_scrape;
 use super::space_metrics::SpaceMetrics;
 use crate::broker::Broker;
@@ -122,6 +123,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             broker.tiering.clone(),
             broker.mirrors.metrics(),
             Arc::new(SpaceMetrics::of(broker)),
+            Arc::new(LatencyMetrics::of(broker)),
             broker.config.otlp.logs.clone(),
         ],
         directory_moves: broker.replicas.moves().state(),

@@ -54,11 +54,13 @@ pub enum StatusKind {
     MirrorProgress = 17,
     /// Connects to the source of a link, and reports what can be copied.
     MirrorCheck = 18,
+    /// Syncs one byte in each directory, and reports how long that took.
+    DiskCheck = 19,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -78,12 +80,13 @@ impl StatusKind {
         Self::Mirrors,
         Self::MirrorProgress,
         Self::MirrorCheck,
+        Self::DiskCheck,
     ];
 
-    /// Whether it makes the broker send requests to another system, and so needs ALTER on the
-    /// cluster instead of DESCRIBE.
+    /// Whether it makes the broker write, or send requests to another system, and so needs ALTER on
+    /// the cluster instead of DESCRIBE.
     pub fn needs_alter(self) -> bool {
-        matches!(self, Self::TierFlush | Self::MirrorCheck)
+        matches!(self, Self::TierFlush | Self::MirrorCheck | Self::DiskCheck)
     }
 
     pub fn from_number(number: i8) -> Option<Self> {
@@ -115,6 +118,7 @@ impl StatusKind {
             | Self::Mirrors
             | Self::MirrorProgress
             | Self::MirrorCheck
+            | Self::DiskCheck
             | Self::ZooKeeper
             | Self::NodeHistory
             | Self::TopicHistory

@@ -1,5 +1,6 @@
 //! Requests to the active controller, on this node or another one.
 
+mod degraded;
 mod requests;
 
 use std::sync::Arc;

@@ -13,6 +13,7 @@ use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::heartbeats::{BrokerHeartbeat, HeartbeatAnswer};
 use milena_cluster::controller::{Controller, ControllerDecision, ShortDirectories, features};
+use milena_cluster::liveness::{DiskCondition, DiskHold, worst_condition};
 use milena_cluster::metadata::batch::CORDONED;
 use milena_cluster::metadata::image::{BrokerImage, MetadataImage};
 use milena_cluster::wire::broker_epoch;
@@ -275,11 +276,17 @@ impl BrokerLifecycle {
         let QuorumView { leader, epoch: leader_epoch, .. } = self.local().quorum();
         let mut informed = (leader, leader_epoch);
         let mut failures = UnreportedFailures::default();
+        let mut degraded = self.local().disks().own.subscribe();
         loop {
             let cordon = self.cordon(&self.metadata.image());
             // A directory that fails during this heartbeat is reported by the next one.
             let failed = self.failed_directories();
-            let beat = self.send_heartbeat(epoch, false).await;
+            let beat = tokio::select! {
+                biased;
+                // This heartbeat may be waiting for the disk that the next one reports.
+                _ = degraded.changed() => continue,
+                beat = self.send_heartbeat(epoch, false) => beat,
+            };
             if failures.note(failed, beat.is_ok()) >= self.directory_failure_timeout {
                 let failed = self.directories.iter().filter(|directory| directory.is_offline());
                 let paths = failed.map(|directory| directory.path().to_owned());
@@ -310,6 +317,8 @@ impl BrokerLifecycle {
                         Ok(None)
                     }
                     () = self.replicas.space_changed() => Ok(None),
+                    _ = degraded.changed() => Ok(None),
+                    () = self.local().disks().heartbeat_due.notified() => Ok(None),
                 }
             };
             // Another controller, or a change of the directories, ends the pause early.
@@ -421,10 +430,18 @@ impl BrokerLifecycle {
             offline_log_dirs: self.failed_directories(),
             cordoned_log_dirs: self.cordoned(),
             short_log_dirs: self.short_directories(),
+            degraded_log_dirs: self.local().disks().own.borrow().clone(),
             // After the offset, so that it covers the reassignments up to there.
             has_unsynced_replacement: self.replicas.has_unsynced_replacement(),
             ..BrokerHeartbeat::of(self.registration.id, epoch)
         };
-        HeartbeatAnswer::in_response(&self.channel.decided(beat.to_request()).await?)
+        let response = if worst_condition(&beat.degraded_log_dirs) >= Some(DiskCondition::Slow) {
+            self.channel.heartbeat_to_any_voter(beat.to_request()).await?
+        } else {
+            self.channel.decided(beat.to_request()).await?
+        };
+        let state = HeartbeatAnswer::in_response(&response)?;
+        self.local().disks().set_hold(DiskHold::in_response(&response));
+        Ok(state)
     }
 }

@@ -36,7 +36,8 @@ pub struct PlannedRound {
 }
 
 pub fn own_load(balancer: &Balancer) -> BrokerLoad {
-    let mut load = BrokerLoad::default();
+    let is_degraded = balancer.controller.disks().hold_of(balancer.node_id).is_some();
+    let mut load = BrokerLoad { is_degraded, ..BrokerLoad::default() };
     for usage in balancer.replicas.directories().iter().map(|directory| directory.usage()) {
         if let Some(space) = usage.space.filter(|_| usage.offline_reason.is_none()) {
             load.total_bytes += space.total_bytes;

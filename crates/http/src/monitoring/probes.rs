@@ -10,6 +10,7 @@ use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::monitoring::{
     ExpositionFormat, LabelFilter, Metrics, NodeState, directories, node_state,
 };
+use milena_cluster::liveness::ClientService;
 use milena_cluster::reachability;
 use milena_protocol::ids::NodeId;
 use milena_reports::format::counts::counted;
@@ -61,6 +62,9 @@ impl HttpRequestContext {
         }
         if is_broker && !broker.metadata.image().is_live(broker.node_id) {
             return Err("this broker is fenced; see its log for why its heartbeats fail".to_owned());
+        }
+        if broker.readiness.client_service() != ClientService::Full {
+            return Err("this broker cannot apply metadata, because a disk is degraded".to_owned());
         }
         if broker.readiness.is_cut_off()
             || !is_broker && !broker.controllers.local.quorum().has_leader_contact

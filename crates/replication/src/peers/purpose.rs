@@ -71,6 +71,8 @@ pub enum PeerPurpose {
 }
 
 impl PeerPurpose {
+    const QUORUM_CLIENT_ID: &str = "milena-quorum";
+
     /// The client id that new nodes use with each other; they respond to no other client.
     pub const FORMATION_CLIENT_ID: &str = "milena-new-node";
 
@@ -95,6 +97,13 @@ impl PeerPurpose {
     /// Whether a client id is that of a follower's fetcher.
     pub fn is_fetcher_client_id(client_id: &str) -> bool {
         client_id.starts_with("broker-") && client_id.ends_with("-fetcher")
+    }
+
+    /// Whether a client id is that of a broker or of a member of the quorum.
+    pub fn is_node_client_id(client_id: &str) -> bool {
+        Self::is_broker_client_id(client_id)
+            || client_id.starts_with("milena-broker-")
+            || [Self::QUORUM_CLIENT_ID, Self::VOTERS_CLIENT_ID].contains(&client_id)
     }
 
     pub(super) fn connection_options(self, config: &Config) -> ConnectionOptions {
@@ -134,7 +143,7 @@ impl PeerPurpose {
     /// The client id under which the other node logs and counts this one.
     fn client_id(self, node: NodeId) -> String {
         match self {
-            Self::Quorum => "milena-quorum".to_owned(),
+            Self::Quorum => Self::QUORUM_CLIENT_ID.to_owned(),
             Self::ActiveController => Self::controller_client_id(node),
             Self::ControllerProbe | Self::BrokerProbe => format!("broker-{node}-probe"),
             Self::Replication => format!("broker-{node}-fetcher"),

@@ -223,6 +223,15 @@ pub(super) const LOW_DISKS: FindingKind = FindingKind {
     command: Some("milena cluster balance --dry-run"),
 };
 
+pub(super) const DEGRADED_DISKS: FindingKind = FindingKind {
+    id: "degraded disks",
+    one: "1 disk is degraded",
+    many: "disks are degraded",
+    advice: "Check the volume, its I/O limits and the kernel log. The replicas rejoin once the \
+             disk has been fast for a minute, or for longer after a relapse.",
+    command: Some("milena debug"),
+};
+
 pub(super) const EXHAUSTED_NODES: FindingKind = FindingKind {
     id: "nodes out of descriptors or memory",
     one: "1 node rejects writes for lack of file descriptors or memory",

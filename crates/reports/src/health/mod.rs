@@ -41,7 +41,7 @@ pub use hidden_partition::HiddenPartition;
 pub use mirror_problems::{MirrorProblems, mirror_lag_ms};
 pub use node_check::{ObservedName, full_disks};
 pub use observations::{
-    HeldLetters, NodeObservations, RegistryProblems, SetAsideReport, SlowFollower,
+    DegradedDisk, HeldLetters, NodeObservations, RegistryProblems, SetAsideReport, SlowFollower,
 };
 pub use offline_storage::OfflineStorage;
 pub use partition::{PartitionHealth, PartitionState};

@@ -4,11 +4,11 @@ use milena_base::collections::{OrdMap, OrdSet};
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
-    BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, EXHAUSTED_NODES,
-    FULL_DISKS, HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS, LOW_DISKS,
-    OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES, REBALANCING_GROUPS,
-    REGISTRY_FAILURES, REGISTRY_WARNINGS, SLOW_FOLLOWERS, STALLED_NODES, STRAY_LOGS,
-    UNBALANCED_CLUSTER, ZOOKEEPER_OUTAGES,
+    BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, DEGRADED_DISKS,
+    EXHAUSTED_NODES, FULL_DISKS, HELD_DEAD_LETTERS, HUNG_NODES, JOINING_VOTERS, LONG_TRANSACTIONS,
+    LOW_DISKS, OFFLINE_DIRECTORIES, OFFLINE_LOGS, PENDING_BALANCE, QUARANTINED_FILES,
+    REBALANCING_GROUPS, REGISTRY_FAILURES, REGISTRY_WARNINGS, SLOW_FOLLOWERS, STALLED_NODES,
+    STRAY_LOGS, UNBALANCED_CLUSTER, ZOOKEEPER_OUTAGES,
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
@@ -48,6 +48,8 @@ pub(super) struct NodeCheck {
     faults: OrdMap<NodeId, &'static str>,
     full_disks: Vec<String>,
     low_disks: Vec<String>,
+    /// By node and path, because all brokers report the demoted one.
+    degraded_disks: OrdMap<(i32, String), String>,
     exhausted: Vec<String>,
     stray_logs: AffectedItems,
     quarantined_files: AffectedItems,
@@ -153,6 +155,11 @@ impl NodeCheck {
             self.full_disks.extend(directory.is_full().then(|| describe_disk(node, directory)));
             self.low_disks.extend(directory.is_low().then(|| describe_disk(node, directory)));
         }
+        for disk in &observed.degraded_disks {
+            let description = format!("{} of node {}: {}", disk.path, disk.node_id, disk.state);
+            self.degraded_disks.insert((disk.node_id, disk.path.clone()), description);
+            self.faults.entry(NodeId(disk.node_id)).or_insert(DEGRADED_DISKS.id);
+        }
         self.exhausted.extend(observed.exhaustion.iter().map(|why| format!("node {node}: {why}")));
         for kept in &observed.set_aside {
             let is_visible =
@@ -201,6 +208,7 @@ impl NodeCheck {
             self.tier.findings();
         failures.extend(tier_failures);
         failures.push(Finding::new(&EXHAUSTED_NODES, self.exhausted));
+        failures.push(Finding::new(&DEGRADED_DISKS, self.degraded_disks.into_values().collect()));
         failures.push(Finding::new(&HUNG_NODES, self.hung));
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
         failures.push(Finding::new(&REGISTRY_FAILURES, Vec::from_iter(self.registry_failures)));

@@ -35,6 +35,9 @@ pub struct NodeObservations {
     pub stalled_seconds: u64,
     /// Followers that have lagged for several seconds on partitions that the node leads.
     pub slow_followers: OrdMap<i32, SlowFollower>,
+    /// Its own degraded directories, and those of the broker that the controller has demoted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub degraded_disks: Vec<DegradedDisk>,
     /// Data directories and logs that are offline.
     pub offline_storage: OfflineStorage,
     /// Why it has just rejected records, if it lacks descriptors, maps or memory.
@@ -65,6 +68,16 @@ pub struct NodeObservations {
     /// How far that time was ahead of the requester's clock, in milliseconds.
     #[serde(skip)]
     pub clock_ahead_ms: Option<i64>,
+}
+
+/// A directory that is much slower than those of other brokers, or was so recently.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DegradedDisk {
+    pub node_id: i32,
+    pub path: String,
+    /// Its latency and what the cluster has done. It names no topic.
+    pub state: String,
 }
 
 /// A stray log or a quarantined file.

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use milena_cluster::liveness::HeldReplica;
 use milena_cluster::replica::read_replica::ReadReplica;
 use milena_cluster::replica::{CommittedIsr, FollowerFetch, LeaderInput, ProposalId};
 use milena_cluster::time::MonotonicTime;
@@ -73,6 +74,13 @@ impl Partition {
     pub fn on_response(&self, proposal: ProposalId, response: Result<CommittedIsr, ErrorCode>) {
         let state = self.state.lock(Work::ServeFollower);
         self.step_leader(state, LeaderInput::Answered { proposal, response });
+    }
+
+    /// Sets the follower that is kept out of the ISR. Returns false if the partition lock is stuck.
+    pub fn hold_follower(&self, held: Option<HeldReplica>) -> bool {
+        let Some(state) = self.lock_unless_stuck(Work::ServeFollower) else { return false };
+        self.step_leader(state, LeaderInput::Held(held));
+        true
     }
 
     /// Ticks the leader and returns its next deadline.

@@ -11,7 +11,7 @@ use super::*;
 use crate::format::names::{Name, NameKind};
 use crate::health::catalog::MISSING_VOTERS;
 use crate::health::hidden_partition::HiddenPartition;
-use crate::health::observations::{HeldLetters, NodeObservations, SlowFollower};
+use crate::health::observations::{DegradedDisk, HeldLetters, NodeObservations, SlowFollower};
 use crate::health::report::{BrokerReport, DirectoryReport};
 use crate::health::unavailable::UnavailableBroker;
 
@@ -359,4 +359,18 @@ fn the_balancers_mode_is_advised_only_while_it_is_not_on() {
         let hint = hints.iter().find(|hint| hint.kind == "unbalanced cluster").unwrap();
         assert_eq!(hint.advice.contains("mode=on"), !is_automatic);
     }
+}
+
+#[test]
+fn a_degraded_disk_is_named_once_whichever_brokers_report_it() {
+    let disk = DegradedDisk { node_id: 3, path: "/data".to_owned(), state: "slow".to_owned() };
+    let report =
+        || observing(NodeObservations { degraded_disks: vec![disk.clone()], ..Default::default() });
+    let cluster = Cluster::healthy().with_report(1, report()).with_report(2, report());
+    let diagnosis =
+        cluster
+            .check(None, &[])
+            .diagnose_for(cluster.quorum.as_ref(), &|_| false, &mut |text| text.to_owned());
+    assert!(!diagnosis.healthy);
+    assert_eq!(diagnosis.findings[0].which, ["/data of node 3: slow"]);
 }
