@@ -3,7 +3,6 @@
 import gc
 import multiprocessing
 import os
-import signal
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
@@ -20,7 +19,8 @@ class Child(Generic[T]):
 
         def run() -> None:
             gc.disable()
-            signal.signal(signal.SIGINT, signal.SIG_IGN)
+            # Only the parent handles Ctrl-C.
+            os.setpgid(0, 0)
             self.results.close()
             sender.send(work(lambda: self.is_stopping.value or os.getppid() != parent))
 

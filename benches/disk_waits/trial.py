@@ -135,6 +135,10 @@ class Trial:
         latency, name = self.latency(stream, windows), f"{stream}{case}: longest"
         slow = [it for it in self.sent_in(stream, windows) if it.ms > goal_ms]
         self.record(Measurement(name, latency.max_ms, "ms", goal_ms, latency), slow)
+        if slow:
+            sent = [it.sent_at - windows[0].began_at for it in slow]
+            period = f"{min(sent):.1f} to {max(sent):.1f} s of {windows[0].seconds:.1f}"
+            self.note(f"{stream}{case}: {len(slow):,} slow requests were sent from {period}.")
 
     def record_ratio(
         self, stream: str, busy: list[Window], rest: list[Window], goal: float
