@@ -75,6 +75,11 @@ impl UnopenedLogs {
         self.new.contains(partition)
     }
 
+    /// Whether no log from before the start is left.
+    pub(crate) fn are_all_new(&self) -> bool {
+        self.new.len() == self.waiting.len() + self.deferred.len()
+    }
+
     /// Adds logs that could not be opened for a reason that may pass.
     pub(crate) fn defer(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
         self.deferred.extend(partitions);
@@ -170,6 +175,17 @@ mod tests {
         let next = queue.lock().take_next(2);
         assert_eq!(next, [partition(1, 7), partition(1, 0)], "only what waits is wanted");
         assert_eq!(queue.waiting_count(), 8);
+    }
+
+    /// Creating a topic must not slow down the start.
+    #[test]
+    fn logs_count_as_new_only_once_the_older_ones_are_open() {
+        let mut unopened = UnopenedLogs::default();
+        unopened.wait([partition(1, 0), partition(2, 0)]);
+        unopened.mark_new([partition(2, 0)]);
+        assert!(!unopened.are_all_new());
+        unopened.remove(&partition(1, 0));
+        assert!(unopened.are_all_new());
     }
 
     /// A deleted topic's logs are not opened, while other deferred logs are retried.

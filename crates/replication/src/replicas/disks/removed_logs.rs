@@ -90,11 +90,13 @@ impl RemovedLogs {
 
     /// Deletes up to `count` logs, and returns whether more may be waiting. Blocks.
     pub(crate) fn delete_next(&self, directories: &DataDirectories, count: usize) -> bool {
+        let mut pacer = self.directory.pacer();
         for _ in 0..count {
             self.write_file();
             let next = self.waiting.lock().by_name.keys().next().cloned();
             let Some(name) = next else { return false };
             self.delete(directories, &name);
+            pacer.pause();
         }
         true
     }

@@ -24,6 +24,8 @@ const OPENED_AT_START: usize = 2_048;
 const CREATED_AT_ONCE: usize = 1_024;
 /// The number of logs opened per batch after that. Metadata changes wait for a batch.
 const OPENED_TOGETHER: usize = 256;
+/// The same for new logs in a directory that takes appends.
+const CREATED_BETWEEN_PAUSES: usize = 32;
 /// The number of logs deleted per batch. A shutdown waits for a batch.
 const DELETED_TOGETHER: usize = 64;
 /// It never exists. Removing it changes nothing, but waits for a frozen file system.
@@ -37,9 +39,17 @@ impl ReplicaManager {
         self.work(directory, 0);
     }
 
-    /// Opens the next queued logs of a directory. Blocks.
+    /// Opens the next queued logs of a directory. New ones yield to its appends, while those from
+    /// before the start have records that clients need. Blocks.
     pub fn open_next(&self, directory: usize) {
-        self.work(directory, OPENED_TOGETHER);
+        let are_new = self.queues[directory].unopened.lock().are_all_new();
+        let mut pacer = self.directories()[directory].pacer();
+        if are_new && pacer.is_yielding() {
+            self.work(directory, CREATED_BETWEEN_PAUSES);
+            pacer.pause();
+        } else {
+            self.work(directory, OPENED_TOGETHER);
+        }
     }
 
     fn work(&self, directory: usize, queued_logs: usize) {

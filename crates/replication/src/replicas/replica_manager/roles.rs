@@ -362,7 +362,14 @@ impl ReplicaManager {
             self.queues.iter().for_each(|it| it.removed.delete(&self.directories, &name));
         }
         let mut opened = OpenedReplicas::default();
-        if assignments.len() < PARALLEL_FROM || milena_client::simulation::is_active() {
+        // New logs leave the other cores to appends.
+        let yields = |it: &ReplicaAssignment<'_>| {
+            !it.is_expected && self.directories()[it.directory].pacer().is_yielding()
+        };
+        if assignments.len() < PARALLEL_FROM
+            || assignments.iter().all(yields)
+            || milena_client::simulation::is_active()
+        {
             opened = self.open_each(assignments);
         } else {
             std::thread::scope(|scope| {
