@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ReplicaFence {
     /// The lowest leader epoch in which the replica may lead.
     min_epoch: AtomicI32,
@@ -17,6 +17,14 @@ pub(crate) struct ReplicaFence {
     applied_config: AtomicI64,
     /// Notified when a leader is fenced.
     pub(crate) raised: Notify,
+}
+
+impl Default for ReplicaFence {
+    fn default() -> Self {
+        let (required_config, applied_config, raised) = Default::default();
+        let min_epoch = AtomicI32::new(LeaderEpoch::NONE.0);
+        Self { min_epoch, required_config, applied_config, raised }
+    }
 }
 
 impl ReplicaFence {
