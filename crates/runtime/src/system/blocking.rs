@@ -3,9 +3,15 @@
 use std::cell::Cell;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::erased::Erased;
+
+/// The most jobs that run at once. The pool has further threads, for workers that are handed off.
+pub(super) const MAX_JOBS: usize = 512;
+
+static JOBS: Semaphore = Semaphore::const_new(MAX_JOBS);
 
 thread_local! {
     /// Whether this thread is in a [`BlockingScope`].
@@ -73,9 +79,22 @@ pub fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> Joi
     if milena_client::simulation::is_active() {
         return super::tasks::spawn(async move { run() });
     }
-    tokio::task::spawn_blocking(|| {
-        let _scope = BlockingScope::enter();
-        run()
+    let start = |permit: Option<SemaphorePermit<'static>>| {
+        tokio::task::spawn_blocking(move || {
+            let _held = (permit, BlockingScope::enter());
+            run()
+        })
+    };
+    if let Ok(permit) = JOBS.try_acquire() {
+        return start(Some(permit));
+    }
+    super::tasks::spawn(async move {
+        match start(JOBS.acquire().await.ok()).await.map_err(JoinError::try_into_panic) {
+            Ok(result) => result,
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            // The runtime is shutting down, and cancels this task too.
+            Err(Err(_)) => std::future::pending().await,
+        }
     })
 }
 

@@ -5,9 +5,10 @@ use std::thread::available_parallelism;
 
 use tokio::runtime::Builder;
 
-/// A worker that is handed off needs a thread of this pool, so it must not run out. The threads that
-/// wait for a data directory have much lower limits.
-const MAX_BLOCKING_THREADS: usize = 8192;
+use super::blocking::MAX_JOBS;
+
+/// A worker that is handed off needs a thread of this pool, so jobs get only a part of it.
+const MAX_BLOCKING_THREADS: usize = 4 * MAX_JOBS;
 
 /// Returns the builder of a node's runtime. It has a worker for each core, or as many as
 /// `TOKIO_WORKER_THREADS` says, and half as many again, which a slow disk cannot block.
