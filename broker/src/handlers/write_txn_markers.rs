@@ -50,7 +50,7 @@ pub async fn handle(
     // All markers are appended before the first one is waited for.
     let mut begun = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
-        begun.push(begin(&broker, marker, may_write).await);
+        begun.push(begin(&broker, marker, may_write, deadline).await);
     }
     let mut markers = Vec::with_capacity(begun.len());
     for marker in begun {
@@ -63,6 +63,7 @@ async fn begin(
     broker: &Broker,
     requested: WriteTxnMarkersMarker,
     may_write: bool,
+    deadline: Instant,
 ) -> PendingMarker {
     let marker = TxnMarker {
         producer: ProducerIdentity { id: requested.producer_id, epoch: requested.producer_epoch },
@@ -74,10 +75,14 @@ async fn begin(
     for topic in requested.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in topic.partition_indexes {
-            let began = if may_write {
-                append(broker, &topic.name, index, marker).await
-            } else {
+            let began = if !may_write {
                 Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+            } else if Instant::now() >= deadline {
+                // An earlier marker has waited for its disk. The coordinator may have sent this one
+                // again since, and it would now end the producer's next transaction.
+                Err(ErrorCode::REQUEST_TIMED_OUT)
+            } else {
+                append(broker, &topic.name, index, marker).await
             };
             partitions.push((index, began));
         }

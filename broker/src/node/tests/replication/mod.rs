@@ -1,6 +1,7 @@
 //! Replication between brokers on real directories. The runtime's clock is paused while any task
 //! has work.
 
+mod blocked_appends;
 pub(super) mod cluster;
 mod directories;
 mod hung_directory;
