@@ -24,6 +24,9 @@ use self::sections::{DirectorySections, NodeSections};
 use super::blocking::{self, BlockingScope};
 use super::{deferred_wakes, stranded_tasks};
 
+/// Waiting requests resume at this rate, so that others do not queue behind all of them.
+const RESUMED_PER_MS: u32 = 8;
+
 thread_local! {
     /// Whether this thread's current section holds a worker; `None` outside of sections.
     static HOLDS_WORKER: Cell<Option<bool>> = const { Cell::new(None) };
@@ -91,6 +94,10 @@ impl DiskGate {
             let changed = self.directory().changed.notified();
             if condition() {
                 changed.await;
+                let turn = self.directory().woken.fetch_add(1, Ordering::Relaxed) / RESUMED_PER_MS;
+                if turn > 0 && !condition() {
+                    tokio::time::sleep(Duration::from_millis(turn.into())).await;
+                }
             }
         }
     }

@@ -107,7 +107,7 @@ impl Samples {
             let age = age.unwrap_or(0);
             let has_ended = directory.stalled_samples.swap(age, Ordering::SeqCst) > age;
             if has_ended || self.count.is_multiple_of(RECHECK_SAMPLES) {
-                directory.changed.notify_waiters();
+                directory.wake_requests();
             }
         }
         is_active

@@ -52,6 +52,8 @@ pub(super) struct DirectorySections {
     /// The age of the oldest section, in intervals of the monitor.
     pub(super) stalled_samples: AtomicU32,
     pub(super) changed: Notify,
+    /// How many requests have run since they were last notified.
+    pub(super) woken: AtomicU32,
     pub(super) jobs: Arc<Semaphore>,
     is_crowded: AtomicBool,
     on_threads: Mutex<ThreadSections>,
@@ -70,6 +72,7 @@ impl NodeSections {
         let directory = |_| DirectorySections {
             stalled_samples: AtomicU32::new(0),
             changed: Notify::new(),
+            woken: AtomicU32::new(0),
             jobs: Arc::new(Semaphore::new(MAX_JOBS)),
             is_crowded: AtomicBool::new(false),
             on_threads: Mutex::default(),
@@ -149,6 +152,11 @@ impl DirectorySections {
         ThreadSection { directory: self, number }
     }
 
+    pub(super) fn wake_requests(&self) {
+        self.woken.store(0, Ordering::Relaxed);
+        self.changed.notify_waiters();
+    }
+
     #[inline]
     pub(super) fn is_crowded(&self) -> bool {
         self.is_crowded.load(Ordering::SeqCst)
@@ -171,13 +179,13 @@ pub(super) struct ThreadSection<'a> {
 
 impl Drop for ThreadSection<'_> {
     fn drop(&mut self) {
-        let DirectorySections { on_threads, is_crowded, changed, .. } = self.directory;
+        let DirectorySections { on_threads, is_crowded, .. } = self.directory;
         let mut sections = on_threads.lock();
         sections.running.retain(|(number, _)| *number != self.number);
         // At half the limit, so that the waiting requests are not all woken for each free place.
         if sections.running.len() == MAX_THREADS / 2 && is_crowded.swap(false, Ordering::SeqCst) {
             drop(sections);
-            changed.notify_waiters();
+            self.directory.wake_requests();
         }
     }
 }
