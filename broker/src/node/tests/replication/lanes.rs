@@ -72,6 +72,7 @@ async fn a_new_leader_epoch_keeps_the_connection_and_the_session() {
 async fn a_reassignment_opens_only_a_lane_for_the_copy() {
     let cluster = idle_cluster().await;
     cluster.world.write(&other_topic(1));
+    produce_to_other(&cluster).await;
     have_replicas(&cluster, &[1, 2], Some(&[1, 2]));
     produce_to_other(&cluster).await;
     have_replicas(&cluster, &[1, 2, 3], None);
