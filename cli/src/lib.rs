@@ -44,7 +44,7 @@ mod wait_notice;
 mod watch;
 mod zookeeper;
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -57,7 +57,7 @@ use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
 use milena_client::settings::ProfileName;
 use milena_http::StartupServer;
 use milena_runtime::config::ConfigSources;
-use milena_runtime::system::{descriptors, service_manager, workers};
+use milena_runtime::system::{descriptors, log_output, service_manager, workers};
 
 use crate::acl::AclCommand;
 use crate::bench::BenchCommand;
@@ -378,10 +378,8 @@ pub fn main() -> ExitCode {
     // Locked for each write only, because a broker's threads log to it too.
     let out = || std::io::stdout().lock();
     exit_code_of(match line.command {
-        None => serve(line.serve, began).map_err(CliError::Cannot),
-        Some(Command::Serve(later)) => {
-            serve(line.serve.followed_by(later), began).map_err(CliError::Cannot)
-        }
+        None => serve(line.serve, began),
+        Some(Command::Serve(later)) => serve(line.serve.followed_by(later), began),
         Some(Command::Config(ConfigCommand::Explain(mut explain))) => {
             explain.config = explain.config.or(line.serve.config);
             explain.set = [line.serve.set, explain.set].concat();
@@ -457,11 +455,20 @@ fn exit_code_of(result: CliResult) -> ExitCode {
 /// does not flood the log.
 const REMOVED_NODE_DELAY: Duration = Duration::from_secs(60);
 
-fn serve(line: Serve, began: Instant) -> Result<(), String> {
-    let text = |error: &dyn std::fmt::Display| error.to_string();
+fn serve(line: Serve, began: Instant) -> CliResult {
     milena_storage::limit_allocator_arenas();
     logging::init(line.log_format.into(), line.log_level.as_deref())
-        .map_err(|error| text(&error))?;
+        .map_err(|error| CliError::Cannot(error.to_string()))?;
+    if let Err(reason) = run_node(line, began) {
+        log_output::write_last(&format!("milena: {reason}\n"));
+        return Err(CliError::PartialFailure);
+    }
+    log_output::flush();
+    Ok(())
+}
+
+fn run_node(line: Serve, began: Instant) -> Result<(), String> {
+    let text = |error: &dyn std::fmt::Display| error.to_string();
     descriptors::raise_limit();
     let runtime = workers::runtime_builder().build().map_err(|error| text(&error))?;
     // The process exits with its tasks running: nothing on disk depends on their end, and one that
@@ -495,16 +502,12 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
     let show = |screen: &StartupBanner| {
         signals.defer_to_node();
         service_manager::notify_ready();
-        // The node keeps running even if its output is closed.
-        let mut out = std::io::stdout();
-        let _ = write!(out, "{screen}").and_then(|()| match first_login {
-            Some(login) => write!(out, "{login}"),
-            None => Ok(()),
-        });
-        if !out.is_terminal() {
-            let _ = out.write_all(screen.kafka_start_lines().as_bytes());
+        let mut banner = screen.to_string();
+        banner.extend(first_login.map(|login| login.to_string()));
+        if !std::io::stdout().is_terminal() {
+            banner += &screen.kafka_start_lines();
         }
-        let _ = out.flush();
+        log_output::print(banner);
     };
     let stop = || async {
         signals.next().await;

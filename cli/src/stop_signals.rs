@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use milena_runtime::system::log_output;
 use milena_runtime::system::tasks::spawn;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
@@ -37,6 +38,7 @@ impl StopSignals {
                 if !shared.is_serving.load(Ordering::SeqCst) {
                     // Nothing on disk depends on an orderly stop.
                     tracing::info!("stopped by a signal during startup");
+                    log_output::flush();
                     std::process::exit(0);
                 }
                 shared.received.notify_one();

@@ -10,6 +10,7 @@ mod export_round_trip;
 mod initial_levels;
 mod internal_topics;
 mod lock;
+mod log_output;
 mod loggers;
 mod manifest;
 mod manual;

@@ -45,7 +45,10 @@ impl NodeEnvironment {
             writes: WriteOptions::default(),
             threads: ThreadingMode::Own,
             // A failed disk is not a bug, so no core dump.
-            end: Arc::new(|| std::process::exit(1)),
+            end: Arc::new(|| {
+                super::log_output::flush();
+                std::process::exit(1)
+            }),
         }
     }
 }

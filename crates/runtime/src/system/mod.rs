@@ -10,6 +10,7 @@ pub mod entropy;
 pub mod environment;
 pub mod erased;
 pub mod local_hosts;
+pub mod log_output;
 pub mod log_suppressor;
 pub mod memory;
 pub mod named_task;

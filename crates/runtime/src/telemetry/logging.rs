@@ -9,14 +9,15 @@ use std::io::{self, IsTerminal};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing::{Event, Level, Metadata, Subscriber};
+use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriter};
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt as lines, reload};
 
 use super::levels::LoggerLevels;
-use super::otlp::logs::lines::ExportLayer;
+use super::otlp::logs::lines::{AUDIT_LOGGER, ExportLayer};
 use super::otlp::settings::OtlpSettings;
+use crate::system::log_output::{self, DroppedLines, LineKind};
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,6 +46,9 @@ pub enum LoggingError {
     /// Logging was set up before in this process.
     #[error("logging is already initialised")]
     Already,
+    /// The system has no thread left.
+    #[error("cannot start the thread that writes the log: {0}")]
+    Thread(io::ErrorKind),
 }
 
 /// Lines at the levels `warn` and `error` since the start of the process.
@@ -86,21 +90,50 @@ pub fn export_lines(settings: &OtlpSettings) {
     }
 }
 
-/// Sets up logging to standard error.
+/// Sets up logging to standard error. Call [`log_output::flush`] before the process exits.
 ///
 /// `level` is a level or a filter; the default is `RUST_LOG`, and without that `info`.
 ///
 /// # Errors
-/// When the filter is malformed, or logging was set up before.
+/// When the filter is malformed, no thread can be started, or logging was set up before.
 pub fn init(format: LogFormat, level: Option<&str>) -> Result<(), LoggingError> {
     let from_environment = std::env::var("RUST_LOG").ok().filter(|filter| !filter.is_empty());
     let filter = level.or(from_environment.as_deref()).unwrap_or("info");
     let colours = io::stderr().is_terminal();
-    let writer = BoxMakeWriter::new(io::stderr);
+    let writer = BoxMakeWriter::new(QueuedOutput);
     let (subscriber, levels) = changeable(format, filter, colours, writer)?;
     let subscriber = subscriber.with(EXPORT.get_or_init(ExportLayer::default).clone());
     tracing::subscriber::set_global_default(subscriber).map_err(|_| LoggingError::Already)?;
-    LEVELS.set(levels).map_err(|_| LoggingError::Already)
+    LEVELS.set(levels).map_err(|_| LoggingError::Already)?;
+    log_output::start(report_dropped).map_err(|error| LoggingError::Thread(error.kind()))
+}
+
+fn report_dropped(DroppedLines { lines, audit_events }: DroppedLines) {
+    error!(lines, "log lines were dropped, because standard error was blocked or failed");
+    if audit_events > 0 {
+        // A filter that selects audit events also selects this line.
+        tracing::warn!(target: AUDIT_LOGGER, count = audit_events, "dropped");
+    }
+}
+
+/// Passes lines to [`log_output`].
+struct QueuedOutput;
+
+impl MakeWriter<'_> for QueuedOutput {
+    type Writer = LineKind;
+
+    fn make_writer(&self) -> LineKind {
+        LineKind::Ordinary
+    }
+
+    fn make_writer_for(&self, line: &Metadata<'_>) -> LineKind {
+        match *line.level() {
+            _ if line.module_path() == Some(module_path!()) => LineKind::Essential,
+            level if level <= Level::INFO && line.target() == AUDIT_LOGGER => LineKind::Audit,
+            Level::ERROR => LineKind::Error,
+            _ => LineKind::Ordinary,
+        }
+    }
 }
 
 /// A subscriber that writes lines to `writer`.

@@ -31,6 +31,7 @@ use prometheus_client::registry::Registry;
 use super::metrics::{ApiCounts, Metrics, MonotonicCounter, TopicCounts};
 use super::process::ProcessMetrics;
 use super::state::NodeState;
+use crate::system::log_output;
 use otlp::OtlpMetrics;
 use page::{MetricsPage, NO_LABELS};
 
@@ -250,10 +251,16 @@ impl MetricsCollector {
             "Idle connections closed for new clients",
             metrics.connections_displaced(),
         )?;
+        let dropped = log_output::dropped();
+        page.counter(
+            "milena_log_lines_dropped",
+            "Log lines that were dropped, because standard error was blocked or failed",
+            dropped.lines,
+        )?;
         page.counter(
             "milena_audit_events_lost",
-            "Audit events that were dropped by a limit, or did not reach the audit topic",
-            metrics.lost_audit_events(),
+            "Audit events that were dropped by a limit, or did not reach the log or the topic",
+            metrics.lost_audit_events() + dropped.audit_events,
         )?;
         page.counter(
             "milena_audit_events_suppressed",
