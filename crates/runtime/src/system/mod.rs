@@ -2,6 +2,7 @@
 //! the service manager.
 
 pub mod blocking;
+pub mod blocking_calls;
 pub mod clock;
 pub mod deferred_wakes;
 pub mod descriptors;

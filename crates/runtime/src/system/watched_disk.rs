@@ -8,6 +8,7 @@ use std::path::Path;
 use milena_storage::disk::state_file::DamagedFile;
 use milena_storage::disk::{DirectoryEntry, Disk, DiskInodes, DiskSpace, MountIdentity, OpenMode};
 
+use super::blocking_calls::check_may_block;
 use super::thread_work::{self, Work, WorkKind};
 
 /// Stands for no descriptor.
@@ -18,6 +19,7 @@ const NO_FILE: u32 = u32::MAX;
 pub struct WatchedDisk<D>(pub D);
 
 fn watched<T>(work: Work, file: Option<&File>, call: impl FnOnce() -> T) -> T {
+    check_may_block(work.words());
     let descriptor = file.and_then(|file| u32::try_from(file.as_raw_fd()).ok());
     thread_work::begin(WorkKind::Disk, work, descriptor.unwrap_or(NO_FILE));
     let done = call();
@@ -111,6 +113,47 @@ impl<D: Disk> Disk for WatchedDisk<D> {
     }
 
     fn admit_mapped_write(&self, address: usize, bytes: usize) -> usize {
+        check_may_block("store into a map");
         self.0.admit_mapped_write(address, bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use milena_storage::RealDisk;
+
+    use super::super::disk_gate::DiskGate;
+    use super::super::{blocking, tasks};
+    use super::*;
+
+    #[inline(never)]
+    fn planted_offender() {
+        WatchedDisk(RealDisk).space(Path::new(".")).unwrap();
+        WatchedDisk(RealDisk).admit_mapped_write(0, 1);
+    }
+
+    /// It runs itself in a new process, because the environment turns the check on.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_calls_on_a_worker_are_reported() {
+        let calls = tasks::spawn(async {
+            planted_offender();
+            DiskGate::for_directories(1)[0].run(planted_offender);
+            blocking::run_blocking_in_place(planted_offender);
+            blocking::spawn(planted_offender).await.unwrap();
+        });
+        calls.await.unwrap();
+        if std::env::var_os("IS_OFFENDER").is_some() {
+            return;
+        }
+        let report = tempfile::NamedTempFile::new().unwrap();
+        let mut offender = Command::new(std::env::current_exe().unwrap());
+        offender.arg("only_calls_on_a_worker_are_reported").env("IS_OFFENDER", "1");
+        let output = offender.env("CHECK_BLOCKING_CALLS", report.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let report = std::fs::read_to_string(report).unwrap();
+        let named = report.lines().filter(|line| line.contains("watched_disk::tests::"));
+        assert_eq!(named.count(), if cfg!(debug_assertions) { 2 } else { 0 }, "{report}");
     }
 }
