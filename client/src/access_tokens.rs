@@ -132,9 +132,13 @@ impl AccessTokens {
             return Ok(cached.token.text().to_owned());
         }
         let fetched = match &self.source {
-            TokenSource::File(path) => text::read(path)
-                .map(|text| AccessToken::new(&text, now_ms()))
-                .map_err(|error| error.to_string()),
+            TokenSource::File(path) => {
+                let path = path.clone();
+                let read = tokio::task::spawn_blocking(move || text::read(path)).await;
+                read.unwrap_or_else(|stopped| Err(stopped.into()))
+                    .map(|text| AccessToken::new(&text, now_ms()))
+                    .map_err(|error| error.to_string())
+            }
             TokenSource::Provider(endpoint) => {
                 // Boxed, or the future of every connection would contain that of an HTTP request.
                 let request: Pin<Box<dyn Future<Output = _> + Send + '_>> =

@@ -160,7 +160,8 @@ impl Security {
             return Ok((ReadHalf::Plain(read), WriteHalf::Plain(write), Vec::new()));
         };
         if self.follows_files {
-            self.reload_files();
+            let security = self.clone();
+            let _ = tokio::task::spawn_blocking(move || security.reload_files()).await;
         }
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');

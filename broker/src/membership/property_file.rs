@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use milena_runtime::system::blocking_calls::off_worker;
 use milena_storage::RealDisk;
 use milena_storage::checkpoint::DurabilityLevel;
 use milena_storage::disk::create_data_directory;
@@ -19,13 +20,15 @@ pub(super) fn read<T>(
     (name, advice): (&str, &str),
     parse: impl FnOnce(&str) -> Option<T>,
 ) -> io::Result<Option<T>> {
-    Frame::OptionalTrailer.read(&RealDisk, &directory.join(name), parse).map_err(|damaged| {
-        match damaged.cause.kind() {
-            kind @ io::ErrorKind::InvalidData => {
-                io::Error::new(kind, format!("{damaged}; {advice}"))
+    off_worker(|| {
+        Frame::OptionalTrailer.read(&RealDisk, &directory.join(name), parse).map_err(|damaged| {
+            match damaged.cause.kind() {
+                kind @ io::ErrorKind::InvalidData => {
+                    io::Error::new(kind, format!("{damaged}; {advice}"))
+                }
+                kind => io::Error::new(kind, damaged.to_string()),
             }
-            kind => io::Error::new(kind, damaged.to_string()),
-        }
+        })
     })
 }
 
@@ -43,17 +46,19 @@ pub(super) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 /// # Errors
 /// When the write fails; the old file is then kept.
 pub(super) fn replace(directory: &Path, name: &str, text: &str) -> io::Result<()> {
-    let (path, survives) = (directory.join(name), DurabilityLevel::PowerLoss);
-    create_data_directory(directory)
-        .and_then(|()| Frame::OptionalTrailer.replace(&RealDisk, &path, text, survives))
-        .map_err(|error| with_path(directory, name, &error))
+    off_worker(|| {
+        let (path, survives) = (directory.join(name), DurabilityLevel::PowerLoss);
+        create_data_directory(directory)
+            .and_then(|()| Frame::OptionalTrailer.replace(&RealDisk, &path, text, survives))
+            .map_err(|error| with_path(directory, name, &error))
+    })
 }
 
 /// Removes a file, durably, if there is one.
 pub(super) fn remove(directory: &Path, name: &str) -> io::Result<()> {
-    match fs::remove_file(directory.join(name)) {
+    off_worker(|| match fs::remove_file(directory.join(name)) {
         Ok(()) => File::open(directory)?.sync_all(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(with_path(directory, name, &error)),
-    }
+    })
 }

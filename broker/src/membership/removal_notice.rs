@@ -14,6 +14,7 @@ use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_replication::replicas::replay::each_batch;
 use milena_runtime::system::blocking;
+use milena_runtime::system::blocking_calls::off_worker;
 use milena_storage::LogReader;
 
 use crate::controller::QuorumView;
@@ -29,20 +30,22 @@ pub struct RemovalNotice {
 impl RemovalNotice {
     pub fn find(directory: &Path) -> Option<Self> {
         let place = directory.join(NAME);
-        place.exists().then_some(Self { place })
+        off_worker(|| place.exists()).then_some(Self { place })
     }
 
     /// Writes the notice to a directory, durably.
     pub fn write(directory: &Path, node: NodeId) -> io::Result<Self> {
-        let place = directory.join(NAME);
-        let mut file = File::create(&place)?;
-        writeln!(
-            file,
-            "Node {node} was removed from its cluster. Delete this file to let it join again."
-        )?;
-        file.sync_all()?;
-        File::open(directory)?.sync_all()?;
-        Ok(Self { place })
+        off_worker(|| {
+            let place = directory.join(NAME);
+            let mut file = File::create(&place)?;
+            writeln!(
+                file,
+                "Node {node} was removed from its cluster. Delete this file to let it join again."
+            )?;
+            file.sync_all()?;
+            File::open(directory)?.sync_all()?;
+            Ok(Self { place })
+        })
     }
 }
 

@@ -22,6 +22,7 @@ use milena_runtime::config::{
 use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
 use milena_runtime::security::Principal;
 use milena_runtime::security::sasl::scram_credential;
+use milena_runtime::system::blocking_calls::off_worker;
 use milena_runtime::system::private_file;
 
 use super::startup_banner::LoginOptions;
@@ -166,8 +167,10 @@ pub(super) async fn add_administrator(broker: &Arc<Broker>, files: &SecureFiles)
 pub(super) async fn complete_administrator(broker: Arc<Broker>) {
     let Some(files) = &broker.config.secure else { return };
     let marker = files.directory().join("administrator-has-sha-512");
-    let Ok(properties) = milena_auth::text::read_bytes(files.administrator()) else { return };
-    if marker.exists() {
+    let Ok(properties) = off_worker(|| milena_auth::text::read_bytes(files.administrator())) else {
+        return;
+    };
+    if off_worker(|| marker.exists()) {
         return;
     }
     let credential =

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use milena_auth::sasl::token::TokenKey;
 use milena_cluster::configs::{Secret, broker_keys};
 use milena_runtime::config::{SecureFiles, SettingSource};
-use milena_runtime::system::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking_calls::off_worker;
 
 use super::identity::protocol::{CaResponse, MemberRequest};
 use super::identity::{AuthorityFileError, IdentityFiles};
@@ -38,7 +38,7 @@ impl TokenKeyFile {
         broker: &Broker,
         files: &SecureFiles,
     ) -> Result<(), AuthorityFileError> {
-        if !is_from_file(broker) || !files.ca_state().exists() {
+        if !is_from_file(broker) || !off_worker(|| files.ca_state().exists()) {
             return Ok(());
         }
         let configured = broker.config.get(broker_keys::DELEGATION_TOKEN_SECRET_KEY);
@@ -46,7 +46,7 @@ impl TokenKeyFile {
         let stored = files.token_secret();
         match configured.as_ref().or(self.recovered.get()) {
             Some(key) if stored.is_empty() => {
-                run_blocking_in_place(|| IdentityFiles(files).store_token_secret(key.reveal()))?;
+                off_worker(|| IdentityFiles(files).store_token_secret(key.reveal()))?;
             }
             None if !stored.is_empty() => self.activate(broker, &stored),
             _ => {}
@@ -59,8 +59,7 @@ impl TokenKeyFile {
         let is_key = |response: &CaResponse| matches!(response, CaResponse::TokenSecret(_));
         if let CaResponse::TokenSecret(key) = peers.call(MemberRequest::TokenSecret, is_key).await?
         {
-            let stored =
-                run_blocking_in_place(|| IdentityFiles(peers.files).store_token_secret(&key));
+            let stored = off_worker(|| IdentityFiles(peers.files).store_token_secret(&key));
             stored
                 .and_then(|()| self.reconcile(peers.broker, peers.files))
                 .map_err(|error| error.to_string())?;

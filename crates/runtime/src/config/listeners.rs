@@ -10,6 +10,8 @@ use milena_base::collections::OrdMap;
 use milena_cluster::configs::elements;
 use milena_protocol::ids::NodeId;
 
+use crate::system::blocking_calls::off_worker;
+
 /// The prefix of per-listener keys.
 pub const LISTENER_PREFIX: &str = "listener.name.";
 
@@ -113,7 +115,7 @@ impl HostPort {
             let any = [IpAddr::from([0u16; 8]), IpAddr::from([0u8; 4])];
             return Ok(any.map(|address| SocketAddr::new(address, self.port)).to_vec());
         }
-        Ok((self.host.as_str(), self.port).to_socket_addrs()?.collect())
+        Ok(off_worker(|| (self.host.as_str(), self.port).to_socket_addrs())?.collect())
     }
 }
 

@@ -10,6 +10,7 @@ use milena_auth::authority::{NODE_PRINCIPAL, common_secret};
 use milena_auth::node_certificate::NodeCertificate;
 
 use super::listeners::{self, HostPort};
+use crate::system::blocking_calls::off_worker;
 
 /// The client listener, named after its protocol.
 pub const CLIENT_LISTENER: &str = "SASL_SSL";
@@ -98,14 +99,16 @@ impl SecureFiles {
     /// The default of `delegation.token.secret.key`. Empty, which turns delegation tokens off, if
     /// the node has neither that file nor the CA's key.
     pub fn token_secret(&self) -> String {
-        let derived = || {
-            let key = milena_auth::text::read(self.authority_key()).ok();
-            // Once nodes have their own identities, the CA may have been rotated.
-            key.filter(|_| !self.ca_state().exists() && !self.has_own_identity())
-                .map(|it| common_secret(&it, "delegation tokens"))
-        };
-        let stored = milena_auth::text::read(self.token_secret_file()).ok();
-        stored.filter(|key| !key.trim().is_empty()).or_else(derived).unwrap_or_default()
+        off_worker(|| {
+            let derived = || {
+                let key = milena_auth::text::read(self.authority_key()).ok();
+                // Once nodes have their own identities, the CA may have been rotated.
+                key.filter(|_| !self.ca_state().exists() && !self.has_own_identity())
+                    .map(|it| common_secret(&it, "delegation tokens"))
+            };
+            let stored = milena_auth::text::read(self.token_secret_file()).ok();
+            stored.filter(|key| !key.trim().is_empty()).or_else(derived).unwrap_or_default()
+        })
     }
 
     /// The path of this node's private key and certificate.

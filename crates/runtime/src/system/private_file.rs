@@ -7,6 +7,8 @@ use std::path::Path;
 
 use milena_storage::disk::create_data_directory;
 
+use super::blocking_calls::off_worker;
+
 /// Replaces a file, durably. A crash leaves the old or the new one.
 ///
 /// # Errors
@@ -20,18 +22,21 @@ pub fn replace(path: &Path, text: &str) -> io::Result<()> {
 /// # Errors
 /// When the write fails; the old file is then kept.
 pub fn replace_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let directory = directory.unwrap_or(Path::new("."));
-    create_data_directory(directory)?;
-    // `authority.pem` and `authority.key` may be replaced at the same time.
-    let temporary = path.with_added_extension("tmp");
-    // A file left by a crash may have been created by another program, with other permissions.
-    remove(&temporary)?;
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    File::open(directory)?.sync_all()
+    off_worker(|| {
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let directory = directory.unwrap_or(Path::new("."));
+        create_data_directory(directory)?;
+        // `authority.pem` and `authority.key` may be replaced at the same time.
+        let temporary = path.with_added_extension("tmp");
+        // A file left by a crash may have been created by another program, with other permissions.
+        remove(&temporary)?;
+        let mut file =
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        File::open(directory)?.sync_all()
+    })
 }
 
 /// Whether every user of this machine can open files in a directory whose names they know.
@@ -44,7 +49,7 @@ pub fn is_open_to_all(directory: &Path) -> bool {
 
 /// Removes a file, if there is one.
 pub fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
+    match off_worker(|| fs::remove_file(path)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

@@ -9,6 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::time::Duration;
 
 use milena_runtime::config::SecureFiles;
+use milena_runtime::system::blocking_calls::off_worker;
 
 use super::error::AuthorityFileError;
 use super::identity_files::{IdentityFiles, read_or_empty, remove, write};
@@ -38,7 +39,8 @@ pub fn admit_key(files: &SecureFiles, node: i32, key: &str) -> Result<(), Author
 /// The key that is admitted for a node. The admission of this node's own key does not expire.
 pub fn admitted_key(files: &SecureFiles, node: i32) -> Option<String> {
     let path = files.admission(node);
-    let age = fs::metadata(&path).ok()?.modified().ok()?.elapsed().unwrap_or_default();
+    let age =
+        off_worker(|| fs::metadata(&path)).ok()?.modified().ok()?.elapsed().unwrap_or_default();
     let key = read_or_empty(&path).ok()?;
     let is_own = || IdentityFiles(files).identity().is_ok_and(|(_, own)| own.key.to_hex() == key);
     (age < LIFETIME || is_own()).then_some(key)

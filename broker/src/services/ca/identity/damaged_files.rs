@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::error::AuthorityFileError;
 
+use milena_runtime::system::blocking_calls::off_worker;
+
 /// The most damaged versions of one file.
 const MAX_KEPT: usize = 16;
 
@@ -23,6 +25,8 @@ pub(super) fn set_aside(path: &Path) -> Result<(), AuthorityFileError> {
 }
 
 pub fn damaged_versions(path: &Path) -> Vec<String> {
-    let kept = kept_paths(path).filter(|kept| kept.exists());
-    kept.filter_map(|kept| Some(kept.file_name()?.to_string_lossy().into_owned())).collect()
+    off_worker(|| {
+        let kept = kept_paths(path).filter(|kept| kept.exists());
+        kept.filter_map(|kept| Some(kept.file_name()?.to_string_lossy().into_owned())).collect()
+    })
 }

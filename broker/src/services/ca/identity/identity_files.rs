@@ -11,6 +11,7 @@ use milena_auth::tls::{CertificateStore, Identity, PinnedCa, pinned_client_confi
 use milena_auth::{properties, text};
 use milena_cluster::trust::{CaCertificate, CaState};
 use milena_runtime::config::SecureFiles;
+use milena_runtime::system::blocking_calls::off_worker;
 use milena_runtime::system::private_file;
 use parking_lot::Mutex;
 
@@ -97,7 +98,8 @@ impl IdentityFiles<'_> {
 
     /// This CA with its key, if the node has it.
     pub fn authority(self, ca: &CaCertificate) -> Option<Authority> {
-        Authority::read(&ca.certificate, &text::read(self.0.authority_key()).ok()?).ok()
+        Authority::read(&ca.certificate, &off_worker(|| text::read(self.0.authority_key())).ok()?)
+            .ok()
     }
 
     /// The keys of trusted CAs that this node has, in PEM.
@@ -148,7 +150,7 @@ impl IdentityFiles<'_> {
     /// This node's key and certificate.
     pub fn identity(self) -> Result<(NodeKey, NodeCertificate), AuthorityFileError> {
         let path = self.0.node_certificate();
-        let text = text::read(&path).map_err(AuthorityFileError::at(&path))?;
+        let text = off_worker(|| text::read(&path)).map_err(AuthorityFileError::at(&path))?;
         let identity = NodeKey::from_pem(&text).zip(NodeCertificate::from_pem(&text));
         identity
             .ok_or("it has no key and certificate of a node")
@@ -193,7 +195,7 @@ impl IdentityFiles<'_> {
     /// gets a new one.
     pub fn set_revoked(self, is_revoked: bool) -> Result<(), AuthorityFileError> {
         let path = self.0.revocation_notice();
-        match (is_revoked, path.exists()) {
+        match (is_revoked, off_worker(|| path.exists())) {
             (true, false) => {
                 remove(&self.0.next_node_key())?;
                 write(
@@ -223,7 +225,7 @@ impl IdentityFiles<'_> {
 }
 
 fn read_optional(path: &Path) -> Result<Option<String>, AuthorityFileError> {
-    match text::read(path) {
+    match off_worker(|| text::read(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         read => read.map(Some).map_err(AuthorityFileError::at(path)),
     }
@@ -231,7 +233,7 @@ fn read_optional(path: &Path) -> Result<Option<String>, AuthorityFileError> {
 
 /// The content of a file; empty if it is missing or not text.
 pub(super) fn read_or_empty(path: &Path) -> Result<String, AuthorityFileError> {
-    match text::read(path) {
+    match off_worker(|| text::read(path)) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) =>
         {
