@@ -19,7 +19,7 @@ use milena_protocol::ids::Offset;
 use milena_reports::lag::PartitionLag;
 use milena_runtime::system::{blocking, tasks};
 use milena_runtime::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::group_lag::{GroupOffset, local_range, read_age};
 use super::marker_lag::clear_marker_lags;
@@ -41,6 +41,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 const MIN_MARKER_TIMEOUT: Duration = Duration::from_millis(100);
 /// Time limit for looking up ages.
 const LAG_AGE_TIMEOUT: Duration = Duration::from_millis(500);
+/// After this time, a scrape goes without ages, because a disk may hang.
+const HUNG_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limits how many scrapes read logs at the same time.
 static SCRAPE_PERMITS: Semaphore = Semaphore::const_new(1);
 
@@ -80,7 +82,10 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     if let Ok(Ok(Some(code))) = tokio::time::timeout_at(deadline, loading).await {
         debug!(%code, "a coordinator cannot be loaded for a scrape");
     }
-    let shards = broker.coordinators.groups.loaded();
+    let mut shards = broker.coordinators.groups.loaded();
+    // Those whose disk hangs come last, because they use up the time.
+    let blocked: Vec<_> = shards.extract_if(.., |it| it.partition().is_blocked()).collect();
+    shards.extend(blocked);
     let mut state = GroupsState {
         coordinators_left_out: expected_coordinators(broker).saturating_sub(shards.len()),
         ..GroupsState::default()
@@ -110,15 +115,23 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
         }
     }
     let remote = remote_lags(broker, remote_offsets(broker, &rows.rows)).await;
-    let Ok(turn) = SCRAPE_PERMITS.acquire().await else { return state };
-    let broker = Arc::clone(broker);
-    let measured = blocking::spawn(move || {
+    let found = Arc::new((Arc::clone(broker), remote, rows.rows, state));
+    let measure = |turn: Option<SemaphorePermit<'static>>| {
+        let found = Arc::clone(&found);
         // This task keeps running after a timeout, so it must own the permit.
-        let _turn = turn;
-        add_group_states((&broker, &remote), rows.rows, &mut state);
-        state
-    });
-    measured.await.unwrap_or_default()
+        blocking::spawn(move || {
+            let (broker, remote, rows, state) = &*found;
+            let age_timeout = if turn.is_some() { LAG_AGE_TIMEOUT } else { Duration::ZERO };
+            let mut state = state.clone();
+            add_group_states((broker, remote), rows, age_timeout, &mut state);
+            state
+        })
+    };
+    let with_ages = async { measure(SCRAPE_PERMITS.acquire().await.ok()).await };
+    match tokio::time::timeout(HUNG_READ_TIMEOUT, with_ages).await {
+        Ok(measured) => measured.unwrap_or_default(),
+        Err(_) => measure(None).await.unwrap_or_default(),
+    }
 }
 
 fn expected_coordinators(broker: &Broker) -> usize {
@@ -167,11 +180,12 @@ pub(super) fn committed(position: &CommittedPosition) -> GroupOffset {
 /// Groups the rows and adds the lag of each. Blocks.
 fn add_group_states(
     (broker, remote): (&Broker, &RemoteLags),
-    rows: Vec<GroupProgress>,
+    rows: &[GroupProgress],
+    age_timeout: Duration,
     state: &mut GroupsState,
 ) {
     let image = broker.metadata.image_owned();
-    let until = Instant::now() + LAG_AGE_TIMEOUT;
+    let until = Instant::now() + age_timeout;
     let mut groups: OrdMap<Text, GroupState> = OrdMap::new();
     for row in rows {
         let group = groups.entry(row.group.clone()).or_insert_with(|| GroupState {

@@ -13,6 +13,7 @@ use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
 use milena_reports::lag::{MAX_MARKER_LAG, PartitionLag};
 use milena_runtime::system::blocking;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::broker::Broker;
@@ -81,8 +82,12 @@ async fn find_locally(
     if candidates.is_empty() {
         return OnlyMarkers::new();
     }
+    // A search outlives its timeout while a disk hangs.
+    static SEARCHES: Semaphore = Semaphore::const_new(32);
+    let Ok(permit) = SEARCHES.try_acquire() else { return OnlyMarkers::new() };
     let (tiering, deadline) = (Arc::clone(&broker.tiering), Instant::now() + limit);
     let finding = blocking::spawn(move || {
+        let _permit = permit;
         let in_time = candidates.into_iter().take_while(|_| Instant::now() < deadline);
         let found = in_time.filter(|(replica, (_, unread))| {
             matches!(tiering.first_timestamp_from(replica, *unread, false), Ok(None))

@@ -154,25 +154,40 @@ impl LogDirectory {
         }
     }
 
+    /// As [`Self::loss_reports`], without reading a file. So they lack their offsets, and may have
+    /// been acknowledged since the last read.
+    pub fn known_losses(&self) -> Vec<LossReport> {
+        let known = self.registry.environment.loss_reports.lock();
+        let reports = known.iter().map(|TopicPartition { topic, partition }| LossReport {
+            topic: topic.to_string(),
+            partition: *partition,
+            description: describe_latest(""),
+            path: self.log_path(topic, *partition).join(LOST_RECORDS),
+        });
+        reports.collect()
+    }
+
     /// The losses that the open logs have reported, now or in an earlier process. Reads one small
     /// file for each.
     pub fn loss_reports(&self) -> Vec<LossReport> {
-        let mut reports = Vec::new();
-        self.registry.environment.loss_reports.lock().retain(
-            |TopicPartition { topic, partition }| {
-                let path = self.log_path(topic, *partition).join(LOST_RECORDS);
-                let description = match std::fs::read_to_string(&path) {
-                    Ok(text) => describe_latest(&text),
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
-                    Err(error) => {
-                        format!("records were lost, and the report is unreadable: {error}")
+        let (known, mut reports) = (&self.registry.environment.loss_reports, self.known_losses());
+        reports.retain_mut(|report| {
+            report.description = match std::fs::read_to_string(&report.path) {
+                Ok(text) => describe_latest(&text),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    let key = TopicPartition::new(report.topic.as_str(), report.partition);
+                    known.lock().remove(&key);
+                    // The log may have reported another loss since the read.
+                    if !report.path.exists() {
+                        return false;
                     }
-                };
-                let (topic, partition) = (topic.to_string(), *partition);
-                reports.push(LossReport { topic, partition, description, path });
-                true
-            },
-        );
+                    known.lock().insert(key);
+                    return true;
+                }
+                Err(error) => format!("records were lost, and the report is unreadable: {error}"),
+            };
+            true
+        });
         reports
     }
 

@@ -392,11 +392,11 @@ impl LogDirectory {
         self.registry.environment.appends.pacer()
     }
 
-    /// Returns the directory's disk space and health.
+    /// Returns the directory's health, and its space as it was last measured. Does not block.
     pub fn usage(&self) -> DirectoryUsage {
         let environment = &self.registry.environment;
         DirectoryUsage {
-            space: environment.disk.space(&environment.root).ok().flatten(),
+            space: environment.space.current().disk,
             offline_reason: environment.health.offline_reason(),
         }
     }

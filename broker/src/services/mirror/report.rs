@@ -9,6 +9,7 @@ use milena_reports::health::MirrorProblems;
 use milena_reports::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
 use milena_runtime::security::{AclResource, Visibility};
 use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::status_reads::read_unless_hung;
 
 use super::state::Mirrors;
 use super::view::{LinkView, LinkedTopic};
@@ -56,8 +57,10 @@ impl Mirrors {
         let mut files = OrdMap::new();
         for index in topic.entry.cuts.keys() {
             let key = TopicIdPartition::new(topic.image.id(), PartitionIndex(*index));
+            let Some(partition) = self.replicas.find(key) else { continue };
             let paths =
-                self.replicas.find(key).map(|it| it.quarantined_files()).unwrap_or_default();
+                read_unless_hung(partition.directory_id(), move || partition.quarantined_files());
+            let paths = paths.unwrap_or_default();
             if !paths.is_empty() {
                 files.insert(*index, paths.iter().map(|it| it.display().to_string()).collect());
             }

@@ -13,6 +13,7 @@ use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::health::ReplicaLosses;
 use milena_runtime::system::clock::WallClock;
+use milena_runtime::system::status_reads::read_unless_hung;
 use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{Log, StorageError};
 
@@ -212,7 +213,14 @@ impl ReplicaManager {
             Some(PartitionName(image.topic_by_id(key.topic_id)?.name(), key.partition).to_string())
         };
         let mut losses = ReplicaLosses::default();
-        for report in self.all_directories().flat_map(|directory| directory.loss_reports()) {
+        let reports = self.all_directories().flat_map(|directory| {
+            let (known, directory) = (directory.known_losses(), directory.clone());
+            if known.is_empty() {
+                return known;
+            }
+            read_unless_hung(directory.id(), move || directory.loss_reports()).unwrap_or(known)
+        });
+        for report in reports {
             let partition = PartitionName(&report.topic, report.partition).to_string();
             let path = report.path.display();
             losses.lost.insert(partition, format!("{} ({path})", report.description));
