@@ -19,7 +19,6 @@ use milena_replication::replicas::partition::deletion::DeleteRecordsError;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::audit::{self, AuditedChange};
 use milena_runtime::security::{AclOperation, AclResourceType};
-use milena_runtime::system::blocking;
 
 use crate::broker::Broker;
 use crate::request_steps::resolve::{self, TopicKey};
@@ -31,10 +30,7 @@ pub async fn handle(
 ) -> DeleteRecordsResponse {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = tokio::time::Instant::now() + timeout;
-    // Each new log start offset is written to disk before the response.
-    let deleted = blocking::spawn(move || delete_all(&broker, &context, request));
-    // The task is lost only when the broker stops.
-    let (mut response, deleted) = deleted.await.unwrap_or_default();
+    let (mut response, deleted) = delete_all(&broker, &context, request).await;
     let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for (result, partition) in results.zip(deleted) {
         let Some(partition) = partition else { continue };
@@ -51,31 +47,36 @@ pub async fn handle(
     response
 }
 
-fn delete_all(
-    broker: &Broker,
+async fn delete_all(
+    broker: &Arc<Broker>,
     context: &RequestContext,
     request: DeleteRecordsRequest,
 ) -> (DeleteRecordsResponse, Vec<Option<Arc<Partition>>>) {
     let mut partitions = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let results = topic.partitions.iter().map(|requested| {
+        let mut results = Vec::with_capacity(topic.partitions.len());
+        for requested in &topic.partitions {
             let (partition, low_watermark, error_code) =
-                match delete(broker, context, &topic.name, requested) {
+                match delete(broker, context, &topic.name, requested).await {
                     Ok((partition, start)) => (Some(partition), start, ErrorCode::NONE),
                     Err(code) => (None, Offset::NONE, code),
                 };
             partitions.push(partition);
             let partition_index = requested.partition_index;
-            DeleteRecordsPartitionResult { partition_index, low_watermark, error_code }
-        });
-        topics.push(DeleteRecordsTopicResult { partitions: results.collect(), name: topic.name });
+            results.push(DeleteRecordsPartitionResult {
+                partition_index,
+                low_watermark,
+                error_code,
+            });
+        }
+        topics.push(DeleteRecordsTopicResult { partitions: results, name: topic.name });
     }
     (DeleteRecordsResponse { topics, ..Default::default() }, partitions)
 }
 
-fn delete(
-    broker: &Broker,
+async fn delete(
+    broker: &Arc<Broker>,
     context: &RequestContext,
     topic: &Text,
     requested: &DeleteRecordsPartition,
@@ -88,14 +89,20 @@ fn delete(
     if partition.is_mirror() {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
-    let deleted =
-        partition.delete_records_before(requested.offset).map_err(|error| match error {
+    let (broker, context, offset) = (Arc::clone(broker), context.clone(), requested.offset);
+    // The new log start offset is written to disk, and audited even if the client disconnects.
+    let gate = partition.gate().clone();
+    let deleted = gate.spawn(move || {
+        let deleted = partition.delete_records_before(offset).map_err(|error| match error {
             DeleteRecordsError::OutOfRange => ErrorCode::OFFSET_OUT_OF_RANGE,
             DeleteRecordsError::OnlyCompacted => ErrorCode::POLICY_VIOLATION,
             DeleteRecordsError::Storage(error) => storage_code(&error),
         })?;
-    audit_deletion(broker, context, &topic.name, requested.partition_index, deleted);
-    Ok((partition, deleted))
+        audit_deletion(&broker, &context, partition.topic(), partition.index(), deleted);
+        Ok((partition, deleted))
+    });
+    // The task is lost only when the broker stops.
+    deleted.await.unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))
 }
 
 /// Records a partition's new log start offset in the audit log.

@@ -3,10 +3,8 @@
 use std::ops::ControlFlow;
 
 use milena_cluster::replica::FollowerFetch;
-use milena_cluster::replica::quota::QuotaAllowance;
 use milena_cluster::replica::read_replica::rack_aware;
 use milena_replication::replicas::error_codes::read_code;
-use milena_runtime::system::blocking;
 use milena_storage::{AbortedTransaction, LogOffsets, ReadError, ReadLimit, ReadSlice};
 
 use super::throttled::{ResponseBudget, ThrottleDecision};
@@ -25,45 +23,45 @@ pub(super) enum ReadAttempt {
 enum ReadThread {
     /// One that serves connections: it reads only what is in memory.
     Reactor,
-    /// One that may wait for the disk.
-    Blocking,
+    /// One that may wait for this data directory.
+    Blocking(Uuid),
+}
+
+/// The results for the first partitions of a fetch.
+struct ReadProgress {
+    results: Vec<PartitionReadResult>,
+    left: ResponseBudget,
 }
 
 impl FetchOperation {
-    /// Reads all partitions, on a thread that may block if one of them may have to be read from the
-    /// disk.
+    /// Reads all partitions in order. Those that are not in memory use a thread of their data
+    /// directory, so that a disk that hangs holds no other threads.
     pub(super) async fn read(
         &self,
         targets: &[FetchTarget],
         attempt: ReadAttempt,
     ) -> Vec<PartitionReadResult> {
-        if !targets.iter().any(|target| self.may_block(target)) {
-            let results = self.read_on(targets, attempt, ReadThread::Reactor);
-            if !results.iter().any(|found| found.is_on_disk) {
-                return results;
-            }
+        let left = ResponseBudget::new(self.limits.max_bytes, self.throttle_allowance(targets));
+        let mut progress = ReadProgress { results: Vec::with_capacity(targets.len()), left };
+        self.read_on(targets, &mut progress, (attempt, ReadThread::Reactor));
+        let mut shared: Option<Arc<[FetchTarget]>> = None;
+        while let Some(FetchTarget { partition: Ok(cold), .. }) =
+            targets.get(progress.results.len())
+        {
+            let wanted = Arc::clone(shared.get_or_insert_with(|| targets.into()));
+            let (operation, thread) = (self.clone(), ReadThread::Blocking(cold.directory_id()));
+            let read = cold.gate().spawn(move || {
+                operation.read_on(&wanted, &mut progress, (attempt, thread));
+                progress
+            });
+            let Ok(advanced) = Box::pin(read).await else {
+                // The broker is shutting down.
+                let code = self.downgraded(ErrorCode::KAFKA_STORAGE_ERROR);
+                return targets.iter().map(|_| PartitionReadResult::fault(code)).collect();
+            };
+            progress = advanced;
         }
-        let (operation, wanted) = (self.clone(), targets.to_vec());
-        let read = move || operation.read_on(&wanted, attempt, ReadThread::Blocking);
-        blocking::spawn(read).await.unwrap_or_else(|_| {
-            // The broker is shutting down.
-            let fault =
-                || PartitionReadResult::fault(self.downgraded(ErrorCode::KAFKA_STORAGE_ERROR));
-            targets.iter().map(|_| fault()).collect()
-        })
-    }
-
-    fn may_block(&self, target: &FetchTarget) -> bool {
-        target.partition.as_ref().is_ok_and(|partition| {
-            let offsets = partition.reader().offsets();
-            if target.wanted.params.fetch_offset >= offsets.log_end_offset {
-                return false;
-            }
-            let left = ResponseBudget::new(self.limits.max_bytes, QuotaAllowance::Unlimited);
-            let limit = self.limit(partition, offsets, target.wanted.params, left);
-            let from = target.wanted.params.fetch_offset;
-            from >= offsets.local_start_offset && partition.reader().may_block(from, limit)
-        })
+        progress.results
     }
 
     /// How much may be read of a partition.
@@ -94,32 +92,29 @@ impl FetchOperation {
         }
     }
 
+    /// Continues up to the first partition for whose disk this thread may not wait.
     fn read_on(
         &self,
         targets: &[FetchTarget],
-        attempt: ReadAttempt,
-        thread: ReadThread,
-    ) -> Vec<PartitionReadResult> {
-        let mut left = ResponseBudget::new(self.limits.max_bytes, self.throttle_allowance(targets));
-        targets
-            .iter()
-            .map(|target| {
-                let found = match &target.partition {
-                    Ok(partition) => {
-                        self.read_one(partition, target.wanted.params, left, (attempt, thread))
-                    }
-                    Err(code) => PartitionReadResult::fault(self.downgraded(*code)),
-                };
-                let aborted_bytes =
-                    found.aborted.as_ref().map_or(0, |it| size_of_val(it.as_slice()));
-                left.bytes = left.bytes.saturating_sub(found.records.len() + aborted_bytes);
-                left.is_first &= found.records.is_empty();
-                if found.is_throttled {
-                    left.throttled_bytes += found.records.len() as u64;
-                }
-                found
-            })
-            .collect()
+        ReadProgress { results, left }: &mut ReadProgress,
+        how: (ReadAttempt, ReadThread),
+    ) {
+        for target in targets.iter().skip(results.len()) {
+            let found = match &target.partition {
+                Ok(partition) => self.read_one(partition, target.wanted.params, *left, how),
+                Err(code) => PartitionReadResult::fault(self.downgraded(*code)),
+            };
+            if found.is_on_disk {
+                return;
+            }
+            let aborted_bytes = found.aborted.as_ref().map_or(0, |it| size_of_val(it.as_slice()));
+            left.bytes = left.bytes.saturating_sub(found.records.len() + aborted_bytes);
+            left.is_first &= found.records.is_empty();
+            if found.is_throttled {
+                left.throttled_bytes += found.records.len() as u64;
+            }
+            results.push(found);
+        }
     }
 
     fn read_one(
@@ -196,16 +191,17 @@ impl FetchOperation {
                 };
             }
         }
-        let read = match thread {
+        let may_wait = matches!(thread, ReadThread::Blocking(it) if it == partition.directory_id());
+        let read = match may_wait {
             _ if wanted.fetch_offset == offsets.log_end_offset => {
                 Ok(Some(ReadSlice { records: Bytes::new(), first_offset: wanted.fetch_offset }))
             }
-            ReadThread::Reactor => reader.read_in_memory(wanted.fetch_offset, limit),
-            ReadThread::Blocking => reader.read_blocking(wanted.fetch_offset, limit).map(Some),
+            false => partition.read_in_memory(wanted.fetch_offset, limit),
+            true => reader.read_blocking(wanted.fetch_offset, limit).map(Some),
         };
         let read = read.and_then(|slice| match slice {
             Some(slice) if self.limits.committed_only && !slice.records.is_empty() => {
-                found.aborted = aborted(partition, &slice, limit.upper, thread)?;
+                found.aborted = aborted(partition, &slice, limit.upper, may_wait)?;
                 Ok(found.aborted.is_some().then_some(slice))
             }
             slice => Ok(slice),
@@ -367,11 +363,11 @@ fn aborted(
     partition: &Partition,
     slice: &ReadSlice,
     upper: Offset,
-    thread: ReadThread,
+    may_wait: bool,
 ) -> Result<Option<Vec<FetchAbortedTransaction>>, ReadError> {
-    let aborted = match thread {
-        ReadThread::Reactor => partition.reader().aborted_in_memory(slice, upper),
-        ReadThread::Blocking => Some(partition.reader().aborted_in(slice, upper)?),
+    let aborted = match may_wait {
+        false => partition.gate().run(|| partition.reader().aborted_in_memory(slice, upper)),
+        true => Some(partition.reader().aborted_in(slice, upper)?),
     };
     let convert = |transaction: AbortedTransaction| FetchAbortedTransaction {
         producer_id: transaction.producer_id,

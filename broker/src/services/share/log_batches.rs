@@ -8,7 +8,6 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::blocking;
 use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
 use crate::services::tiering::TieredSlice;
@@ -109,11 +108,13 @@ async fn aborted_in(
     slice: &ReadSlice,
     upper: Offset,
 ) -> Result<Vec<AbortedTransaction>, ReadError> {
-    if let Some(aborted) = partition.reader().aborted_in_memory(slice, upper) {
+    if let Some(aborted) =
+        partition.gate().run(|| partition.reader().aborted_in_memory(slice, upper))
+    {
         return Ok(aborted);
     }
     let (reader, slice) = (Arc::clone(partition.reader()), slice.clone());
-    let found = blocking::spawn(move || reader.aborted_in(&slice, upper)).await;
+    let found = partition.gate().spawn(move || reader.aborted_in(&slice, upper)).await;
     // The task is lost only when the broker stops.
     found.unwrap_or(Err(StorageError::Deleted.into()))
 }

@@ -290,7 +290,10 @@ impl LiveSharePartition {
         from.map_or(0, |from| match self.partition.is_only_remote(from) {
             // The size is unknown, and waiting would not add to it. The sum must not overflow.
             true => u64::from(u32::MAX),
-            false => self.partition.reader().bytes_between(from, upper),
+            false if self.partition.gate().is_crowded() => 0,
+            false => {
+                self.partition.gate().run(|| self.partition.reader().bytes_between(from, upper))
+            }
         })
     }
 

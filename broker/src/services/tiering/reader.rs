@@ -17,7 +17,7 @@ use milena_cluster::tier::{AbortedRange, Manifest};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::{blocking, tasks};
+use milena_runtime::system::tasks;
 use milena_storage::{
     AbortedTransaction, ReadError, ReadLimit, ReadSlice, StorageError, remote_batches,
 };
@@ -329,14 +329,11 @@ async fn read_local(
     from: Offset,
     limit: ReadLimit,
 ) -> Result<ReadSlice, ReadError> {
-    let reader = partition.reader();
-    if (partition.is_only_remote(from) || !reader.may_block(from, limit))
-        && let Some(slice) = reader.read_in_memory(from, limit)?
-    {
+    if let Some(slice) = partition.read_in_memory(from, limit)? {
         return Ok(slice);
     }
-    let reader = Arc::clone(reader);
-    let read = blocking::spawn(move || reader.read_blocking(from, limit)).await;
+    let reader = Arc::clone(partition.reader());
+    let read = partition.gate().spawn(move || reader.read_blocking(from, limit)).await;
     // The broker is shutting down.
     read.unwrap_or(Ok(ReadSlice { records: Bytes::new(), first_offset: from }))
 }

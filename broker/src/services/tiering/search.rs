@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Manifest, TierObject};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::run::Batches;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::blocking;
 use milena_storage::{
     AbortedTransaction, FoundOffset, LogReader, ReadError, ReadLimit, StorageError, remote_batches,
 };
@@ -54,8 +54,7 @@ impl Tiering {
         Ok(found.filter(|found| found.offset < upper))
     }
 
-    /// Runs searches in both tiers, and returns their results in order. The disks are searched in
-    /// one task, because handing a search to a thread takes longer than most searches.
+    /// Runs searches in both tiers, and returns their results in order.
     pub async fn search_all(
         &self,
         searches: Vec<TimestampSearch>,
@@ -64,18 +63,11 @@ impl Tiering {
         if searches.is_empty() {
             return results;
         }
-        let on_disk = |it: &TimestampSearch| (it.partition.reader().clone(), it.wanted, it.upper);
-        let on_disk: Vec<_> = searches.iter().map(on_disk).collect();
-        let locals = blocking::spawn(move || {
-            let found = on_disk.into_iter().map(|it| search_local(&it.0, it.1, it.2));
-            found.collect::<Vec<_>>()
-        });
-        // The task is lost only when the broker stops.
-        let mut locals = locals.await.unwrap_or_default().into_iter();
+        let mut locals = search_disks(&searches).await.into_iter();
         let mut in_bucket = Vec::new();
         for TimestampSearch { partition, wanted, upper } in searches {
             let below = move |found: Option<FoundOffset>| found.filter(|it| it.offset < upper);
-            let found = locals.next().unwrap_or(Err(StorageError::Deleted.into()));
+            let found = locals.next().flatten().unwrap_or(Err(StorageError::Deleted.into()));
             if let Ok(local) = found
                 && partition.is_only_remote(partition.reader().offsets().log_start_offset)
             {
@@ -157,7 +149,7 @@ impl Tiering {
     ) -> Result<Option<FoundOffset>, ReadError> {
         // The disk comes first, so that records that leave it meanwhile are found in the bucket.
         let reader = Arc::clone(partition.reader());
-        let local = blocking::spawn(move || search_local(&reader, wanted, upper)).await;
+        let local = partition.gate().spawn(move || search_local(&reader, wanted, upper)).await;
         // The task is lost only when the broker stops.
         let local = local.unwrap_or(Err(StorageError::Deleted.into()))?;
         self.add_remote(partition, wanted, local).await
@@ -265,6 +257,30 @@ impl Tiering {
         }
         Ok(None)
     }
+}
+
+/// Searches each data directory in one task, because handing a search to a thread takes longer than
+/// most searches. A result is missing only when the broker stops.
+async fn search_disks(
+    searches: &[TimestampSearch],
+) -> Vec<Option<Result<Option<FoundOffset>, ReadError>>> {
+    let mut results: Vec<_> = searches.iter().map(|_| None).collect();
+    let mut directories = OrdMap::new();
+    for (position, TimestampSearch { partition, wanted, upper }) in searches.iter().enumerate() {
+        let (_, listed) =
+            directories.entry(partition.directory_id()).or_insert((partition.gate(), Vec::new()));
+        listed.push((position, partition.reader().clone(), *wanted, *upper));
+    }
+    for (_, (gate, listed)) in directories {
+        let found = gate.spawn(move || {
+            let found = listed.into_iter().map(|it| (it.0, search_local(&it.1, it.2, it.3)));
+            found.collect::<Vec<_>>()
+        });
+        for (position, found) in found.await.unwrap_or_default() {
+            results[position] = Some(found);
+        }
+    }
+    results
 }
 
 fn search_local(

@@ -134,13 +134,15 @@ impl Partition {
     /// Publishes the last stable offset again, which damage may have held back. With
     /// `has_no_copy`, idempotent producers stop waiting for a repair.
     pub(crate) fn note_inspection(&self, has_no_copy: bool) {
-        let mut state = self.state.lock(Work::Describe);
-        if has_no_copy {
-            state.log.accept_damage();
-        }
-        state.log_changed();
-        drop(state);
-        self.progress.wake();
+        self.gate().run(|| {
+            let mut state = self.state.lock(Work::Describe);
+            if has_no_copy {
+                state.log.accept_damage();
+            }
+            state.log_changed();
+            drop(state);
+            self.progress.wake();
+        })
     }
 
     /// Why the log counts as incomplete, if it does.
@@ -246,7 +248,7 @@ impl Partition {
     /// Reports damage that no repair can undo, until an operator deletes the report. Blocks.
     pub(crate) fn report_damage(&self, description: &str) -> Result<(), StorageError> {
         error!(partition = %self, "{description}");
-        self.state.lock(Work::Describe).log.report_loss(description)
+        self.gate().run(|| self.state.lock(Work::Describe).log.report_loss(description))
     }
 
     fn write_report(&self, log: &Log, loss: &str) {

@@ -10,6 +10,7 @@
 //! | `append` | appends batches of clients and coordinators |
 //! | `acknowledge` | decides when an append is acknowledged |
 //! | `disk_waits` | keeps threads away from a disk that does not respond |
+//! | `read` | reads records that are in memory |
 //! | `inherited` | ends transactions of earlier leaders that have lost their markers |
 //! | `log_sync` | syncs the log for steps that rely on it |
 //! | `followers` | serves the replicas that follow this leader |
@@ -59,6 +60,7 @@ mod footprint;
 pub mod inherited;
 mod log_sync;
 pub mod mirror;
+mod read;
 mod relocation;
 mod remote_tier;
 mod role_changes;
