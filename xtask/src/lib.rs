@@ -1,6 +1,7 @@
 //! The commands of `cargo xtask`, as a library so that `cargo test` can run them too.
 
 pub mod arrows;
+pub mod blocking_calls;
 pub mod code_size;
 pub mod cycles;
 #[cfg(feature = "long")]

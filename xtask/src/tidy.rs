@@ -7,6 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::blocking_calls::BlockingCallRule;
 use crate::cycles::ModuleGraph;
 use crate::{arrows, features};
 
@@ -122,6 +123,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
     });
     let mut tests = TestRegion::Outside;
     let mut is_clock_paused = false;
+    let mut blocking_calls = BlockingCallRule::for_file(&source.name);
     for (at, line) in source.text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
         tests = tests.after_line(line);
@@ -141,6 +143,9 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         }
         if !in_tests && (code.contains(".unwrap()") || code.contains("todo!(")) {
             fault("unwrap and todo are allowed only in tests");
+        }
+        if !in_tests && let Some(violation) = blocking_calls.violation(code) {
+            fault(violation);
         }
         if !may_name_services && code.contains("services::") {
             fault("a service is named only where it is registered: move this to its folder");
@@ -287,6 +292,14 @@ mod tests {
         let import = "use crate::services::mirror::Mirrors;";
         assert_eq!(found("broker/src/status/sampler.rs", import), 1);
         assert_eq!(found("broker/src/broker/state.rs", import), 0);
+    }
+
+    #[test]
+    fn a_blocking_call_needs_a_guard_in_its_function() {
+        let faults = |text| found("broker/src/a.rs", text);
+        assert_eq!(faults("std::fs::read(a);\nb.to_socket_addrs();\nspawn_blocking(c);"), 3);
+        assert_eq!(faults("off_worker(|| a.exists());\nKeyFile::new();"), 0);
+        assert_eq!(faults("check_may_block(a);\nFile::open(a);\nfn b() {\nFile::open(a);"), 1);
     }
 
     #[test]

@@ -22,7 +22,7 @@ use milena_runtime::config::{
 use milena_runtime::request::{ConnectionPeer, ListenerScope, RequestContext};
 use milena_runtime::security::Principal;
 use milena_runtime::security::sasl::scram_credential;
-use milena_runtime::system::blocking_calls::off_worker;
+use milena_runtime::system::blocking_calls::{check_may_block, off_worker};
 use milena_runtime::system::private_file;
 
 use super::startup_banner::LoginOptions;
@@ -88,6 +88,7 @@ pub fn check_secure(sources: &ConfigSources) -> Result<(), SecureError> {
 
 /// Gets the files of a secure node from the cluster of a token, unless it has them.
 pub fn make_secure_by_token(sources: &ConfigSources, token: &JoinToken) -> Result<(), SecureError> {
+    check_may_block("use a key file");
     let files = Config::secure_files(sources)?;
     let node_id = Config::configured_node_id(sources);
     IdentityFiles(&files).restore_truststore()?;

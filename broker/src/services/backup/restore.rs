@@ -19,6 +19,7 @@ use milena_protocol::api::offset_commit::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::private_file;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
 use milena_tier::layout::GroupKind;
@@ -41,6 +42,7 @@ const OFFSET_COMMIT_VERSION: i16 = 8;
 /// # Errors
 /// Why the node cannot serve, with the next step.
 pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
+    check_may_block("read a state file");
     let path = broker.config.metadata_log_dir.join(RestorePlan::FILE_NAME);
     let about_file = |error: std::io::Error| format!("{}: {error}", path.display());
     let plan = match std::fs::read(&path) {

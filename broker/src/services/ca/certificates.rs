@@ -8,6 +8,7 @@ use milena_base::collections::OrdMap;
 use milena_cluster::configs::broker_keys;
 use milena_runtime::config::{Config, SecureFiles};
 use milena_runtime::system::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use tokio::time::Instant;
 
@@ -142,6 +143,7 @@ pub(super) fn reload(config: &Config, secure: Option<&SecureFiles>) -> Result<bo
 /// Gives a secure node with the shared identity a new certificate for all its addresses, before
 /// anything connects. Logs which certificates others reject: this node may wait in vain.
 pub fn begin_with_valid_certificates(config: &Config) {
+    check_may_block("use a key file");
     if let Some(files) = config.secure.as_ref().filter(|files| !files.ca_state().exists())
         && let Err(error) = renew_shared_certificate(config, files)
             .map_err(|error| error.to_string())

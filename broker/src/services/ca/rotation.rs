@@ -14,6 +14,7 @@ use milena_cluster::trust::{CaState, NodeEntry, NodeReport, NodeStanding, Rotati
 use milena_runtime::config::SecureFiles;
 use milena_runtime::security::{CredentialKind, TrustView};
 use milena_runtime::system::blocking::run_blocking_in_place;
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::log_suppressor::LogSuppressor;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -208,6 +209,7 @@ impl Pass<'_> {
 
     /// Deletes the admissions that have expired, or whose key is registered.
     fn end_admissions(&self) -> Result<(), AuthorityFileError> {
+        check_may_block("use a key file");
         let registry = &self.view.registry;
         let nodes = registry.nodes.keys().copied().filter(|_| self.view.is_committed);
         for node in nodes.filter(|node| self.files.admission(*node).exists()) {

@@ -12,6 +12,7 @@ use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use milena_cluster::tier::TokenHolder;
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::private_file;
 use milena_tier::TierError;
 use milena_tier::store::StoreUrl;
@@ -36,6 +37,7 @@ struct Identity {
 
 impl Identity {
     fn of(directory: &Path, url: &str) -> io::Result<Self> {
+        check_may_block("read a state file");
         let metadata = fs::metadata(directory)?;
         let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
         Ok(Self {
@@ -49,6 +51,7 @@ impl Identity {
     }
 
     fn read(file: &Path) -> io::Result<Self> {
+        check_may_block("read a state file");
         Ok(serde_json::from_slice(&fs::read(file)?)?)
     }
 
@@ -137,6 +140,7 @@ impl DirectoryOrigin {
 
     /// Whether an operator has deleted the file. Blocks.
     pub(super) fn is_confirmed(&self) -> bool {
+        check_may_block("read a state file");
         self.file().try_exists().is_ok_and(|exists| !exists)
     }
 

@@ -11,6 +11,7 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_runtime::config::Config;
 use milena_runtime::system::blocking;
+use milena_runtime::system::blocking_calls::check_may_block;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,6 +70,7 @@ fn with_remedy(error: String, settings: &LinkSettings) -> String {
 }
 
 fn read_security(directory: &Path, file: &str, bootstrap: &[String]) -> Result<Security, String> {
+    check_may_block("use a key file");
     let path = directory.join(file);
     // Otherwise a link could send any credential on this node to any host.
     if directory.as_os_str().is_empty() || !path.starts_with(directory) || !path.is_file() {

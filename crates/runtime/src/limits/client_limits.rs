@@ -15,6 +15,7 @@ use super::quota_meters::QuotaMeters;
 use super::response_budget::{NODE_BUDGET_BYTES, ResponseBudget};
 use crate::request::ConnectionPeer;
 use crate::security::password_throttle::PasswordThrottle;
+use crate::system::blocking_calls::check_may_block;
 use crate::system::descriptors::DescriptorAllocation;
 
 /// The limits in force.
@@ -161,6 +162,7 @@ fn allowed(
 
 /// Every address of a host, each with the host's limit.
 fn addresses(limit: &HostLimit) -> Vec<(IpAddr, usize)> {
+    check_may_block("look up a name");
     match (limit.host.as_str(), 0).to_socket_addrs() {
         Ok(found) => found.map(|address| (address.ip().to_canonical(), limit.count)).collect(),
         Err(error) => {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use milena_storage::disk::create_data_directory;
 
-use super::blocking_calls::off_worker;
+use super::blocking_calls::{check_may_block, off_worker};
 
 /// Replaces a file, durably. A crash leaves the old or the new one.
 ///
@@ -41,6 +41,7 @@ pub fn replace_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Whether every user of this machine can open files in a directory whose names they know.
 pub fn is_open_to_all(directory: &Path) -> bool {
+    check_may_block("read a state file");
     let may_pass = |path: &Path| {
         fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0)
     };

@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::time::Duration;
 
 use milena_runtime::config::SecureFiles;
-use milena_runtime::system::blocking_calls::off_worker;
+use milena_runtime::system::blocking_calls::{check_may_block, off_worker};
 
 use super::error::AuthorityFileError;
 use super::identity_files::{IdentityFiles, read_or_empty, remove, write};
@@ -22,6 +22,7 @@ const LIFETIME: Duration = Duration::from_secs(3600);
 /// # Errors
 /// When no secure node has run in the directory, or the file cannot be written.
 pub fn admit_key(files: &SecureFiles, node: i32, key: &str) -> Result<(), AuthorityFileError> {
+    check_may_block("use a key file");
     let directory = files.directory();
     if !files.ca_state().exists() {
         return Err(AuthorityFileError::at(directory)(

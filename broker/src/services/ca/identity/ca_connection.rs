@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use milena_auth::node_certificate::NodeCertificate;
 use milena_auth::rustls::pki_types::ServerName;
 use milena_auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
+use milena_runtime::system::blocking_calls::check_may_block;
 
 use super::protocol::{CaRequest, CaResponse, MAX_MESSAGE_BYTES};
 
@@ -51,6 +52,7 @@ impl CaConnection {
     /// # Errors
     /// When the node cannot be reached, or its certificate is rejected.
     pub fn open(address: &str, tls: Arc<ClientConfig>, timeout: Duration) -> io::Result<Self> {
+        check_may_block("look up a name");
         let mut stream = Err(io::Error::from(io::ErrorKind::AddrNotAvailable));
         for address in address.to_socket_addrs()? {
             stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));

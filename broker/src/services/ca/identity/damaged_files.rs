@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::AuthorityFileError;
 
-use milena_runtime::system::blocking_calls::off_worker;
+use milena_runtime::system::blocking_calls::{check_may_block, off_worker};
 
 /// The most damaged versions of one file.
 const MAX_KEPT: usize = 16;
@@ -16,6 +16,7 @@ fn kept_paths(path: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Renames a file to the first free name.
 pub(super) fn set_aside(path: &Path) -> Result<(), AuthorityFileError> {
+    check_may_block("use a key file");
     let kept = kept_paths(path).find(|kept| !kept.exists());
     let kept = kept.ok_or("it is damaged, and so are many earlier ones; move *.damaged-* away");
     let kept = kept.map_err(AuthorityFileError::at(path))?;

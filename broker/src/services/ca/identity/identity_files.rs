@@ -11,7 +11,7 @@ use milena_auth::tls::{CertificateStore, Identity, PinnedCa, pinned_client_confi
 use milena_auth::{properties, text};
 use milena_cluster::trust::{CaCertificate, CaState};
 use milena_runtime::config::SecureFiles;
-use milena_runtime::system::blocking_calls::off_worker;
+use milena_runtime::system::blocking_calls::{check_may_block, off_worker};
 use milena_runtime::system::private_file;
 use parking_lot::Mutex;
 
@@ -38,6 +38,7 @@ impl IdentityFiles<'_> {
 
     /// Stores a committed CA state unless the one on disk is as new. Returns the newer one.
     pub fn adopt(self, state: &CaState) -> Result<CaState, AuthorityFileError> {
+        check_may_block("use a key file");
         let _adopting = ADOPTING.lock();
         if let Some(stored) = self.ca_state()?.filter(|it| it.revision >= state.revision) {
             return Ok(stored);
@@ -210,6 +211,7 @@ impl IdentityFiles<'_> {
 
     /// The TLS configuration with which this node calls the CA service of another one.
     pub fn client_tls(self) -> Result<ClientConfig, AuthorityFileError> {
+        check_may_block("use a key file");
         let path = self.0.authority_certificate();
         let trusted =
             milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;

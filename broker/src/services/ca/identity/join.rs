@@ -9,6 +9,7 @@ use milena_auth::join_token::JoinToken;
 use milena_auth::rustls::{CertificateError, Error as TlsError};
 use milena_auth::tls::{PinnedCa, pinned_client_config};
 use milena_runtime::config::SecureFiles;
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::local_hosts::local_hosts;
 
 use super::ca_connection::CaConnection;
@@ -82,6 +83,7 @@ pub fn join_by_token(
     token: &JoinToken,
     node_id: Option<i32>,
 ) -> Result<(), TokenJoinError> {
+    check_may_block("use a key file");
     let has_lost_key = files.ca_state().exists() && IdentityFiles(files).identity().is_err();
     if files.exist() && !files.revocation_notice().exists() && !has_lost_key {
         let is_same = match IdentityFiles(files).ca_state()? {

@@ -1,6 +1,7 @@
 //! Reads a node's identity from `meta.properties` in its data directory.
 
 use milena_runtime::config::SecureFiles;
+use milena_runtime::system::blocking_calls::check_may_block;
 
 use super::error::AuthorityFileError;
 
@@ -9,6 +10,7 @@ pub(super) const DIRECTORY_ID: &str = "directory.id";
 pub(super) const CLUSTER_ID: &str = "cluster.id";
 
 pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityFileError> {
+    check_may_block("use a key file");
     let path = files.directory().join("meta.properties");
     let mut bytes = milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;
     // A power cut can leave zeros in place of the lines that fast writes append.

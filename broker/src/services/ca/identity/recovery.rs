@@ -8,6 +8,7 @@ use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::tls::Identity;
 use milena_cluster::trust::CaState;
 use milena_runtime::config::SecureFiles;
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::local_hosts::local_hosts;
 
 use super::admission::admit_key;
@@ -82,6 +83,7 @@ pub fn restore_stores(files: &SecureFiles) -> Result<bool, AuthorityFileError> {
 }
 
 fn certify_own_key(secure: &SecureFiles, ca: &CaState) -> Result<(), AuthorityFileError> {
+    check_may_block("use a key file");
     let (files, path) = (IdentityFiles(secure), secure.node_certificate());
     let failed = |why: &str| AuthorityFileError::at(&path)(why.to_owned());
     let mut candidates = [ca.signer()].into_iter().chain(ca.trusted());

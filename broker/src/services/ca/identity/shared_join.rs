@@ -14,6 +14,7 @@ use milena_auth::text;
 use milena_base::collections::OrdMap;
 use milena_cluster::trust::JoinRejection;
 use milena_runtime::config::SecureFiles;
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::private_file;
 use parking_lot::Mutex;
 
@@ -70,6 +71,7 @@ fn mark_used(
     secret: &JoinSecret,
     now: SystemTime,
 ) -> Result<bool, AuthorityFileError> {
+    check_may_block("use a key file");
     let _exclusive = USED_TOKENS.lock();
     let path = files.directory().join("used-join-tokens");
     let lines = match text::read(&path) {

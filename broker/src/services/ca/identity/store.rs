@@ -11,6 +11,7 @@ use milena_auth::properties::write_entry;
 use milena_client::admin::generated_password;
 use milena_cluster::configs::broker_keys;
 use milena_runtime::config::{ADMINISTRATOR, ClientCa, Config, HostPort, Secret, SecureFiles};
+use milena_runtime::system::blocking_calls::{check_may_block, off_worker};
 use milena_runtime::system::local_hosts::local_hosts;
 use milena_runtime::system::private_file;
 
@@ -107,6 +108,7 @@ impl NewAdministrator {
 
     /// Returns the administrator that this node has yet to add to the metadata, if any.
     pub fn find(files: &SecureFiles) -> Option<Self> {
+        check_may_block("use a key file");
         let password = milena_auth::text::read(Self::place(files)).ok()?;
         Some(Self { password: Secret::new(password) })
     }
@@ -173,5 +175,5 @@ fn write(path: PathBuf, text: &str) -> Result<(), AuthorityFileError> {
 }
 
 fn text(path: PathBuf) -> Result<String, AuthorityFileError> {
-    milena_auth::text::read(&path).map_err(AuthorityFileError::at(&path))
+    off_worker(|| milena_auth::text::read(&path)).map_err(AuthorityFileError::at(&path))
 }

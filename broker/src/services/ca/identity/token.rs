@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use milena_auth::authority::ca_key_fingerprint;
 use milena_auth::join_token::{JoinSecret, JoinToken, MAX_LIFETIME};
 use milena_runtime::config::{HostPort, SecureFiles, parse_properties};
+use milena_runtime::system::blocking_calls::check_may_block;
 
 use super::error::AuthorityFileError;
 use super::identity_files::IdentityFiles;
@@ -47,6 +48,7 @@ pub fn issue_token(
     address: Option<HostPort>,
     lifetime: Duration,
 ) -> Result<IssuedToken, TokenError> {
+    check_may_block("use a key file");
     if lifetime > MAX_LIFETIME {
         return Err(TokenError::TooLong);
     }
@@ -81,6 +83,7 @@ pub fn issue_token(
 
 /// Where other nodes reach the node.
 fn recorded_address(files: &SecureFiles) -> Result<String, AuthorityFileError> {
+    check_may_block("use a key file");
     let path = files.local_client();
     let bytes = milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;
     let entries = parse_properties(&bytes).map_err(AuthorityFileError::at(&path))?;

@@ -8,6 +8,7 @@ use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX
 use milena_cluster::replica::follower::{LeaderAndEpoch, LogPosition};
 use milena_cluster::replica::incomplete::{FormerEnd, OwnLog};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_runtime::system::blocking_calls::check_may_block;
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::thread_work::Work;
 use milena_storage::{IncompleteLog, Log, StorageError};
@@ -209,6 +210,7 @@ impl Partition {
     /// Returns the file in which `report_loss` has reported records, until an operator
     /// deletes it. Blocks.
     pub fn unacknowledged_loss(&self) -> Option<PathBuf> {
+        check_may_block("read a state file");
         let path = self.state.lock(Work::Describe).log.loss_report_path();
         std::fs::read_to_string(&path).ok()?.contains(LOST_EVERYWHERE).then_some(path)
     }

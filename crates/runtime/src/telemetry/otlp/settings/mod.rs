@@ -21,6 +21,7 @@ use super::environment::{OtelEnvironment, Variable};
 use super::exporter::{ExportTarget, OtlpExporter, Protocol};
 use super::logs::export::{LogExport, LogExports};
 use super::sampler::{ParentRule, Sampling};
+use crate::system::blocking_calls::check_may_block;
 
 /// The port of OTLP over HTTP.
 const DEFAULT_PORT: u16 = 4318;
@@ -315,6 +316,7 @@ impl SignalReader<'_, '_> {
 }
 
 fn read_file(variable: &Variable) -> Result<Vec<u8>, TlsVariableError> {
+    check_may_block("read a state file");
     text::read_bytes(&variable.value).map_err(|error| unusable(variable, &error))
 }
 
