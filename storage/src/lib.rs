@@ -69,7 +69,7 @@ pub use directory::{DirectoryOptions, DirectoryUsage, FoundPartition, LogDirecto
 pub use disk::checkpoint;
 pub use disk::map::arenas::limit_allocator_arenas;
 pub use disk::map::footprint::{Access, Footprint, FootprintRecorder};
-pub use disk::map::views::{ensure_intact, is_intact, send_views};
+pub use disk::map::views::{ensure_intact, is_intact, release_maps_with, send_views};
 pub use disk::{Disk, RealDisk};
 pub use environment::background::BackgroundPacer;
 pub use error::{

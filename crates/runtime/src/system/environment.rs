@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_storage::{Disk, RealDisk, WriteOptions};
 
 use super::watched_disk::WatchedDisk;
+use super::{blocking, log_output};
 
 /// Where work runs that must not wait for tasks of the runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,13 +41,18 @@ impl fmt::Debug for NodeEnvironment {
 impl NodeEnvironment {
     /// Returns the real operating system environment.
     pub fn real() -> Self {
+        milena_storage::release_maps_with(|map| {
+            if !blocking::may_block() {
+                drop(blocking::spawn(move || drop(map)));
+            }
+        });
         Self {
             disk: Arc::new(WatchedDisk(RealDisk)),
             writes: WriteOptions::default(),
             threads: ThreadingMode::Own,
             // A failed disk is not a bug, so no core dump.
             end: Arc::new(|| {
-                super::log_output::flush();
+                log_output::flush();
                 std::process::exit(1)
             }),
         }

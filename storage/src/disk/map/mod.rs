@@ -233,7 +233,7 @@ impl SegmentMap {
     /// Returns a view of published bytes that keeps the map alive.
     pub(crate) fn view(self: &Arc<Self>, range: Range<usize>) -> Option<Bytes> {
         self.bytes(range.clone())?;
-        Some(Bytes::from_owner(MappedBytes { map: Arc::clone(self), range }))
+        Some(Bytes::from_owner(MappedBytes { map: Some(Arc::clone(self)), range }))
     }
 
     /// Reads pages of a range into memory, so that touching them does not wait for the disk.
@@ -357,13 +357,25 @@ fn read_pages(bytes: &[u8]) -> io::Result<()> {
 }
 
 struct MappedBytes {
-    map: Arc<SegmentMap>,
+    /// `None` only during the drop.
+    map: Option<Arc<SegmentMap>>,
     range: Range<usize>,
 }
 
 impl AsRef<[u8]> for MappedBytes {
     fn as_ref(&self) -> &[u8] {
-        self.map.bytes(self.range.clone()).expect("the range was published when the view was made")
+        let bytes = self.map.as_ref().and_then(|map| map.bytes(self.range.clone()));
+        bytes.expect("the range was published when the view was made")
+    }
+}
+
+impl Drop for MappedBytes {
+    fn drop(&mut self) {
+        if let Some(map) = self.map.take().and_then(Arc::into_inner)
+            && let Some(release) = views::RELEASE.get()
+        {
+            release(Box::new(map));
+        }
     }
 }
 

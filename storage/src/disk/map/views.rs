@@ -5,6 +5,7 @@
 //! one to the kernel uses [`send_views`].
 
 use std::io::{self, IoSlice};
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 use std::sync::atomic::{AtomicUsize, fence};
 
@@ -36,6 +37,17 @@ impl Drop for SendInProgress {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Release);
     }
+}
+
+/// Drops a map, on a thread of its choice.
+type ReleaseMap = fn(Box<dyn Send>);
+
+pub(super) static RELEASE: OnceLock<ReleaseMap> = OnceLock::new();
+
+/// Passes each map whose last owner is a view to `release`. Dropping it can wait for the disk,
+/// because it frees the blocks of a deleted file. Only the first call in a process has an effect.
+pub fn release_maps_with(release: ReleaseMap) {
+    RELEASE.get_or_init(|| release);
 }
 
 /// Whether everything read from `bytes` so far was the file's content. Call it after reading and
