@@ -1,5 +1,6 @@
 //! Installs and runs other programs, for `cargo xtask`, the interop suites and the test harness.
 
+mod blocking_calls;
 pub mod check;
 pub mod environment;
 pub mod node;

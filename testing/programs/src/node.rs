@@ -6,6 +6,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use crate::blocking_calls::BlockingCallReport;
 use crate::process::BackgroundProcess;
 
 /// Appends `serve` and the settings of a test node: a data directory, a free port on loopback, and
@@ -27,9 +28,17 @@ pub struct NodeAddresses {
     pub http: Option<String>,
 }
 
-/// A node's process, killed on drop.
+/// A node's process, killed on drop. The drop panics if a runtime worker has made a blocking call.
 #[derive(Debug)]
-pub struct NodeProcess(BackgroundProcess);
+pub struct NodeProcess(BackgroundProcess, BlockingCallReport);
+
+impl Drop for NodeProcess {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.0.kill();
+        self.1.assert_empty();
+    }
+}
 
 impl NodeProcess {
     /// Runs the command of a node without waiting for it.
@@ -39,7 +48,8 @@ impl NodeProcess {
 
     /// As [`Self::spawn`], for a caller that reads the standard output itself, or not at all.
     pub fn spawn_with_output(command: &mut Command, output: impl Into<Stdio>) -> io::Result<Self> {
-        command.stdout(output).spawn().map(BackgroundProcess).map(Self)
+        let report = BlockingCallReport::request(command);
+        Ok(Self(BackgroundProcess(command.stdout(output).spawn()?), report))
     }
 
     /// Waits until the node prints that it has started. Returns `None` if it exits first, and on
