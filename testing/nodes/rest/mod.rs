@@ -14,6 +14,7 @@ mod console_topics;
 mod errors;
 mod fixture;
 mod groups;
+mod hung_reads;
 mod lags;
 mod metrics;
 mod mirrors;
