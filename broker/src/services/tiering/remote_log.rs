@@ -264,19 +264,32 @@ impl RemoteLog {
         }
     }
 
+    /// The size of the committed records that a leader has yet to upload. Blocks if `may_read`, and
+    /// otherwise estimates it from the offsets.
+    pub(super) fn lag_bytes(&self, may_read: bool) -> u64 {
+        let reader = self.partition.reader();
+        let offsets = reader.offsets();
+        let (start, end) = (offsets.local_start_offset, offsets.high_watermark);
+        let pending = self.manifest().map_or(start, |it| it.end_offset.max(start));
+        if !self.partition.is_leading() || pending >= end {
+            return 0;
+        }
+        if may_read {
+            return reader.bytes_between(pending, end);
+        }
+        let share = (end.0 - pending.0) as f64 / (end.0 - start.0) as f64;
+        (reader.size_bytes() as f64 * share) as u64
+    }
+
     pub(super) fn status(
         &self,
+        lag_bytes: u64,
         (retention_bytes, local_retention_bytes): (i64, i64),
         state_saved_at: Option<Timestamp>,
     ) -> PartitionTierStatus {
         let (partition, manifest) = (&self.partition, self.manifest().unwrap_or_default());
         let (reader, is_leader) = (partition.reader(), partition.is_leading());
         let offsets = reader.offsets();
-        let pending = manifest.end_offset.max(offsets.local_start_offset);
-        let lag_bytes = match is_leader {
-            true => reader.bytes_between(pending, offsets.high_watermark),
-            false => 0,
-        };
         let expired =
             manifest.objects.len() - manifest.objects_from(offsets.log_start_offset).len();
         let complete_at = self.checkpoint(state_saved_at).complete_at;

@@ -16,6 +16,7 @@ use milena_replication::peers::BrokerConnectionPool;
 use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::config::Config;
+use milena_runtime::system::status_reads::read_unless_hung;
 use milena_tier::layout::GroupKind;
 use milena_tier::store::{self, CountedStore, Credentials, StoreUrl};
 use milena_tier::{TierError, TierReader};
@@ -138,12 +139,26 @@ impl Tiering {
         let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
         let needs_bucket = |it: &Partition| it.is_tiered() || it.tier().awaited_epoch().is_some();
         let tiered = logs.iter().filter(|log| needs_bucket(&log.partition));
-        let describe = |log: &Arc<RemoteLog>| {
+        let describe = |(log, lag_bytes): (&Arc<RemoteLog>, u64)| {
             let local = self.topic_settings(&log.partition).map(|it| it.local_retention_bytes);
             let limits = (self.retention_bytes(&log.partition), local.unwrap_or(-1));
-            log.status(limits, self.state_saved_at())
+            log.status(lag_bytes, limits, self.state_saved_at())
         };
-        let mut all: Vec<PartitionTierStatus> = tiered.map(describe).collect();
+        let mut directories = OrdMap::<_, Vec<_>>::new();
+        for log in tiered {
+            directories.entry(log.partition.directory_id()).or_default().push(Arc::clone(log));
+        }
+        let mut all: Vec<PartitionTierStatus> = Vec::new();
+        for (directory, logs) in directories {
+            let measure = |logs: &[Arc<RemoteLog>], may_read| -> Vec<u64> {
+                logs.iter().map(|log| log.lag_bytes(may_read)).collect()
+            };
+            let owned = logs.clone();
+            let lags = read_unless_hung(directory, move || measure(&owned, true));
+            all.extend(
+                logs.iter().zip(lags.unwrap_or_else(|| measure(&logs, false))).map(describe),
+            );
+        }
         all.stable_sort_by(|left, right| {
             (&left.topic, left.index).cmp(&(&right.topic, right.index))
         });
