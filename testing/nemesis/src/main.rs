@@ -165,7 +165,7 @@ struct Run {
     /// `--network proxy`.
     #[arg(long)]
     await_metric: Option<String>,
-    /// The size of a node's disk in MiB, for `disk-full`.
+    /// The size of a node's disk in MiB, for `disk-full` and `fsfreeze`.
     #[arg(long, default_value_t = 1_024)]
     disk_mib: u64,
     /// A configuration override for the nodes, as KEY=VALUE.
@@ -330,7 +330,7 @@ fn select_network(run: &Run) -> Result<NetworkMode, CommandError> {
         // The new network namespace has no outside access, so fetch the build dependencies first.
         run.foreign.iter().try_for_each(|language| foreign::fetch(*language))?;
     }
-    if has_network || run.faults.contains(&Kind::DiskFull) {
+    if has_network || run.faults.iter().any(|it| matches!(it, Kind::DiskFull | Kind::Fsfreeze)) {
         return Err(namespace::enter(has_network).into());
     }
     Ok(wiring)

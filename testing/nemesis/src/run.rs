@@ -24,7 +24,7 @@ use crate::fault::kills::KillSchedule;
 use crate::fault::kind::Kind;
 use crate::fault::schedule::{DurationRange, FaultSchedule, PlannedFault};
 use crate::fault::wiring::NetworkMode;
-use crate::fault::{disk, sync};
+use crate::fault::{disk, freeze, sync};
 use crate::history::check::facts::HistoryIndex;
 use crate::history::check::verdict::HistoryVerdict;
 use crate::history::file;
@@ -113,7 +113,7 @@ pub struct RunPlan {
     pub is_durable: bool,
     /// A metric that must be above 0 on every node before each fault.
     pub awaited_metric: Option<String>,
-    /// The size of a node's disk in MiB, if the disk is to fill up.
+    /// The size of a node's disk in MiB, if the disk is to fill up or freeze.
     pub disk_mib: u64,
     /// Additional node settings, as `KEY=VALUE`.
     pub settings: Vec<String>,
@@ -197,6 +197,9 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     if plan.faults.contains(&Kind::DiskFull) {
         nodes.iter().for_each(|node| namespace::unmount(&node.directory));
     }
+    if plan.faults.contains(&Kind::Fsfreeze) {
+        nodes.iter().for_each(|node| namespace::unmount(&node.data()));
+    }
 
     if let Some(path) = &plan.history {
         file::write(path, &history)?;
@@ -276,6 +279,13 @@ fn check_plan(plan: &RunPlan) -> Result<(), RunError> {
     if plan.faults.contains(&Kind::NodeRemove) && plan.nodes < 4 {
         return Err("node-remove needs `--nodes 4` or more".into());
     }
+    // These replace the data directory or its file system.
+    let replaces = |kind: &&Kind| matches!(kind, Kind::DiskFull | Kind::Wipe | Kind::NodeRemove);
+    if plan.faults.contains(&Kind::Fsfreeze)
+        && let Some(kind) = plan.faults.iter().find(replaces)
+    {
+        return Err(format!("fsfreeze and {} need separate runs", kind.name()).into());
+    }
     let is_current = matches!(plan.broker, BrokerProgram::Milena { .. }) && plan.previous.is_none();
     if let Some(kind) = plan.faults.iter().find(|kind| kind.is_of_store() && plan.minio.is_none()) {
         return Err(format!("{} needs `--tiered`", kind.name()).into());
@@ -296,7 +306,7 @@ fn members(
     secure: Option<ClientIdentity>,
     store: Option<&ObjectStore>,
 ) -> Result<NodeProcesses, RunError> {
-    if plan.faults.contains(&Kind::Fsync) {
+    if plan.faults.contains(&Kind::Fsync) || plan.faults.contains(&Kind::SlowSync) {
         sync::require_strace()?;
     }
     if plan.faults.contains(&Kind::DiskFull) {
@@ -304,6 +314,9 @@ fn members(
         for directory in directories {
             disk::mount_small(directory, plan.disk_mib)?;
         }
+    }
+    if plan.faults.contains(&Kind::Fsfreeze) {
+        nodes.iter().try_for_each(|node| freeze::mount_image(&node.data(), plan.disk_mib))?;
     }
     let is_dynamic = plan.faults.iter().any(|kind| kind.needs_dynamic_quorum());
     let is_storage_busy =

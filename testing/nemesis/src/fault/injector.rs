@@ -8,6 +8,7 @@ use milena_seeds::Rng;
 
 use super::cuts::disturbance;
 use super::damage::{self, Damage, DamagedFiles};
+use super::freeze::FrozenFileSystem;
 use super::kind::Kind;
 use super::schedule::PlannedFault;
 use super::{disk, sync};
@@ -26,6 +27,9 @@ const STARTING_MS: u64 = 40;
 /// a broker forgets producers as Apache Kafka does.
 const CLOCK_JUMPS: [i64; 6] = [-21_600, -600, -5, 5, 600, 21_600];
 
+/// The delays of slow syncs, in milliseconds: from tolerable to longer than most timeouts.
+const SYNC_DELAYS: [u64; 4] = [200, 700, 2_000, 3_000];
+
 /// How long the removal of a node may take, until its process has ended.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
@@ -33,11 +37,13 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 /// The nodes, the network between them, and the faults that are active.
 #[derive(Debug)]
 pub struct FaultInjector {
+    /// Dropped before the nodes, which cannot exit while they wait for it.
+    frozen: Option<FrozenFileSystem>,
     pub members: NodeProcesses,
     pub store: Option<ObjectStore>,
     network: Option<FaultyNetwork>,
     ballast: Option<PathBuf>,
-    tracer: Option<ChildProcess>,
+    tracers: Vec<ChildProcess>,
     /// The kinds of damage to choose from.
     damages: Vec<Damage>,
     /// The damage of the last round, until it is repaired.
@@ -62,11 +68,12 @@ impl FaultInjector {
         gateways: Option<TlsGateways>,
     ) -> Self {
         Self {
+            frozen: None,
             members,
             store,
             network,
             ballast: None,
-            tracer: None,
+            tracers: Vec::new(),
             damages,
             damaged: Vec::new(),
             removed_voter: None,
@@ -100,9 +107,17 @@ impl FaultInjector {
             Kind::DiskFull => self.ballast = Some(disk::fill(&node.data())?),
             Kind::Fsync => {
                 if let Some(process) = self.members.process(victim) {
-                    self.tracer = Some(sync::inject_sync_errors(process.id())?);
+                    self.tracers.push(sync::inject_sync_errors(process.id())?);
                 }
             }
+            Kind::SlowSync => {
+                let millis = SYNC_DELAYS[random.index(SYNC_DELAYS.len())];
+                if let Some(process) = self.members.process(victim) {
+                    self.tracers.push(sync::delay_syncs(process.id(), millis)?);
+                }
+                return Ok(format!("by {millis} ms"));
+            }
+            Kind::Fsfreeze => self.frozen = Some(FrozenFileSystem::freeze(&node.data())?),
             Kind::Damage => {
                 let is_killed = !random.one_in(3);
                 if is_killed { self.kill(victim) } else { self.stop(&[victim]) }?;
@@ -248,8 +263,9 @@ impl FaultInjector {
         if let Some(ballast) = self.ballast.take() {
             std::fs::remove_file(ballast)?;
         }
-        if let Some(mut tracer) = self.tracer.take() {
-            sync::stop_sync_errors(&mut tracer)?;
+        self.frozen = None;
+        for mut tracer in self.tracers.drain(..) {
+            sync::restore_syncs(&mut tracer)?;
         }
         match kind {
             Kind::Pause => self.members.process(victim).map_or(Ok(()), ChildProcess::resume),

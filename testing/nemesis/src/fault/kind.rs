@@ -29,6 +29,10 @@ pub enum Kind {
     DiskFull,
     /// A node's fsync calls fail with an I/O error.
     Fsync,
+    /// A node's syncs take up to 3 seconds.
+    SlowSync,
+    /// The file system of a node's data directory is frozen, and thawed afterwards. Needs root.
+    Fsfreeze,
     /// kill -9 of all nodes.
     KillAll,
     /// SIGTERM to all nodes.
@@ -114,8 +118,16 @@ impl Kind {
         let needs_space = |one, other| {
             matches!(one, Self::KillAllDamage | Self::StopAllDamage) && other == Self::DiskFull
         };
+        // A process cannot exit while it waits for a frozen file system, and commands may hang.
+        let needs_thaw = |one, other: Self| {
+            let is_local = matches!(other, Self::Kill | Self::Pause | Self::SlowSync | Self::Clock);
+            one == Self::Fsfreeze && !(is_local || other.is_of_network() || other.is_of_store())
+        };
         let excludes = |one, other| {
-            blocks_removal(one, other) || conflicts(one, other) || needs_space(one, other)
+            blocks_removal(one, other)
+                || conflicts(one, other)
+                || needs_space(one, other)
+                || needs_thaw(one, other)
         };
         let share_network = self.is_of_network() && second.is_of_network();
         let share_store = self.is_of_store() && second.is_of_store();
@@ -148,6 +160,8 @@ impl Kind {
             Self::Delay => "delay",
             Self::DiskFull => "disk-full",
             Self::Fsync => "fsync",
+            Self::SlowSync => "slow-sync",
+            Self::Fsfreeze => "fsfreeze",
             Self::KillAll => "kill-all",
             Self::StopAll => "stop-all",
             Self::Damage => "damage",

@@ -3,6 +3,7 @@
 pub mod cuts;
 pub mod damage;
 pub mod disk;
+pub mod freeze;
 pub mod injector;
 pub mod kills;
 pub mod kind;
