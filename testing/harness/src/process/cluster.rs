@@ -115,7 +115,13 @@ impl Node {
         self.process = Some(Process::launch(disk.command(milena()), &directory, &settings));
     }
 
-    fn launch(&mut self, mut command: Command) {
+    /// Adds a setting to later starts.
+    pub fn set(&mut self, setting: String) {
+        self.settings.push(setting);
+    }
+
+    /// Starts the node with a command whose last word is the binary.
+    pub fn launch(&mut self, mut command: Command) {
         let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
         if let Some(server) = &self.join {
             command.env("MILENA_JOIN", server);
@@ -184,15 +190,20 @@ impl Cluster {
 
     /// As [`Self::start`], with the data directories below `parent`.
     pub fn start_in(parent: &Path, count: usize, more: &[&str]) -> Self {
+        let mut cluster = Self::stopped(parent, count, more);
+        cluster.start_all();
+        cluster
+    }
+
+    /// As [`Self::start_in`], without starting the nodes.
+    pub fn stopped(parent: &Path, count: usize, more: &[&str]) -> Self {
         let ports = free_ports(2 * count);
         let voters = voters_setting(ports.chunks(2).map(|own| format!("127.0.0.1:{}", own[1])));
         let node = |(id, ports)| Node {
             directory: tempfile::tempdir_in(parent).expect("a directory"),
             ..Node::combined(id, ports, &voters, more)
         };
-        let mut cluster = Self { nodes: (1..).zip(ports.chunks(2)).map(node).collect() };
-        cluster.start_all();
-        cluster
+        Self { nodes: (1..).zip(ports.chunks(2)).map(node).collect() }
     }
 
     /// As [`Self::start`], and waits until every broker knows all others.

@@ -6,6 +6,7 @@ pub mod new_mount;
 pub mod secure_node;
 pub mod shell;
 pub mod small_disk;
+pub mod traced_disk;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
