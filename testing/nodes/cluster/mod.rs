@@ -8,6 +8,7 @@ mod drain;
 mod frozen;
 mod full_disks;
 mod health;
+mod hung_disks;
 mod internal_topics;
 mod join;
 mod mirror;
