@@ -4,6 +4,7 @@ mod brokers;
 mod bucket;
 mod command;
 mod enumeration;
+mod machines;
 mod mirror;
 #[cfg(feature = "long")]
 mod planted_bugs;

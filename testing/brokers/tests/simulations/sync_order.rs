@@ -2,16 +2,12 @@
 //!
 //! Each scenario begins just after the periodic sync, and ends in virtual time before the next one.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::time::Duration;
 
-use milena_brokers::history::RunHistory;
-use milena_brokers::host::{ClusterSetup, PORT, SimulatedHost, name};
-use milena_brokers::plan::{Mount, PowerCut};
+use milena_brokers::host::SimulatedHost;
 use milena_client::admin::{
     Admin, ConfigChange, ConfigResource, LevelChange, NewTopic, OffsetSpec, Resource,
     TopicPartition,
@@ -28,130 +24,14 @@ use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp};
 use milena_reports::command::{Command, execute};
 use milena_reports::mirror::{MirrorsQuery, NodeTopic};
 use milena_reports::status::query;
-use milena_storage::WriteOptions;
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
-use turmoil::{Builder, Sim};
+use turmoil::Sim;
+
+use crate::machines::{Machines, POLL_PAUSE, connect, servers, until};
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "workers";
 const VALUE: &str = "record";
 const LINK: &str = "link";
-const POLL_PAUSE: Duration = Duration::from_millis(10);
-/// In virtual time.
-const TIMEOUT: Duration = Duration::from_secs(120);
-const STACK_BYTES: usize = 16 << 20;
-
-type HostAction = Box<dyn FnOnce(&mut Sim<'static>, &mut [SimulatedHost])>;
-
-/// The machines of a simulation, as its client controls them.
-#[derive(Clone, Default)]
-struct Machines(Rc<RefCell<Vec<HostAction>>>);
-
-impl Machines {
-    /// Runs a scenario against clusters with these hosts.
-    fn simulate(clusters: &[Range<usize>], scenario: impl AsyncFnOnce(Self) + Send + 'static) {
-        std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-            thread.spawn_scoped(scope, || Self::default().run(clusters, scenario)).unwrap();
-        });
-    }
-
-    fn run(self, clusters: &[Range<usize>], scenario: impl AsyncFnOnce(Self) + 'static) {
-        let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        let mut sim = Builder::new()
-            .tick_duration(Duration::from_millis(2))
-            .simulation_duration(TIMEOUT * 5)
-            .min_message_latency(Duration::ZERO)
-            .max_message_latency(Duration::ZERO)
-            .tcp_capacity(1 << 14)
-            .build();
-        let (mut hosts, history) = (Vec::new(), RunHistory::default());
-        for cluster in clusters {
-            let setup = ClusterSetup {
-                first_host: cluster.start,
-                nodes: cluster.len(),
-                seed: cluster.start as u64,
-                bug: None,
-                writes: WriteOptions { buffer_bytes: 0, ..WriteOptions::default() },
-                settings: vec!["share.coordinator.state.topic.num.partitions=1".to_owned()],
-                registry_progress: None,
-            };
-            let host = |node| SimulatedHost::new(&mut sim, root.path(), node, &setup, &history);
-            hosts.extend((0..cluster.len()).map(host).map(Result::unwrap));
-        }
-        let machines = self.clone();
-        sim.client("client", async move {
-            scenario(machines).await;
-            Ok(())
-        });
-        while !sim.step().unwrap() {
-            self.0.take().into_iter().for_each(|action| action(&mut sim, &mut hosts));
-        }
-    }
-
-    async fn with_each<T: 'static>(
-        &self,
-        hosts: Range<usize>,
-        action: fn(&mut SimulatedHost, &mut Sim<'static>) -> T,
-    ) -> Vec<T> {
-        let (done, results) = oneshot::channel();
-        self.0.borrow_mut().push(Box::new(move |sim, all| {
-            let _ = done.send(all[hosts].iter_mut().map(|host| action(host, sim)).collect());
-        }));
-        results.await.unwrap()
-    }
-
-    async fn cut_power(&self, hosts: Range<usize>) {
-        self.with_each(hosts, |host, sim| host.cut_power(sim, PowerCut::LosesUnsynced).unwrap())
-            .await;
-    }
-
-    async fn start(&self, hosts: Range<usize>) {
-        self.with_each(hosts, |host, sim| host.start(sim, Mount::Same).unwrap()).await;
-    }
-
-    /// Waits until a host has just synced its directories.
-    async fn await_periodic_sync(&self, host: usize) {
-        let started_at = self.with_each(host..host + 1, |host, _| host.status().started_at).await;
-        let phase = (turmoil::sim_elapsed().unwrap() - started_at[0]).subsec_millis();
-        sleep(Duration::from_millis(u64::from(1_050 - phase))).await;
-    }
-
-    /// Cuts the power of a whole cluster, starts it, and returns a new client.
-    async fn power_cycle(&self, hosts: Range<usize>) -> Admin {
-        self.cut_power(hosts.clone()).await;
-        self.start(hosts.clone()).await;
-        connect(hosts).await
-    }
-}
-
-async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(found) = probe().await {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        sleep(POLL_PAUSE).await;
-    }
-}
-
-/// Connects once all brokers are unfenced.
-async fn connect(hosts: Range<usize>) -> Admin {
-    until("the cluster serves", async || {
-        let mut options = ClientOptions::new(&servers(hosts.clone()));
-        options.connection.connect_timeout = Duration::from_secs(1);
-        options.connection.request_timeout = Duration::from_secs(4);
-        let client = Client::connect(options).await.ok()?;
-        (client.metadata().brokers.len() == hosts.len()).then(|| Admin::new(client))
-    })
-    .await
-}
-
-fn servers(hosts: Range<usize>) -> String {
-    hosts.map(|host| format!("{}:{PORT}", name(host))).collect::<Vec<_>>().join(",")
-}
 
 async fn create(admin: &Admin, topic: NewTopic) {
     let name = topic.name.clone();
