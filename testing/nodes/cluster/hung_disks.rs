@@ -9,7 +9,7 @@ use milena_client::client::{Client, ClientOptions};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::block_on;
-use milena_harness::command::CommandLine;
+use milena_harness::command::{CommandLine, stdout};
 use milena_harness::group_client::{NO_DELAY, commit_request, committed_offset, join_classic};
 use milena_harness::process::broker::{
     create, fetch, fetch_request, in_parallel, produce_request, records_of, unkeyed, until,
@@ -127,9 +127,7 @@ fn check_responses(node: &Process, healthy_topic: &str, heartbeat: &HeartbeatReq
     assert_eq!(create(&mut client, "new", 4, &[]), ErrorCode::NONE);
     println!("metrics and health");
     assert_eq!(http_get(node, "/metrics").status, 200);
-    until("health names the directory", || {
-        node.report("cluster health")["findings"].to_string().contains("/hung")
-    });
+    node.until_unhealthy("/hung");
 }
 
 fn numbers_of(writer: usize) -> [usize; 2] {
@@ -225,6 +223,13 @@ impl Fixture {
         sorted_ids(self.cluster.partition(TOPIC).isr_nodes).contains(&self.victim)
     }
 
+    fn until_reported(&self) {
+        let texts = ["degraded disks", self.data_directory().to_str().unwrap()];
+        self.cluster.until_outcome("cluster health --json", |it| {
+            texts.iter().all(|text| stdout(it).contains(text))
+        });
+    }
+
     fn thaw_and_check_records(&self) {
         self.disk.thaw();
         let numbers = until_some("the leader serves all records", || {
@@ -243,7 +248,8 @@ fn check_hung_data_disk(victim: Role) {
         it.write();
         assert!(hung_at.elapsed() < BEFORE_LAG_TIMEOUT, "{threads} threads");
         until("the node has left the ISR", || !it.is_victim_in_sync());
-        // A node that is demoted because all of it hangs would fail here.
+        // Not because all of the node hangs.
+        it.until_reported();
         assert!(it.cluster.node(it.victim).connect().is_served(), "{threads} threads");
         it.write();
         it.thaw_and_check_records();
@@ -284,10 +290,7 @@ fn synced_writes_stop_waiting_for_a_node_with_slow_syncs() {
             it.write();
             !it.is_victim_in_sync()
         });
-        let directory = it.data_directory().to_str().unwrap();
-        until("health names the directory", || {
-            it.cluster.report("cluster health")["findings"].to_string().contains(directory)
-        });
+        it.until_reported();
         it.write();
         assert!(!it.is_victim_in_sync(), "{threads} threads");
         it.thaw_and_check_records();
