@@ -7,6 +7,7 @@ use milena_cluster::quorum::QuorumInput;
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::NoOpRecord;
+use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_runtime::system::tasks;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -108,7 +109,11 @@ impl ControllerDriver {
                 received => received.ok(),
             };
             let more = std::iter::from_fn(|| events.try_recv().ok());
+            let end_offset = self.quorum.member.log_end_offset();
             self.process_batch(&mut first.into_iter().chain(more), &mut stalls)?;
+            if self.quorum.member.log_end_offset() != end_offset {
+                simulated_waits::wait(DiskWork::MetadataSync).await;
+            }
         }
         Ok(())
     }

@@ -9,9 +9,9 @@ use milena_cluster::replica::IsrProposal;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_runtime::system::blocking;
 use milena_runtime::system::clock::SteadyClock;
 use milena_runtime::system::disk_gate::DiskGate;
+use milena_runtime::system::simulated_waits;
 use milena_storage::GroupCommit;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -90,7 +90,7 @@ impl ReplicaContext {
             tier_changes: TierChanges::default(),
             gates: DiskGate::for_directories(directories.len() + 1),
             directories,
-            group_commit: GroupCommit::new(|job| drop(blocking::spawn_boxed(job))),
+            group_commit: GroupCommit::new(simulated_waits::spawn_sync),
             has_synced_topic: AtomicBool::new(false),
         }
     }

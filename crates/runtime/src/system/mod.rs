@@ -17,6 +17,7 @@ pub mod memory;
 pub mod named_task;
 pub mod private_file;
 pub mod service_manager;
+pub mod simulated_waits;
 pub mod status_reads;
 pub mod stop_signal;
 mod stranded_tasks;

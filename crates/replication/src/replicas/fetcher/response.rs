@@ -10,6 +10,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::blocking::run_in_place_if;
 use milena_runtime::system::clock::WallClock;
 use milena_runtime::system::disk_gate::DiskGate;
+use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_runtime::system::tasks;
 use milena_runtime::telemetry::stages;
 use tokio::time::Instant;
@@ -47,6 +48,9 @@ pub(super) async fn apply(
             let key = TopicIdPartition::new(topic.topic_id, responded.partition_index);
             ResponsePart { key, index: plan.index_of(&key), responded }
         }));
+    }
+    if !parts.is_empty() {
+        simulated_waits::wait(DiskWork::Append).await;
     }
     let (settling, next, announced_end) = Default::default();
     let mut walk = ResponseWalk { plan, parts: &parts, backoff, next, announced_end, settling };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_runtime::system::blocking;
+use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_storage::LogDirectory;
 use tokio::time::{Instant, timeout};
 
@@ -29,6 +30,7 @@ const MAX_REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 pub async fn maintain_directories(directories: Vec<Arc<LogDirectory>>) {
     loop {
         tokio::time::sleep(MAINTENANCE_INTERVAL).await;
+        simulated_waits::wait(DiskWork::Sync).await;
         for directory in &directories {
             if let Err(error) = directory.maintain() {
                 debug!(%error, "maintenance of a data directory failed");

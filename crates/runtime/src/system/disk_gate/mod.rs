@@ -22,6 +22,7 @@ use tokio::task::JoinError;
 use self::monitor::SAMPLE_INTERVAL;
 use self::sections::{DirectorySections, NodeSections};
 use super::blocking::{self, BlockingScope};
+use super::simulated_waits::{self, DiskWork};
 use super::{deferred_wakes, stranded_tasks};
 
 /// Waiting requests resume at this rate, so that others do not queue behind all of them.
@@ -91,6 +92,10 @@ impl DiskGate {
     /// is checked when that changes, and at least four times per second.
     pub async fn wait_while(&self, condition: impl Fn() -> bool) {
         while condition() {
+            if milena_client::simulation::is_active() {
+                Box::pin(tokio::time::sleep(simulated_waits::POLL_INTERVAL)).await;
+                continue;
+            }
             let changed = self.directory().changed.notified();
             if condition() {
                 changed.await;
@@ -111,6 +116,7 @@ impl DiskGate {
         let jobs = Arc::clone(&self.directory().jobs);
         async move {
             let permit = jobs.acquire_owned().await;
+            simulated_waits::wait(DiskWork::Append).await;
             let job = move || {
                 let _permit = permit;
                 work()
@@ -134,7 +140,7 @@ impl DiskGate {
     /// Whether so many threads are in its sections that no more requests should enter.
     #[inline]
     pub fn is_crowded(&self) -> bool {
-        self.directory().is_crowded()
+        self.directory().is_crowded() || !simulated_waits::duration(DiskWork::Append).is_zero()
     }
 
     #[inline]
