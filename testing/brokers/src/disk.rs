@@ -6,11 +6,14 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Duration;
 
+use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_storage::Disk;
 use milena_storage::disk::{DirectoryEntry, DiskSpace, FaultDisk, MountIdentity, OpenMode};
 use parking_lot::Mutex;
 
+use crate::disk_speed::METADATA_DISK;
 use crate::planted::PlantedBug;
 
 const DISK_BYTES: u64 = 4 << 30;
@@ -133,6 +136,13 @@ impl Disk for SimulatedDisk {
             return Some(MountIdentity { boot_id, mount_id: Some(1), file_system_id: None });
         }
         self.disk.mount_identity(path)
+    }
+
+    fn simulated_wait(&self, directory: &Path) -> Duration {
+        if directory.extension().is_some_and(|extension| extension == METADATA_DISK) {
+            return Duration::ZERO;
+        }
+        simulated_waits::duration(DiskWork::Check)
     }
 
     fn admit_mapped_write(&self, address: usize, bytes: usize) -> usize {

@@ -8,6 +8,7 @@ use milena_client::tcp;
 use milena_storage::disk::InjectedFault as DiskFault;
 use turmoil::Sim;
 
+use crate::disk_speed::DiskSpeed;
 use crate::host::{SimulatedHost, name};
 use crate::plan::{Fault, Mount, PowerCut};
 
@@ -61,6 +62,7 @@ impl FaultInjector {
                     Duration::from_millis(millis),
                 );
             }
+            Fault::Disk(node, speed) => self.hosts[node].set_disk_speed(sim, speed),
             Fault::Fill(node) => self.hosts[node].disk.limit_space(Some(0)),
             Fault::Empty(node) => self.hosts[node].disk.limit_space(None),
             Fault::FailStep(node, step) => {
@@ -114,6 +116,7 @@ impl FaultInjector {
         for host in &mut self.hosts {
             host.disk.limit_space(None);
             host.disk.clear_fault();
+            host.set_disk_speed(sim, DiskSpeed::Normal);
             host.start(sim, Mount::Same)?;
         }
         Ok(())

@@ -14,8 +14,9 @@ use std::time::{Duration, Instant};
 
 use milena_broker::api::Broker;
 use milena_broker::server::{Node, NodeEnvironment, ThreadingMode};
-use milena_protocol::ids::Uuid;
+use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_runtime::config::{Config, ConfigSources, Secret};
+use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, OpenMode};
 use milena_storage::{Disk, LogDirectory, WriteOptions};
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use turmoil::{Builder, Sim};
 
 use crate::disk::SimulatedDisk;
+use crate::disk_speed::{DiskSpeed, METADATA_DISK};
 use crate::history::RunHistory;
 use crate::layout::PARTITIONS;
 use crate::plan::{Mount, PowerCut};
@@ -78,12 +80,26 @@ pub struct ClusterSetup {
     pub settings: Vec<String>,
     /// The progress of the run, if its nodes use the schema registry.
     pub registry_progress: Option<RunProgress>,
+    /// Whether frozen and degraded nodes are demoted. That needs the long default timeouts.
+    pub has_early_failover: bool,
+    /// Whether the metadata log is on a second disk, which is never slow and loses nothing.
+    pub has_metadata_disk: bool,
 }
 
 impl ClusterSetup {
     /// A cluster on the first hosts, without a bug or the schema registry.
     pub(crate) fn new(nodes: usize, writes: WriteOptions, settings: Vec<String>) -> Self {
-        Self { first_host: 0, nodes, seed: 0, bug: None, writes, settings, registry_progress: None }
+        Self {
+            first_host: 0,
+            nodes,
+            seed: 0,
+            bug: None,
+            writes,
+            settings,
+            registry_progress: None,
+            has_early_failover: false,
+            has_metadata_disk: false,
+        }
     }
 }
 
@@ -130,6 +146,8 @@ pub struct SimulatedHost {
     root: PathBuf,
     /// The fault-injecting disk.
     pub disk: FaultDisk,
+    /// Its speed, and the time of the last change.
+    speed: Rc<Cell<(DiskSpeed, Duration)>>,
     /// Whether the process may start.
     starts: watch::Sender<bool>,
     /// Whether the process has been signalled to shut down.
@@ -182,7 +200,10 @@ impl SimulatedHost {
         };
         let (config, status) = (config(node, &root, setup), Rc::default());
         let node = setup.first_host + node;
+        let speed = Rc::default();
         let process = BrokerProcess {
+            speed: Rc::clone(&speed),
+            has_metadata_disk: setup.has_metadata_disk,
             node,
             machine,
             config,
@@ -195,7 +216,7 @@ impl SimulatedHost {
         sim.host(name(node), move || process.clone().run());
         let (life, history) = (HostState::Up, history.clone());
         let rng = Rng::new(setup.seed ^ ((node as u64 + 1) << 32));
-        Ok(Self { node, root, disk, starts, stops, ended, life, status, rng, history })
+        Ok(Self { node, root, disk, speed, starts, stops, ended, life, status, rng, history })
     }
 
     pub fn status(&self) -> std::cell::Ref<'_, ProcessStatus> {
@@ -210,6 +231,18 @@ impl SimulatedHost {
     /// Returns the broker, while its process runs.
     pub(crate) fn broker(&self) -> Option<Arc<Broker>> {
         self.status.borrow().broker.upgrade().filter(|_| self.is_up())
+    }
+
+    /// Returns the ISR size of a topic's first partition, as this node knows it.
+    pub fn isr_size(&self, topic: &str) -> Option<usize> {
+        Some(self.broker()?.metadata.image().topic(topic)?.partition(PartitionIndex(0))?.isr.len())
+    }
+
+    /// Changes the speed of the data disk, also for later processes.
+    pub fn set_disk_speed(&self, sim: &Sim<'_>, speed: DiskSpeed) {
+        if self.speed.get().0 != speed {
+            self.speed.set((speed, sim.elapsed()));
+        }
     }
 
     /// Returns the data directory.
@@ -348,6 +381,8 @@ pub enum ProcessExit {
 /// The inputs of a broker process, recreated for each start.
 #[derive(Clone)]
 struct BrokerProcess {
+    speed: Rc<Cell<(DiskSpeed, Duration)>>,
+    has_metadata_disk: bool,
     node: usize,
     machine: NodeEnvironment,
     config: Config,
@@ -359,8 +394,21 @@ struct BrokerProcess {
 }
 
 impl BrokerProcess {
+    fn install_disk_model(&self) {
+        let (speed, has_metadata_disk) = (Rc::clone(&self.speed), self.has_metadata_disk);
+        simulated_waits::install(Box::new(move |work| {
+            if has_metadata_disk && work == DiskWork::MetadataSync {
+                return Duration::ZERO;
+            }
+            let (speed, changed_at) = speed.get();
+            let now = turmoil::sim_elapsed().unwrap_or_default();
+            speed.duration(work, now.saturating_sub(changed_at))
+        }));
+    }
+
     async fn run(self) -> turmoil::Result {
         wait_until_set(self.may_start.clone()).await;
+        self.install_disk_model();
         let who = name(self.node);
         self.history.note(None, format_args!("{who} starts"));
         let end = Arc::clone(&self.machine.end);
@@ -448,7 +496,7 @@ fn config(node: usize, root: &Path, setup: &ClusterSetup) -> Config {
     let voters: Vec<String> = (0..setup.nodes).map(voter).collect();
     let host = name(setup.first_host + node);
     let unclean = setup.bug == Some(PlantedBug::UncleanElections);
-    let settings = [
+    let mut settings = vec![
         "process.roles=broker,controller".to_owned(),
         format!("node.id={}", node + 1),
         format!("controller.quorum.voters={}", voters.join(",")),
@@ -464,9 +512,7 @@ fn config(node: usize, root: &Path, setup: &ClusterSetup) -> Config {
         format!("min.insync.replicas={}", setup.nodes.min(2)),
         format!("milena.log.write.buffer.bytes={}", setup.writes.buffer_bytes),
         "auto.create.topics.enable=false".to_owned(),
-        "broker.session.timeout.ms=3000".to_owned(),
         "broker.heartbeat.interval.ms=500".to_owned(),
-        "replica.lag.time.max.ms=4000".to_owned(),
         "replica.socket.timeout.ms=3000".to_owned(),
         "request.timeout.ms=2000".to_owned(),
         "controller.quorum.request.timeout.ms=1000".to_owned(),
@@ -482,6 +528,13 @@ fn config(node: usize, root: &Path, setup: &ClusterSetup) -> Config {
         "metadata.log.max.record.bytes.between.snapshots=4000".to_owned(),
         format!("unclean.leader.election.enable={unclean}"),
     ];
+    if !setup.has_early_failover {
+        settings.push("broker.session.timeout.ms=3000".to_owned());
+        settings.push("replica.lag.time.max.ms=4000".to_owned());
+    }
+    if setup.has_metadata_disk {
+        settings.push(format!("metadata.log.dir={}", root.with_extension(METADATA_DISK).display()));
+    }
     let set = settings.into_iter().chain(setup.settings.clone()).map(Secret::new).collect();
     Config::load(&ConfigSources { set, ..ConfigSources::default() })
         .expect("these settings are fine")

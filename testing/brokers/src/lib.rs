@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | [`plan`] | the fault schedule of a seed |
 //! | [`host`] | one node with its disk, starts and crashes |
+//! | [`disk_speed`] | slow and hung disks |
 //! | `faults` | what each fault does to the hosts and the network |
 //! | [`clients`] | writers, readers and the health watcher |
 //! | `registry_workload` | calls to the schema registry within each node |
@@ -29,6 +30,7 @@ pub mod bucket;
 pub mod check;
 pub mod clients;
 mod disk;
+pub mod disk_speed;
 pub mod enumeration;
 mod faults;
 mod fetched;

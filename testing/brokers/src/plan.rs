@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use milena_seeds::Rng;
 
+use crate::disk_speed::DiskSpeed;
+
 /// The number of nodes in the cluster.
 pub const NODES: usize = 3;
 /// How long faults are injected.
@@ -78,6 +80,8 @@ pub enum Fault {
     Repair(NodeIndex, NodeIndex),
     /// Messages between two nodes have this latency, in milliseconds.
     Slow(NodeIndex, NodeIndex, u64),
+    /// The node's disk has this speed from now on.
+    Disk(NodeIndex, DiskSpeed),
     /// The node's disk is full.
     Fill(NodeIndex),
     /// The node's disk has free space again.
@@ -109,17 +113,27 @@ pub fn has_registry(seed: u64) -> bool {
     matches!(seed % 7, 5 | 6)
 }
 
+/// Returns whether a seed has slow and hung disks, and demotes their nodes.
+pub fn has_slow_disks(seed: u64) -> bool {
+    matches!(seed % 11, 3 | 8 | 9)
+}
+
 pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
     let mut planner = FaultPlanner {
         rng: Rng::new(seed),
         plan: Vec::new(),
         syncs_every_record: syncs_every_record(seed),
     };
+    if has_slow_disks(seed) {
+        planner.add_slow_disks();
+    }
     let mut at = FIRST_AT;
     while at < FAULT_PERIOD {
         planner.add(at);
         at = at.max(planner.recovered_at());
-        at += Duration::from_millis(planner.rng.within(200, 4_000));
+        // A verdict on a disk needs some seconds with healthy peers.
+        let longest_rest = if has_slow_disks(seed) { 10_000 } else { 4_000 };
+        at += Duration::from_millis(planner.rng.within(200, longest_rest));
     }
     planner.plan.sort_by_key(|(at, _)| *at);
     planner.plan
@@ -181,6 +195,24 @@ impl FaultPlanner {
             13 => self.add_cluster_outage(at, until, node),
             16 => self.add_failed_sync(at, until, node),
             _ => self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), start),
+        }
+    }
+
+    /// Fills the whole period, so that the cluster never counts as settled: a demoted node may lack
+    /// records.
+    fn add_slow_disks(&mut self) {
+        let mut until = Duration::ZERO;
+        while until < FAULT_PERIOD {
+            let at = (until + Duration::from_millis(self.rng.within(200, 2_000))).min(FAULT_PERIOD);
+            until = at + Duration::from_millis(self.rng.within(100, 12_000));
+            let slow = DiskSpeed::SlowSyncs(self.rng.within(20, 2_500));
+            let speeds = [slow, slow, DiskSpeed::Hung, DiskSpeed::Hung, DiskSpeed::SeemsHung];
+            let speed = speeds[self.rng.index(speeds.len())];
+            let (first, count) = (self.rng.index(NODES), [1, 1, 1, 1, 2, NODES][self.rng.index(6)]);
+            for node in (first..first + count).map(|node| node % NODES) {
+                let repair = Fault::Disk(node, DiskSpeed::Normal);
+                self.add_fault_and_repair(at, until, Fault::Disk(node, speed), repair);
+            }
         }
     }
 

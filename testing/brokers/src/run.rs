@@ -26,6 +26,8 @@ use crate::registry_workload::wait_for_lookups;
 const TICK: Duration = Duration::from_millis(2);
 /// The virtual time limit of a run, by which the cluster must have recovered.
 const LONGEST: Duration = Duration::from_secs(180);
+/// How much longer a node may stay out of the ISRs after its disk has recovered.
+const DISK_HOLD: Duration = Duration::from_secs(60);
 /// The start time of every simulation, in seconds since the Unix epoch.
 const EPOCH: u64 = 1_800_000_000;
 
@@ -47,7 +49,8 @@ pub fn simulate(
     milena_client::simulation::seed(seed);
     let plan = plan::faults_for_seed(seed);
     let history = RunHistory::default();
-    let mut sim = simulation(seed, TICK, LONGEST)
+    let longest = if plan::has_slow_disks(seed) { LONGEST + DISK_HOLD } else { LONGEST };
+    let mut sim = simulation(seed, TICK, longest)
         .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(EPOCH))
         .max_message_latency(Duration::from_millis(plan::FAST_MILLIS))
         .build();
@@ -123,6 +126,7 @@ fn setup(seed: u64, bug: Option<PlantedBug>, progress: &RunProgress) -> ClusterS
         seed,
         bug,
         registry_progress,
+        has_early_failover: plan::has_slow_disks(seed),
         ..ClusterSetup::new(NODES, SMALL_WRITES, settings)
     }
 }

@@ -29,13 +29,27 @@ pub struct Machines(Rc<RefCell<Vec<HostAction>>>);
 impl Machines {
     /// Runs a scenario against clusters with these hosts.
     pub fn simulate(clusters: &[Range<usize>], scenario: impl AsyncFnOnce(Self) + Send + 'static) {
+        Self::simulate_with(clusters, |_| {}, scenario);
+    }
+
+    /// As [`Self::simulate`], with changes to the setup of each cluster.
+    pub fn simulate_with(
+        clusters: &[Range<usize>],
+        adjust: fn(&mut ClusterSetup),
+        scenario: impl AsyncFnOnce(Self) + Send + 'static,
+    ) {
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-            thread.spawn_scoped(scope, || Self::default().run(clusters, scenario)).unwrap();
+            thread.spawn_scoped(scope, || Self::default().run(clusters, adjust, scenario)).unwrap();
         });
     }
 
-    fn run(self, clusters: &[Range<usize>], scenario: impl AsyncFnOnce(Self) + 'static) {
+    fn run(
+        self,
+        clusters: &[Range<usize>],
+        adjust: fn(&mut ClusterSetup),
+        scenario: impl AsyncFnOnce(Self) + 'static,
+    ) {
         let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let mut sim = Builder::new()
             .tick_duration(Duration::from_millis(2))
@@ -46,7 +60,7 @@ impl Machines {
             .build();
         let (mut hosts, history) = (Vec::new(), RunHistory::default());
         for cluster in clusters {
-            let setup = ClusterSetup {
+            let mut setup = ClusterSetup {
                 first_host: cluster.start,
                 nodes: cluster.len(),
                 seed: cluster.start as u64,
@@ -54,7 +68,10 @@ impl Machines {
                 writes: WriteOptions { buffer_bytes: 0, ..WriteOptions::default() },
                 settings: vec!["share.coordinator.state.topic.num.partitions=1".to_owned()],
                 registry_progress: None,
+                has_early_failover: false,
+                has_metadata_disk: false,
             };
+            adjust(&mut setup);
             let host = |node| SimulatedHost::new(&mut sim, root.path(), node, &setup, &history);
             hosts.extend((0..cluster.len()).map(host).map(Result::unwrap));
         }
@@ -71,7 +88,7 @@ impl Machines {
     pub async fn with_each<T: 'static>(
         &self,
         hosts: Range<usize>,
-        action: fn(&mut SimulatedHost, &mut Sim<'static>) -> T,
+        action: impl Fn(&mut SimulatedHost, &mut Sim<'static>) -> T + 'static,
     ) -> Vec<T> {
         let (done, results) = oneshot::channel();
         self.0.borrow_mut().push(Box::new(move |sim, all| {

@@ -10,5 +10,6 @@ mod mirror;
 mod planted_bugs;
 #[cfg(feature = "long")]
 mod replays;
+mod slow_disks;
 mod steps;
 mod sync_order;
