@@ -127,7 +127,7 @@ fn check_responses(node: &Process, healthy_topic: &str, heartbeat: &HeartbeatReq
     assert_eq!(create(&mut client, "new", 4, &[]), ErrorCode::NONE);
     println!("metrics and health");
     assert_eq!(http_get(node, "/metrics").status, 200);
-    node.until_unhealthy("/hung");
+    node.until_outcome("cluster health --json", |it| stdout(it).contains("/hung/"));
 }
 
 fn numbers_of(writer: usize) -> [usize; 2] {
