@@ -5,6 +5,7 @@ mod crash;
 mod disk_full;
 mod failed_disks;
 mod fast_writes;
+mod hung_maintenance;
 mod lost_markers;
 mod lost_replicas;
 mod metadata_directory;

@@ -30,6 +30,16 @@ fn an_upload_that_is_damaged_on_its_way_is_repeated() {
 }
 
 #[test]
+fn batches_of_any_size_survive_an_upload_in_steps() {
+    let store = MockS3::start();
+    let tiered = start(&store);
+    let batches = [100, 900_000, 200_000, 200_000, 600_000].map(large);
+    batches.iter().for_each(|batch| _ = tiered.write(batch.clone()));
+    tiered.until_offloaded();
+    assert_eq!(tiered.offsets_from(0), [0, 1, 2, 3, 4]);
+}
+
+#[test]
 fn rejected_deletions_are_reported_and_stop_no_upload() {
     let store = MockS3::start();
     let mut tiered = start(&store);
