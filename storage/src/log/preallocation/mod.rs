@@ -6,8 +6,8 @@
 //! first one, in a sudden burst, or on a nearly full disk. What was not used is given back when the
 //! segment is sealed or the idle log is released. Nothing is taken ahead from the reserve.
 //!
-//! That thread and an append may allocate the same range. Whoever shortens the file waits for the
-//! lock `resizing` first.
+//! That thread and an append may allocate the same range, but not at once: whoever changes the
+//! file's length waits for the lock `resizing` first.
 
 use std::io;
 use std::path::PathBuf;
@@ -135,6 +135,8 @@ impl LogState {
         };
         let allocated = writer.allocated();
         if end > allocated {
+            // A running allocation may fall back to writing zeros where this batch goes.
+            drop(self.resizing.lock());
             let free = environment.available_bytes(Purpose::Records)?;
             self.measure_growth(&mut tail.pace);
             let step = self.growth_step(allocated, tail.pace.ahead_bytes, free);

@@ -167,6 +167,24 @@ fn a_late_allocation_does_not_extend_a_truncated_file() {
     assert_eq!(file_bytes(&log), log.state.size_bytes());
 }
 
+/// If `fallocate` stops being supported, the allocation would write zeros over the batch.
+#[test]
+fn an_append_does_not_enter_a_range_that_is_being_allocated() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, mut log) = open(root.path(), &FaultDisk::new());
+    append_bytes(&mut log, 1000).unwrap();
+    let state = Arc::clone(&log.state);
+    let (sender, appended) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        let _allocating = state.resizing.lock();
+        append_bytes(&mut log, 1000).unwrap();
+        scope.spawn(|| sender.send(append_bytes(&mut log, SMALLEST_CHUNK * 2).is_ok()));
+        let early = appended.recv_timeout(Duration::from_millis(200));
+        assert!(early.is_err(), "the append has overtaken the allocation");
+    });
+    assert_eq!(appended.try_recv(), Ok(true));
+}
+
 #[test]
 fn an_append_during_the_trim_of_an_idle_log_is_kept_and_synced() {
     let root = tempfile::tempdir().unwrap();
