@@ -107,8 +107,14 @@ impl GroupCoordinator {
         Ok(())
     }
 
+    /// Deletes the offsets of deleted topics. A hung disk can delay this until new topics of the
+    /// same names have offsets, which stay.
     pub(super) fn forget_topics(&self, topics: &[Text], outputs: &mut GroupOutputs) {
-        self.forget_where(|place, _| topics.contains(&place.topic), outputs);
+        let is_gone = |place: &TopicPartition, committed: &StoredOffset| {
+            topics.contains(&place.topic)
+                && self.topics.topic_by_id(committed.value.topic_id).is_none()
+        };
+        self.forget_where(is_gone, outputs);
     }
 
     /// Deletes the offsets of topics that were deleted while this partition had no coordinator.

@@ -299,6 +299,20 @@ fn the_offsets_of_a_deleted_topic_are_deleted() {
     assert_eq!(committed(&mut world), -1);
 }
 
+#[test]
+fn a_late_deletion_keeps_the_offsets_of_a_recreated_topic() {
+    let mut topics = Topics::new(&[(TOPIC, 1)]);
+    topics.remove(TOPIC);
+    topics.grow(TOPIC, 1);
+    let mut world = CoordinatorFixture::new();
+    world.topics = Arc::new(topics.image.clone());
+    let mut request = commit_of(5, "", -1);
+    request.topics[0].topic_id = incarnation(TOPIC, 1);
+    assert_eq!(commit(&mut world, request, 9), NONE);
+    world.ask(GroupRequest::TopicsDeleted(vec![TOPIC.into()]));
+    assert_eq!(fetch(&mut world, false, 0).0, 5);
+}
+
 /// An exactly-once consumer must not skip records of a recreated topic.
 #[test]
 fn a_transactional_commit_belongs_to_one_topic_id() {
