@@ -101,6 +101,10 @@ impl Controller {
         partition: &PartitionImage,
         wanted: &IsrChange,
     ) -> Result<(), ControllerError> {
+        // A rejection would keep out a healthy replica that joins together with a held one. The
+        // held broker's next heartbeat removes it again.
+        let joining =
+            || wanted.isr.iter().map(|(id, _)| id).filter(|id| !partition.isr.contains(id));
         for (id, epoch) in &wanted.isr {
             let known = self.image.broker(*id).filter(|known| known.is_active());
             let is_same = known.is_some_and(|known| epoch.is_none_or(|epoch| epoch == known.epoch));
@@ -110,7 +114,7 @@ impl Controller {
                 return Err(ControllerError::new(ErrorCode::INELIGIBLE_REPLICA, message));
             }
             let others = wanted.isr.len() - 1;
-            if !partition.isr.contains(id) && self.stays_out(topic, partition, *id, others) {
+            if joining().eq([id]) && self.stays_out(topic, partition, *id, others) {
                 let message = format!("the disk of broker {id} is degraded");
                 return Err(ControllerError::new(ErrorCode::INELIGIBLE_REPLICA, message));
             }

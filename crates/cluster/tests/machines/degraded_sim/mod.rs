@@ -146,3 +146,13 @@ fn an_explicit_timeout_disables_demotion() {
     world.run(20_000);
     assert_eq!(world.demotions, 0);
 }
+
+#[test]
+fn a_healthy_replica_joins_even_if_it_is_proposed_with_a_held_one() {
+    let mut world = hung_for(2, 2000);
+    world.propose(2, &[NodeId(0)]);
+    world.propose(2, &[0, 1, 2].map(NodeId));
+    assert!(world.isr(2).contains(&1));
+    world.run(2000);
+    assert_eq!(world.isr(2), [0, 1]);
+}

@@ -218,17 +218,7 @@ impl World {
             if partition.isr.contains(&id) || is_held && self.bug == Bug::HoldIsNeverLifted {
                 continue;
             }
-            let change = IsrChange {
-                topic_id: TOPIC,
-                partition: PartitionIndex(index),
-                leader_epoch: partition.leader_epoch,
-                partition_epoch: partition.partition_epoch,
-                isr: partition.isr.iter().chain([&id]).map(|id| (*id, Some(EPOCH))).collect(),
-                is_recovering: false,
-            };
-            let view = self.controller.with_reports(&self.sessions).into_owned();
-            let view = if self.bug == Bug::HoldIsIgnored { &self.controller } else { &view };
-            self.apply(&view.alter_partitions(partition.leader, EPOCH, &[change]).records);
+            self.propose(index, &[partition.isr, vec![id]].concat());
         }
         let mut records = self.controller.with_reports(&self.sessions).run_maintenance().records;
         if self.bug == Bug::PreferredLeaderReturns && !self.isr(2).contains(&0) {
@@ -237,6 +227,21 @@ impl World {
             records.push(PartitionRecord { leader: NodeId(0), isr, ..record }.into());
         }
         self.apply(&records);
+    }
+
+    pub fn propose(&mut self, index: i32, isr: &[NodeId]) {
+        let partition = self.partition(index);
+        let change = IsrChange {
+            topic_id: TOPIC,
+            partition: PartitionIndex(index),
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
+            isr: isr.iter().map(|id| (*id, Some(EPOCH))).collect(),
+            is_recovering: false,
+        };
+        let view = self.controller.with_reports(&self.sessions).into_owned();
+        let view = if self.bug == Bug::HoldIsIgnored { &self.controller } else { &view };
+        self.apply(&view.alter_partitions(partition.leader, EPOCH, &[change]).records);
     }
 
     pub fn is_writable(&self, index: i32) -> bool {
