@@ -9,7 +9,7 @@
 use std::future::{Future, poll_fn};
 use std::os::fd::RawFd;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -93,6 +93,7 @@ pub struct ConnectionActivity {
     request: AtomicU64,
     client: OnceLock<Text>,
     socket: Mutex<Option<RawFd>>,
+    is_disconnected: AtomicBool,
 }
 
 /// While this exists, [`FlightRecorder::disconnect_clients`] may shut a socket down. It must be
@@ -116,6 +117,12 @@ impl ConnectionActivity {
     /// Notes the request that the connection is busy with, or none.
     pub fn set(&self, mark: Option<RequestMark>) {
         self.request.store(mark.unwrap_or_default().0, Ordering::Relaxed);
+    }
+
+    /// Whether this node has shut the socket down. The client has then retried its buffered
+    /// requests, so they must not run.
+    pub fn is_disconnected(&self) -> bool {
+        self.is_disconnected.load(Ordering::Relaxed)
     }
 
     fn open_request(&self, now_ms: u64) -> Option<OpenRequest> {
@@ -227,6 +234,7 @@ impl FlightRecorder {
             };
             let mut socket = connection.socket.lock();
             if let Some(socket) = socket.take_if(|_| is_selected) {
+                connection.is_disconnected.store(true, Ordering::Relaxed);
                 // The client may have disconnected already.
                 let _ = shutdown(socket, Shutdown::Both);
             }

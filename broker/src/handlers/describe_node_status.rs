@@ -20,8 +20,12 @@ pub async fn handle(
     request: DescribeNodeStatusRequest,
 ) -> DescribeNodeStatusResponse {
     let rejected = |error_code| DescribeNodeStatusResponse { error_code, ..Default::default() };
-    let needs_alter = StatusKind::from_number(request.kind).is_some_and(StatusKind::needs_alter);
-    let operation = if needs_alter { AclOperation::Alter } else { AclOperation::Describe };
+    let operation = match StatusKind::from_number(request.kind) {
+        // Only brokers send it, and they may have no other permission.
+        Some(StatusKind::DiskCheck) => AclOperation::ClusterAction,
+        Some(kind) if kind.needs_alter() => AclOperation::Alter,
+        _ => AclOperation::Describe,
+    };
     if !broker.allows(&context, operation, AclResource::Cluster) {
         return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }

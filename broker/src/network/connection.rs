@@ -90,7 +90,7 @@ pub enum DisconnectReason {
     OutOfMemory,
     /// The client did not read a response, and others needed its memory.
     Evicted,
-    /// The client has to use another broker, because this one cannot apply metadata.
+    /// The client has to use another broker, because a disk of this one is degraded.
     Redirected,
     Failed(io::Error),
 }
@@ -168,7 +168,7 @@ fn log_closed(
             debug!(%address, listener, "connection closed: {end}");
         }
         DisconnectReason::Redirected => {
-            debug!(%address, listener, "connection closed: this broker's metadata is outdated");
+            debug!(%address, listener, "connection closed: a disk is degraded");
         }
         DisconnectReason::OutOfMemory => {
             debug!(%address, listener, "connection closed: no memory for requests");
@@ -316,7 +316,7 @@ impl<'a> ClientConnection<'a> {
         let request =
             dispatch::read_header(&self.peer, frame).map_err(DisconnectReason::BadRequest)?;
         self.has_requested = true;
-        if dispatch::is_redirected(self.broker, &request) {
+        if self.activity.is_disconnected() || dispatch::is_redirected(self.broker, &request) {
             return Err(DisconnectReason::Redirected);
         }
         if self.peer.scope == ListenerScope::All && !self.broker.readiness.is_ready() {

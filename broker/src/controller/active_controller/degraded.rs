@@ -31,6 +31,9 @@ impl ActiveController {
         request: BrokerHeartbeatRequest,
     ) -> Result<BrokerHeartbeatResponse, ErrorCode> {
         let view = self.local.quorum();
+        if view.members.is_empty() {
+            return self.decided(request).await;
+        }
         let has_resigned = *self.local.disks().resigned_in.lock() == Some(view.epoch);
         if view.is_leading
             && !has_resigned

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::liveness::{ClientRedirect, ClientService, DiskHold};
+use milena_cluster::liveness::{
+    ClientRedirect, ClientService, DiskCondition, DiskHold, worst_condition,
+};
 use milena_protocol::ids::Offset;
 use milena_runtime::system::clock::SteadyClock;
 use milena_runtime::system::{blocking, tasks};
@@ -27,7 +29,9 @@ pub async fn redirect_clients(broker: Arc<Broker>) {
         let hold = disks.hold_of(broker.node_id);
         if let Some(hold) = hold.as_ref().filter(|hold| hold.demotion_offset > announced) {
             announced = hold.demotion_offset;
-            warn!("demoted: partitions continue without this broker's degraded disk");
+            if worst_condition(&hold.directories) > Some(DiskCondition::Recovering) {
+                warn!("demoted: partitions continue without this broker's degraded disk");
+            }
             // This makes them send a heartbeat, whose response has the hold.
             let connections = Arc::new(broker.peers.questions.apart());
             tasks::spawn(check_peers(connections, other_brokers(&broker)));
