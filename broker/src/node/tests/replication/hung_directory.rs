@@ -101,6 +101,12 @@ fn created(topic_id: Uuid, index: i32, directory: Uuid) -> MetadataRecord {
     PartitionRecord { topic_id, isr: replicas.clone(), replicas, directories, ..other }.into()
 }
 
+fn configured((name, value): (&'static str, &'static str)) -> MetadataRecord {
+    let (resource_type, resource_name) = (ConfigResource::TOPIC, TOPIC.into());
+    ConfigRecord { resource_type, resource_name, name: name.into(), value: Some(value.into()) }
+        .into()
+}
+
 fn elected(index: i32, leader: i32) -> MetadataRecord {
     let (partition_id, leader) = (PartitionIndex(index), NodeId(leader));
     PartitionChangeRecord { topic_id: TOPIC_ID, partition_id, leader, ..Default::default() }.into()
@@ -145,13 +151,7 @@ async fn no_record_is_accepted_under_an_outdated_configuration() {
     // The directory's thread hangs in this change, and the partition's lock stays free.
     node.apply(&[created(TOPIC_ID, 2, hung.directory_id())]);
     hang.wait_for(1);
-    let durable = ConfigRecord {
-        resource_type: ConfigResource::TOPIC,
-        resource_name: TOPIC.into(),
-        name: DURABLE.0.into(),
-        value: Some(DURABLE.1.into()),
-    };
-    node.apply(&[durable.into()]);
+    node.apply(&[configured(DURABLE)]);
     let early = std::thread::spawn({
         let hung = hung.clone();
         move || append(&hung)
@@ -161,6 +161,27 @@ async fn no_record_is_accepted_under_an_outdated_configuration() {
     drop(hang);
     eventually("records are accepted again", || append(&hung).is_ok()).await;
     assert!(hung.is_durable() && node.partition(2).is_durable());
+}
+
+#[tokio::test]
+async fn a_replica_that_leaves_and_returns_during_a_hang_gets_the_new_configuration() {
+    let node = TwoDisks::new().await;
+    let (hung, (hang, _stuck)) = (node.partition(HUNG), node.hang_in_append());
+    let assigned = |replicas: &[NodeId]| {
+        MetadataRecord::from(PartitionChangeRecord {
+            topic_id: TOPIC_ID,
+            partition_id: hung.index(),
+            replicas: Some(replicas.to_vec()),
+            isr: Some(vec![NodeId(2)]),
+            directories: Some(vec![Uuid::UNASSIGNED_DIRECTORY; replicas.len()]),
+            ..Default::default()
+        })
+    };
+    node.apply(&[elected(HUNG, 2)]);
+    node.apply(&[assigned(&[NodeId(2)]), configured(DURABLE)]);
+    node.apply(&[assigned(&[NodeId(2), NODE])]);
+    drop(hang);
+    eventually("it has the new configuration", || hung.is_durable()).await;
 }
 
 #[tokio::test]

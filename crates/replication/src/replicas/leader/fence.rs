@@ -45,7 +45,7 @@ impl ReplicaFence {
         self.applied_config.fetch_max(offset.0, Ordering::AcqRel);
     }
 
-    /// Whether records would be accepted under settings that no longer apply.
+    /// Whether records would be accepted or deleted under settings that no longer apply.
     pub(crate) fn has_outdated_config(&self) -> bool {
         self.applied_config.load(Ordering::Acquire) < self.required_config.load(Ordering::Acquire)
     }

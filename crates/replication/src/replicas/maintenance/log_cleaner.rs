@@ -301,6 +301,9 @@ impl LogCleaner {
         }
         drop(logs);
         let compaction = partition.compaction();
+        if partition.fence().has_outdated_config() {
+            return None;
+        }
         let assessed = compaction.roll_if_overdue(now).and_then(|_| compaction.assess(now));
         let assessment =
             assessed.inspect_err(|error| self.failed(key, &compaction, error)).ok()??;

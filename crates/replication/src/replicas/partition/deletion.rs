@@ -101,6 +101,9 @@ impl Partition {
     /// Removes the segments that retention has expired, and returns their number. Blocks.
     pub fn retain(&self, now: Timestamp) -> Result<usize, StorageError> {
         let start = self.state.lock(Work::Delete).log.start_handle();
+        if self.fence().has_outdated_config() {
+            return Ok(0);
+        }
         let removed = start.apply_retention(now)?.len();
         if removed > 0 {
             self.progress.wake();

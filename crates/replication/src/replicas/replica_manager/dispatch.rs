@@ -175,8 +175,15 @@ impl ReplicaManager {
             found.extend(self.replicas_of(topic).map(|key| (topic.name(), key, Outdated::Role)));
         }
         for key in changed_keys(changes) {
-            let topic = image.topic_by_id(key.topic_id);
-            found.extend(topic.map(|topic| (topic.name(), key, Outdated::Role)));
+            let Some(topic) = image.topic_by_id(key.topic_id) else { continue };
+            found.push((topic.name(), key, Outdated::Role));
+            // A late directory keeps a replica that leaves and returns, with its old settings.
+            let before = previous.partition(key.topic_id, key.partition);
+            if before.is_some_and(|it| !it.replicas.contains(&self.node))
+                && self.is_replica(image, key)
+            {
+                found.push((topic.name(), key, Outdated::Config));
+            }
         }
         if !changes.configs.is_empty() || changes.features {
             let concerns_all = self.note_bucket(image)
