@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_base::sort::StableSort;
@@ -32,6 +33,12 @@ use crate::replicas::throttle::partition_throttle::ThrottledRoles;
 const OPENERS: usize = 2;
 /// Fewer logs than this are opened on the calling thread.
 const PARALLEL_FROM: usize = 16;
+/// Beside appends, partitions are retired in steps of at least this many, because each adds an
+/// error or a removal to the fetches that replicate other partitions.
+const RETIRED_TOGETHER: usize = 256;
+/// These two bound the delay of the image.
+const MAX_RETIRE_STEPS: usize = 40;
+const RETIRE_PAUSE: Duration = Duration::from_millis(5);
 
 /// A partition that this broker hosts, with its metadata.
 struct ReplicaAssignment<'a> {
@@ -319,8 +326,15 @@ impl ReplicaManager {
         if partitions.is_empty() {
             return;
         }
-        // While the disk holds this up, the registry must still have them, so that they are fenced.
-        partitions.iter().for_each(|hosted| self.retire(hosted));
+        let step_size = RETIRED_TOGETHER.max(partitions.len().div_ceil(MAX_RETIRE_STEPS));
+        for (number, step) in partitions.chunks(step_size).enumerate() {
+            if number > 0 && self.directories()[directory].pacer().is_yielding() {
+                self.lanes.announce();
+                std::thread::sleep(RETIRE_PAUSE);
+            }
+            step.iter().for_each(|hosted| self.retire(hosted));
+        }
+        // Only now, so that they can be fenced if the disk holds up their retirement.
         self.registry.remove(partitions.iter().map(|hosted| hosted.key()));
         partitions.into_iter().for_each(|hosted| self.queues[directory].removed.add(hosted));
     }
