@@ -40,6 +40,8 @@ pub(super) struct ReplicaState {
     pub(super) acks: PendingAcks,
     /// Counts appends, to decide when the partition's footprint is rebuilt.
     pub(super) footprint_age: u8,
+    /// The syncs of the followed epoch that fetchers have yet to end.
+    pub(super) pending_mark_syncs: u16,
     stable: StableOffsetTracker,
     /// As of the latest metadata, whose leader epoch may not have begun yet.
     pub(super) mirror: MirrorRole,
@@ -62,6 +64,7 @@ impl ReplicaState {
             transactions: TransactionGate::default(),
             acks: PendingAcks::default(),
             footprint_age: 0,
+            pending_mark_syncs: 0,
             stable,
             mirror: MirrorRole::default(),
         }

@@ -299,7 +299,8 @@ impl FetchPlan {
 #[cfg(test)]
 mod tests {
     use milena_cluster::replica::follower::LeaderAndEpoch;
-    use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
+    use milena_protocol::api::fetch::FetchPartitionResponse;
+    use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
     use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
 
     use super::*;
@@ -358,6 +359,23 @@ mod tests {
         tokio::time::advance(sweep_interval(1)).await;
         partitions[0].rest(SECOND);
         assert_eq!(next_request(&mut plan, false), [false]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_lane_waits_until_the_previous_one_has_synced_the_followed_epoch() {
+        let (_directory, partitions, _) = followers(1);
+        let partition = &partitions[0];
+        partition.set_replacement(true);
+        let NextFetch::Now(fetch) = partition.plan_next_fetch() else { panic!("no fetch") };
+        let empty = FetchPartitionResponse { log_start_offset: Offset(0), ..Default::default() };
+        let follow_up = partition.take(&fetch, &empty, Timestamp(1), SECOND).unwrap();
+
+        let mut plan = FetchPlan::new(LEADER, SteadyClock::default());
+        assign(&mut plan, &partitions);
+        assert!(next_request(&mut plan, true).is_empty(), "an unsynced epoch is reported");
+        partition.settled(follow_up).await;
+        tokio::time::advance(plan.max_wait(SECOND)).await;
+        assert_eq!(next_request(&mut plan, true), [true]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -30,8 +30,12 @@ impl Partition {
     /// Returns what to fetch from the leader next, and when.
     pub fn plan_next_fetch(&self) -> NextFetch {
         let now = self.context.clock().now();
-        let offsets = self.reader.offsets();
         let state = self.lock_to_follow();
+        // The partition's previous lane may still be applying its last response.
+        if state.pending_mark_syncs > 0 {
+            return NextFetch::AfterSync;
+        }
+        let offsets = self.reader.offsets();
         let reserved_end = state.log.reserved_end().unwrap_or(Offset::NONE);
         let (next, lag) = match state.following() {
             Some(following) => (following.next(now), following.lag(offsets.log_end_offset)),
@@ -151,6 +155,8 @@ impl Partition {
             state.follower_sync.note_fetched((end_before, end), responded.high_watermark);
         }
         let sync_end = self.sync_end(&state, end);
+        follow_up.syncs_marks &= self.is_durable();
+        state.pending_mark_syncs += u16::from(follow_up.syncs_marks);
         drop(state);
         if let Some(event) = event {
             self.notify(event);
@@ -165,7 +171,6 @@ impl Partition {
         } else if responded.error_code.is_none() {
             self.tier.note_followed();
         }
-        follow_up.syncs_marks &= self.is_durable();
         if self.syncs.flushed_offset() < sync_end {
             follow_up.sync_to = Some(end);
         }
@@ -202,6 +207,7 @@ impl Partition {
             if let Ok(Err(error)) = blocking::spawn(move || handle.flush_marks()).await {
                 warn!(partition = %self, %error, "a follower cannot sync its marks");
             }
+            self.lock_to_follow().pending_mark_syncs -= 1;
         }
         let Some(start) = follow_up.start_at else { return };
         let handle = self.lock_to_follow().log.start_handle();
