@@ -79,7 +79,7 @@ impl Sampling {
                 if left == 0 || last_row.is_none() {
                     break;
                 }
-                tokio::task::yield_now().await;
+                tasks::yield_now().await;
             }
         }
         self.add_lags(broker).await;

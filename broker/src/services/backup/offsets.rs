@@ -108,7 +108,7 @@ async fn committed_offsets(
                 metadata: partition.metadata.unwrap_or_default(),
             }));
         }
-        tokio::task::yield_now().await;
+        milena_runtime::system::tasks::yield_now().await;
     }
     Some(offsets)
 }

@@ -90,7 +90,7 @@ impl Relay {
         loop {
             self.has_inputs.notified().await;
             // The other connections that are ready add their input first, so they share a request.
-            tokio::task::yield_now().await;
+            milena_runtime::system::tasks::yield_now().await;
             let queued = self.state.lock().as_mut().map(|it| std::mem::take(&mut it.inputs));
             for inputs in queued.unwrap_or_default() {
                 let request = self.request(false, inputs.freeze());

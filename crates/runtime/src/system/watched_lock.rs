@@ -56,14 +56,9 @@ impl<T> WatchedLock<T> {
         self.watched(guard, work)
     }
 
-    /// As [`Self::lock`], but gives up after a second. From then on it gives up immediately, until
-    /// the holder releases the lock.
-    pub fn lock_unless_stuck(&self, work: Work) -> Option<WatchedGuard<'_, T>> {
-        self.lock_unless_stuck_or(work, || false)
-    }
-
-    /// As [`Self::lock_unless_stuck`], but waits only briefly if the holder's disk is stalled.
-    pub fn lock_unless_stuck_or(
+    /// As [`Self::lock`], but gives up after a second, or after a moment if the holder's disk
+    /// `is_stalled`. From then on it gives up immediately, until the holder releases the lock.
+    pub fn lock_unless_stuck(
         &self,
         work: Work,
         is_stalled: impl FnOnce() -> bool,

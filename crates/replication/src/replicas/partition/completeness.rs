@@ -187,7 +187,7 @@ impl Partition {
     /// The leader from which the whole log is due to be fetched again, because its first segments
     /// are missing and a follower can only append.
     pub(crate) fn source_of_missing_start(&self) -> Option<LeaderAndEpoch> {
-        let state = self.state.lock_unless_stuck(Work::Follow)?;
+        let state = self.lock_unless_stuck(Work::Follow)?;
         refetch_source(&state.log, state.following()?).map(|(leadership, _)| leadership)
     }
 

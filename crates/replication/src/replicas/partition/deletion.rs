@@ -81,7 +81,7 @@ impl Partition {
     /// The end of the records that are committed and synced here and, if this broker leads, that
     /// all its followers have. The cleaners of other replicas keep tombstones from there on.
     pub fn replicated_end(&self) -> Offset {
-        let Some(state) = self.state.lock_unless_stuck(Work::Describe) else { return Offset::ZERO };
+        let Some(state) = self.lock_unless_stuck(Work::Describe) else { return Offset::ZERO };
         let own = state.log.high_watermark().min(state.log.flushed_offset());
         let followers = state.leader().into_iter().flat_map(|leader| leader.followers());
         followers.map(|(_, it)| it.end_offset.unwrap_or(Offset::ZERO)).fold(own, Offset::min)

@@ -62,6 +62,6 @@ impl Partition {
 
     /// Acquires the lock, for work that visits many partitions and must skip a stuck one.
     pub(super) fn lock_unless_stuck(&self, work: Work) -> Option<WatchedGuard<'_, ReplicaState>> {
-        self.state.lock_unless_stuck_or(work, || self.gate().stalled_for() >= STUCK_AFTER)
+        self.state.lock_unless_stuck(work, || self.gate().stalled_for() >= STUCK_AFTER)
     }
 }

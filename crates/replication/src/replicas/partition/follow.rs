@@ -254,12 +254,12 @@ impl Partition {
     /// Returns the lag behind the leader's acknowledged offsets, or `None` if the partition follows
     /// no leader, the leader has not reported yet, or the lock is stuck.
     pub fn fetch_lag(&self) -> Option<i64> {
-        let state = self.state.lock_unless_stuck(Work::Follow)?;
+        let state = self.lock_unless_stuck(Work::Follow)?;
         state.following()?.lag(state.log.log_end_offset())
     }
 
     /// Returns the error that keeps it from following its leader, if any.
     pub fn failure(&self) -> Option<ErrorCode> {
-        self.state.lock_unless_stuck(Work::Follow)?.following()?.failed
+        self.lock_unless_stuck(Work::Follow)?.following()?.failed
     }
 }

@@ -44,7 +44,7 @@ impl Partition {
 
     /// Returns the inherited transactions that are open; none while damage may hide their markers.
     pub fn inherited_transactions(&self) -> Vec<InheritedTransaction> {
-        let state = self.state.lock_unless_stuck(Work::CheckTransaction);
+        let state = self.lock_unless_stuck(Work::CheckTransaction);
         state.map(|state| self.inherited_in(&state.log)).unwrap_or_default()
     }
 

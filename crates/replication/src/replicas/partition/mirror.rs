@@ -85,7 +85,7 @@ impl Partition {
 
     /// The files with the records that cuts have removed. Blocks.
     pub fn quarantined_files(&self) -> Vec<PathBuf> {
-        let state = self.state.lock_unless_stuck(Work::Describe);
+        let state = self.lock_unless_stuck(Work::Describe);
         state.map(|state| state.log.quarantined_files()).unwrap_or_default()
     }
 
@@ -96,7 +96,7 @@ impl Partition {
             return found;
         }
         // Under the lock, so that no append comes between the epoch and the end.
-        let state = self.state.lock_unless_stuck(Work::ServeFollower)?;
+        let state = self.lock_unless_stuck(Work::ServeFollower)?;
         let (latest, end) = (state.log.latest_epoch(), state.log.log_end_offset());
         let found = self.reader.end_offset_for_epoch(epoch);
         found.or_else(|| epochs::end_of_unseen(epoch, self.leader_epoch(), latest, end))
@@ -143,7 +143,7 @@ impl Partition {
 
     /// Whether enough replicas are in sync for the source's records to be committed.
     pub fn has_enough_replicas(&self) -> bool {
-        let state = self.state.lock_unless_stuck(Work::Describe);
+        let state = self.lock_unless_stuck(Work::Describe);
         state.is_some_and(|state| state.leader().is_ok_and(|it| it.check_append(-1).is_ok()))
     }
 
@@ -190,7 +190,7 @@ impl Partition {
     /// What the log and its leader know of the partition's progress; `None` unless this broker
     /// leads it.
     pub fn mirror_progress(&self) -> Option<PartitionProgress> {
-        let state = self.state.lock_unless_stuck(Work::Describe)?;
+        let state = self.lock_unless_stuck(Work::Describe)?;
         let leader = state.leader().ok()?;
         // A log that starts again raises its own high watermark before its followers have.
         let committed = leader.high_watermark();

@@ -33,7 +33,7 @@ impl Partition {
     /// The leader epoch, if this broker leads.
     pub fn own_epoch(&self) -> Option<LeaderEpoch> {
         // Without the lock, the epoch could be that of the next leader.
-        let state = self.state.lock_unless_stuck(Work::Describe)?;
+        let state = self.lock_unless_stuck(Work::Describe)?;
         state.leader().ok().map(|leader| leader.leader_epoch())
     }
 
