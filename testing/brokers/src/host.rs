@@ -185,7 +185,12 @@ impl SimulatedHost {
     ) -> io::Result<Self> {
         let root = below.join(name(setup.first_host + node));
         let disk = FaultDisk::new();
-        format(&disk, &root, CLUSTER_IDS[usize::from(setup.first_host > 0)], node, setup.seed)?;
+        let cluster_id = CLUSTER_IDS[usize::from(setup.first_host > 0)];
+        format(&disk, &root, cluster_id, node, setup.seed)?;
+        if setup.has_metadata_disk {
+            let metadata = root.with_extension(METADATA_DISK);
+            format(&FaultDisk::new(), &metadata, cluster_id, node, !setup.seed)?;
+        }
         let (starts, may_start) = watch::channel(true);
         let (stops, must_stop) = watch::channel(false);
         let ended = Arc::new(AtomicBool::new(false));

@@ -7,12 +7,13 @@ use std::time::Duration;
 use milena_brokers::disk_speed::DiskSpeed::{self, Hung, Normal, SeemsHung, SlowSyncs};
 use milena_brokers::host::ClusterSetup;
 use milena_client::admin::{Admin, NewTopic};
+use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use tokio::time::{Instant, sleep};
 
-use crate::machines::{Machines, connect, until};
+use crate::machines::{Machines, connect, servers, until};
 
 const NODES: Range<usize> = 0..3;
 const TOPIC: &str = "orders";
@@ -118,11 +119,17 @@ fn a_hung_data_disk_pauses_writes_for_at_most_two_seconds() {
     }
 }
 
+/// Only the node tests cover existing clients: a simulated socket cannot be shut down from outside.
 #[test]
-fn clients_leave_a_hung_leader_and_controller_within_seven_seconds() {
+fn new_clients_avoid_a_hung_leader_and_controller_within_seven_seconds() {
     Scenario::run(one_disk, async |it| {
         it.set_speed(only(it.leader), Hung).await;
-        it.require_latency(8, Duration::from_secs(7)).await;
+        sleep(Duration::from_secs(6)).await;
+        let hung_first = [servers(only(it.leader)), servers(only(it.followers[0]))].join(",");
+        let client = Client::connect(ClientOptions::new(&hung_first)).await.unwrap();
+        it.producer = Producer::new(client.clone(), ProducerOptions::default());
+        it.admin = Admin::new(client);
+        it.require_latency(2, Duration::from_secs(1)).await;
         assert_eq!(it.isr_sizes, [3, 2]);
     });
 }
