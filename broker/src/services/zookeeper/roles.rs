@@ -11,10 +11,11 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::Compression;
 use milena_replication::replicas::partition::Partition;
-use milena_runtime::system::blocking;
 use milena_runtime::system::named_task::TaskBoard;
+use milena_runtime::system::{blocking, tasks};
 use milena_zookeeper::{Recovered, TICK_MS};
 use parking_lot::RwLock;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::leader::Leader;
@@ -206,6 +207,7 @@ impl ZooKeeperService {
 
     /// Loads the tree and serves it until this broker is deposed.
     async fn lead(&self, topic_id: Uuid) -> Result<(), String> {
+        let log_writer = Arc::clone(&self.log_writer).lock_owned().await;
         let partition = self.resources.replicas.leading(&topic_id, PARTITION);
         let partition =
             partition.map_err(|code| format!("cannot open {ZOOKEEPER_TOPIC}: {code}"))?;
@@ -222,6 +224,12 @@ impl ZooKeeperService {
             "this broker leads the ZooKeeper service"
         );
         let _active = ActiveBackend::offer(self, Backend::Local(leader.clone()));
+        // In a task of its own, so that this one can resign while an append waits for the disk.
+        let (mut commits, server, written) = (JoinSet::new(), leader.clone(), partition.clone());
+        tasks::spawn_in(&mut commits, async move {
+            let _log_writer = log_writer;
+            log::commit_rounds(&server, &written, since).await
+        });
         let ticks = async {
             while partition.leading_since() == since {
                 sleep(Duration::from_millis(TICK_MS)).await;
@@ -230,9 +238,11 @@ impl ZooKeeperService {
         };
         tokio::select! {
             () = ticks => Ok(()),
-            Err(error) = log::commit_rounds(&leader, &partition, since) => match error {
-                CommitError::Deposed => Ok(()),
-                CommitError::Failed(cause) => Err(format!("cannot write to {partition}: {cause}")),
+            ended = commits.join_next() => match ended {
+                Some(Ok(Err(CommitError::Failed(cause)))) => {
+                    Err(format!("cannot write to {partition}: {cause}"))
+                }
+                _ => Ok(()),
             },
         }
     }

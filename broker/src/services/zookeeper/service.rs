@@ -82,6 +82,8 @@ pub struct ZooKeeperService {
     pub(super) backend: watch::Sender<Option<Backend>>,
     /// Only blocking threads wait for its lock.
     pub(super) standby: Arc<RwLock<Standby>>,
+    /// Held by the task that appends, which outlives its leadership while the disk hangs.
+    pub(super) log_writer: Arc<tokio::sync::Mutex<()>>,
     /// Notified when a client waits for a leader. The first one causes the topic to be created.
     pub(super) has_client: Notify,
     /// Why clients are not served, and since when.
@@ -107,6 +109,7 @@ impl ZooKeeperService {
             backend: watch::Sender::new(None),
             standby: Arc::default(),
             has_client: Notify::new(),
+            log_writer: Arc::default(),
             outage: Mutex::new(None),
             next_connection: LazyLock::new(|| AtomicU64::new(random_u64())),
         })
