@@ -94,6 +94,9 @@ fn sample(
         let end_offset = offsets.log_end_offset;
         let mut rate = WriteRate { end_offset, bytes_per_second: 0.0, samples: 0 };
         if let Some(before) = earlier.get(&key) {
+            if partition.is_disk_stuck() {
+                return Some((key, WriteRate { end_offset, ..*before }));
+            }
             let from = before.end_offset.max(offsets.log_start_offset);
             let latest = partition.reader().bytes_between(from, end_offset) as f64 / seconds;
             rate.samples = (before.samples + 1).min(SAMPLES);

@@ -60,8 +60,13 @@ impl Partition {
         Ok(())
     }
 
+    /// Whether its directory has stalled for so long that work on all partitions should skip it.
+    pub fn is_disk_stuck(&self) -> bool {
+        self.gate().stalled_for() >= STUCK_AFTER
+    }
+
     /// Acquires the lock, for work that visits many partitions and must skip a stuck one.
     pub(super) fn lock_unless_stuck(&self, work: Work) -> Option<WatchedGuard<'_, ReplicaState>> {
-        self.state.lock_unless_stuck(work, || self.gate().stalled_for() >= STUCK_AFTER)
+        self.state.lock_unless_stuck(work, || self.is_disk_stuck())
     }
 }

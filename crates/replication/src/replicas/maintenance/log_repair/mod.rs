@@ -82,6 +82,11 @@ async fn attempt(
 ) -> bool {
     let (board, began) = (&context.metrics.observed.damage, Instant::now());
     let has_progressed = match context.replicas.hosting(&key.topic_id, key.partition) {
+        // It would hold up the repairs in other directories.
+        Ok(partition) if partition.is_disk_stuck() => {
+            log.due_at = began + FIRST_RETRY;
+            return true;
+        }
         Ok(partition) => match repair_partition(context, &partition, log).await {
             Some(has_progressed) => has_progressed,
             None => return false,
