@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use crate::cluster::plan::NodeId;
 use crate::cluster::watch::ClusterWatcher;
 use crate::fault::injector::FaultInjector;
+use crate::fault::kind::Kind;
 use crate::fault::schedule::{FaultTarget, PlannedFault};
 use crate::history::operation::{HistoryInstant, PartitionKey};
 use crate::history::recorder::HistoryRecorder;
@@ -13,6 +14,8 @@ use crate::report::rounds::FaultRound;
 
 /// How long a cluster may take to recover from a fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// How much longer a node whose disk keeps relapsing may stay out of the ISRs.
+const LONGEST_DISK_HOLD: Duration = Duration::from_secs(16 * 60);
 /// How often the state of the cluster is checked.
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 /// How often the health check and the check of damaged files run until they pass.
@@ -120,7 +123,10 @@ impl FaultRunner {
     }
 
     fn await_recovery(&mut self, rounds: &mut [FaultRound]) -> io::Result<()> {
-        let deadline = Instant::now() + RECOVERY_TIMEOUT;
+        let mut deadline = Instant::now() + RECOVERY_TIMEOUT;
+        if rounds.iter().any(|round| matches!(round.kind, Kind::Fsfreeze | Kind::SlowSync)) {
+            deadline += LONGEST_DISK_HOLD;
+        }
         let mut obstacle = String::new();
         while Instant::now() < deadline {
             std::thread::sleep(POLL_PAUSE);
