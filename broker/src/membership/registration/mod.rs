@@ -24,6 +24,7 @@ use milena_replication::replicas::ReplicaManager;
 use milena_replication::replicas::planted::DurabilityBug;
 use milena_runtime::config::{is_cordoned, unknown_cordoned_dirs};
 use milena_runtime::metadata::MetadataCache;
+use milena_runtime::system::blocking_calls::off_worker;
 use milena_runtime::telemetry::names::TruncatedList;
 use milena_storage::{LogDirectory, SpaceState, StorageError};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -189,17 +190,19 @@ impl BrokerLifecycle {
     /// Writes the notice that keeps the node out of the cluster. Once an operator deletes it, the
     /// node registers as a new broker.
     pub(crate) fn write_removal_notice(&self) -> EndOfLife {
-        let written = RemovalNotice::write(&self.metadata_directory, self.registration.id);
-        let notice = match written {
-            Ok(notice) => notice,
-            Err(error) => return EndOfLife::NotNoted(error.to_string()),
-        };
-        for directory in &self.directories {
-            if let Err(error) = directory.persist_broker_epoch(NO_EPOCH) {
-                return EndOfLife::NotNoted(error.to_string());
+        off_worker(|| {
+            let written = RemovalNotice::write(&self.metadata_directory, self.registration.id);
+            let notice = match written {
+                Ok(notice) => notice,
+                Err(error) => return EndOfLife::NotNoted(error.to_string()),
+            };
+            for directory in &self.directories {
+                if let Err(error) = directory.persist_broker_epoch(NO_EPOCH) {
+                    return EndOfLife::NotNoted(error.to_string());
+                }
             }
-        }
-        EndOfLife::Removed(notice)
+            EndOfLife::Removed(notice)
+        })
     }
 
     /// Finds out why the controller does not know this run of the broker any more: the broker was
