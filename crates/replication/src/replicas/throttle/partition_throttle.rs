@@ -150,7 +150,7 @@ impl PartitionThrottle {
             return None;
         }
         let turn_at = MonotonicTime(self.turn_at.fetch_max(now.0, Ordering::AcqRel));
-        if now < turn_at {
+        if now < turn_at && !self.has_caught_up.load(Ordering::Acquire) {
             return Some(turn_at);
         }
         let quotas = self.context.throttles();
