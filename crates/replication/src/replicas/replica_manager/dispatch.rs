@@ -86,8 +86,7 @@ impl ReplicaManager {
         for hosted in changed_keys(changes).filter_map(|key| self.find(key)).chain(removed) {
             hosted.fence_if_outdated(image);
         }
-        let topics = changes.configs.iter().filter(|it| it.kind == ConfigResource::TOPIC);
-        for topic in topics.filter_map(|resource| image.topic(&resource.name)) {
+        for topic in reconfigured_topics(image, changes, false) {
             for hosted in self.registry.of_topic(topic.id()) {
                 hosted.fence().require_config(image.offset());
             }
@@ -186,14 +185,10 @@ impl ReplicaManager {
             }
         }
         if !changes.configs.is_empty() || changes.features {
-            let concerns_all = self.note_bucket(image)
-                || changes.features
-                || changes.configs.iter().any(|it| it.kind == ConfigResource::BROKER);
-            for topic in image.topics() {
+            let concerns_all = self.note_bucket(image) || changes.features;
+            for topic in reconfigured_topics(image, changes, concerns_all) {
                 let name = topic.name();
-                if concerns_all || changes.configs.contains(&ConfigResource::topic(name.clone())) {
-                    found.extend(self.replicas_of(topic).map(|key| (name, key, Outdated::Config)));
-                }
+                found.extend(self.replicas_of(topic).map(|key| (name, key, Outdated::Config)));
             }
         }
         if !changes.brokers.is_empty() {
@@ -259,6 +254,19 @@ impl ReplicaManager {
         let own = topic.partitions().filter(|(_, it)| it.replicas.contains(&self.node));
         own.map(|(index, _)| TopicIdPartition::new(topic.id(), index))
     }
+}
+
+/// The topics whose own settings or defaults have changed, or all.
+fn reconfigured_topics<'a>(
+    image: &'a MetadataImage,
+    changes: &MetadataChanges,
+    concerns_all: bool,
+) -> Vec<&'a Arc<TopicImage>> {
+    if concerns_all || changes.configs.iter().any(|it| it.kind == ConfigResource::BROKER) {
+        return image.topics().collect();
+    }
+    let topics = changes.configs.iter().filter(|it| it.kind == ConfigResource::TOPIC);
+    topics.filter_map(|resource| image.topic(&resource.name)).collect()
 }
 
 fn changed_keys(changes: &MetadataChanges) -> impl Iterator<Item = TopicIdPartition> {
