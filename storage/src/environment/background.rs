@@ -50,7 +50,7 @@ impl AppendActivity {
 #[derive(Debug)]
 pub struct BackgroundPacer {
     activity: Arc<AppendActivity>,
-    step_began_at: Instant,
+    pub(crate) step_began_at: Instant,
     dirty_bytes: usize,
 }
 

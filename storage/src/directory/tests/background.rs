@@ -20,7 +20,7 @@ fn open_busy(root: &Path) -> (Arc<FaultDisk>, LogDirectory, Log) {
 
 fn pause_after(directory: &LogDirectory, step_ms: u64) -> Duration {
     let mut pacer = directory.pacer();
-    std::thread::sleep(Duration::from_millis(step_ms));
+    pacer.step_began_at -= Duration::from_millis(step_ms);
     pacer.end_step()
 }
 
@@ -28,7 +28,7 @@ fn pause_after(directory: &LogDirectory, step_ms: u64) -> Duration {
 fn a_job_pauses_as_long_as_it_worked_but_only_while_there_are_appends() {
     let root = tempfile::tempdir().unwrap();
     let (_disk, directory, _log) = open_busy(root.path());
-    let began_at = Instant::now();
+    let began_at = Instant::now() - Duration::from_millis(2);
     let pause = pause_after(&directory, 2);
     assert!((Duration::from_millis(2)..=began_at.elapsed()).contains(&pause), "{pause:?}");
     assert_eq!(pause_after(&directory, 110), BackgroundPacer::MAX_PAUSE);

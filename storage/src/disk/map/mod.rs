@@ -50,6 +50,9 @@ use registry::Registration;
 use residency::Residency;
 use views::PAGE_BYTES;
 
+/// The most bytes that one call faults in, since it holds the address-space lock.
+const FAULT_STEP_BYTES: usize = 2 << 20;
+
 /// Bytes that are populated in one call: about half a millisecond of new pages.
 const POPULATE_STEP_BYTES: usize = 256 << 10;
 /// The published bytes of a slow log after which they get read-ahead again.
@@ -243,8 +246,8 @@ impl SegmentMap {
             return Ok(());
         }
         // In steps, for the same reason as `populate`.
-        let read = range.clone().step_by(page_cache::LOAD_BLOCK_BYTES).try_for_each(|start| {
-            let step = page_cache::LOAD_BLOCK_BYTES.min(range.end - start);
+        let read = range.clone().step_by(FAULT_STEP_BYTES).try_for_each(|start| {
+            let step = FAULT_STEP_BYTES.min(range.end - start);
             self.raw.advise_range(Advice::PopulateRead, start, step)
         });
         match read {
