@@ -17,6 +17,7 @@ const MOVED: &[(&str, &str)] = &[
     ("controller::decisions", "drivers::controller::decisions"),
     ("controller::decoy_secret", "background::decoy_secret"),
     ("controller::directory_assignments", "background::log_directories"),
+    ("controller::disk_status", "membership::degraded_disks"),
     ("controller::failure_detection", "background::failure_detection"),
     ("controller::full_disk", "drivers::controller::full_disk"),
     ("controller::known_voters", "drivers::controller::known_voters"),
