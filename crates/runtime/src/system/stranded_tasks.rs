@@ -25,8 +25,10 @@ static THREADS: Mutex<Vec<Weak<Remembered>>> = Mutex::new(Vec::new());
 
 thread_local! {
     static REMEMBERED: Arc<Remembered> = register();
-    /// Whether the current poll has scheduled another task.
+    /// Whether another task may be in the LIFO slot during the current poll.
     static HAS_SCHEDULED: Cell<bool> = const { Cell::new(false) };
+    /// The address of the waker that this thread has woken last since its previous poll.
+    static LAST_WOKEN: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
 fn register() -> Arc<Remembered> {
@@ -58,7 +60,7 @@ pub(super) fn wake_all() {
     }
 }
 
-/// Moves the task that the current poll has scheduled, if any, to where others can steal it.
+/// Moves the task that this worker would run next, if any, to where others can steal it.
 pub(super) fn vacate_lifo_slot() {
     if HAS_SCHEDULED.replace(false) {
         spawn_empty(&Handle::current());
@@ -90,8 +92,10 @@ impl<T> Future for Tracked<T> {
         let Self { future, waker } = self.get_mut();
         let tracked = || Arc::new(TrackedWaker(context.waker().clone())).into();
         let waker = waker.get_or_insert_with(tracked);
-        HAS_SCHEDULED.set(false);
+        // A task of the global queue can overtake the one that a socket or a timer has just woken.
+        HAS_SCHEDULED.set(LAST_WOKEN.get().is_some_and(|woken| woken != waker.data().addr()));
         let polled = future.as_mut().poll(&mut Context::from_waker(waker));
+        LAST_WOKEN.set(None);
         if !tokio::task::coop::has_budget_remaining() {
             remember(waker);
         }
@@ -108,6 +112,7 @@ impl Wake for TrackedWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         HAS_SCHEDULED.set(true);
+        LAST_WOKEN.set(Some(Arc::as_ptr(self).addr()));
         self.0.wake_by_ref();
     }
 }

@@ -5,10 +5,11 @@ use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{OnceLock, mpsc};
+use std::task::{Context, Wake, Waker};
 use std::time::Instant;
 
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::sections::{MAX_JOBS, MAX_THREADS};
 use super::*;
@@ -39,7 +40,11 @@ struct Node {
 
 impl Node {
     fn new(workers: usize) -> Self {
-        let runtime = Builder::new_multi_thread().worker_threads(workers).enable_all().build();
+        Self::from_builder(Builder::new_multi_thread().worker_threads(workers))
+    }
+
+    fn from_builder(builder: &mut Builder) -> Self {
+        let runtime = builder.enable_all().build();
         let [hung, healthy] = DiskGate::for_directories(2).try_into().unwrap();
         Self { runtime: runtime.unwrap(), hung, healthy, hang: Arc::default() }
     }
@@ -191,6 +196,44 @@ fn a_task_runs_although_it_has_yielded_to_one_that_blocks() {
     node.spawn(async move {
         tasks::spawn(async { append() });
         tasks::yield_now().await;
+        _ = report.send(());
+    });
+    assert!(reports.recv_timeout(TIMEOUT).is_ok(), "the task is stranded");
+}
+
+#[test]
+fn a_task_runs_although_one_of_the_global_queue_overtakes_it_and_blocks() {
+    #[derive(Default)]
+    struct Signals {
+        local: Notify,
+        global: Notify,
+    }
+    impl Wake for Signals {
+        fn wake(self: Arc<Self>) {
+            self.local.notify_one();
+            std::thread::spawn(move || self.global.notify_one()).join().unwrap();
+        }
+    }
+    let mut builder = Builder::new_multi_thread();
+    let node = Node::from_builder(builder.worker_threads(2).global_queue_interval(1));
+    let (signals, (report, reports)) = (Arc::new(Signals::default()), mpsc::channel());
+    // The other worker must not take the append.
+    let (hang, report_busy) = (Arc::clone(&node.hang), report.clone());
+    node.spawn(async move {
+        report_busy.send(()).unwrap();
+        until("the append blocks", || hang.entered.load(Ordering::SeqCst) == 1);
+    });
+    reports.recv_timeout(TIMEOUT).unwrap();
+    let (append, awaited) = (node.append(), Arc::clone(&signals));
+    node.spawn(async move {
+        awaited.global.notified().await;
+        append();
+    });
+    node.spawn(async move {
+        // The worker calls this waker between two tasks, like that of a socket.
+        let waker = Waker::from(Arc::clone(&signals));
+        _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&waker));
+        signals.local.notified().await;
         _ = report.send(());
     });
     assert!(reports.recv_timeout(TIMEOUT).is_ok(), "the task is stranded");
