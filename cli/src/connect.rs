@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
+use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions};
 use milena_client::connection::Transport;
@@ -124,7 +125,7 @@ impl Connect {
         options.connection.request_timeout = self.response_timeout();
         options.connection.connect_timeout = CONNECT_TIMEOUT.min(self.response_timeout());
         let diagnosis = Admin::new(Client::unconnected_over(options.clone(), transport.clone()));
-        let connecting = Client::connect_over(options, transport);
+        let connecting = Box::pin(connect_to_cluster(options, transport));
         let connected = await_first_response(&diagnosis, &bootstrap, connecting).await?;
         connected.map_err(CliError::of_first_connection)
     }
@@ -186,6 +187,22 @@ impl Connect {
     pub fn limit(&self) -> Option<Duration> {
         self.timeout.map(Duration::from_secs)
     }
+}
+
+/// Connects to a bootstrap broker, or else to the brokers that it lists. One with a degraded disk
+/// closes the connection at a metadata request, but still describes the cluster.
+async fn connect_to_cluster(
+    mut options: ClientOptions,
+    transport: Transport,
+) -> Result<Client, ClientError> {
+    let error = match Client::connect_over(options.clone(), transport.clone()).await {
+        Err(error @ ClientError::Disconnected { .. }) => error,
+        connected => return connected,
+    };
+    let admin = Admin::new(Client::unconnected_over(options.clone(), transport.clone()));
+    let Ok(cluster) = admin.describe_cluster().await else { return Err(error) };
+    options.bootstrap = cluster.brokers.into_iter().map(|broker| broker.address).collect();
+    Client::connect_over(options, transport).await.map_err(|_| error)
 }
 
 /// Runs a command to completion on its own runtime.

@@ -457,8 +457,11 @@ impl Client {
 
     /// Returns broker addresses in the order in which to try them.
     fn addresses(&self) -> Vec<String> {
-        let known = self.metadata();
-        let known = known.brokers.values().map(|broker| broker.address.clone());
+        let metadata = self.metadata();
+        // A broker with a degraded disk may reject metadata requests, and is not named controller.
+        let controller = metadata.controller.and_then(|id| metadata.brokers.get(&id));
+        let others = metadata.brokers.values().filter(|it| Some(it.node_id) != metadata.controller);
+        let known = controller.into_iter().chain(others).map(|broker| broker.address.clone());
         let mut addresses: Vec<String> = known.collect();
         for given in &self.0.options.bootstrap {
             if !addresses.contains(given) {

@@ -115,8 +115,8 @@ fn brokers(broker: &Broker, peer: &ConnectionPeer, with_fenced: bool) -> Describ
             })
         })
         .collect();
-    let controller = brokers.iter().find(|node| !node.is_fenced);
-    (controller.map_or(NodeId::NONE, |node| node.broker_id), brokers)
+    let live = brokers.iter().filter(|node| !node.is_fenced).map(|node| node.broker_id);
+    (broker.controllers.local.disks().admin_broker(live), brokers)
 }
 
 /// Lists the active controller and all voters. A voter's address is the one it registered for this

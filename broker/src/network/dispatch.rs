@@ -92,8 +92,12 @@ pub fn is_redirected(broker: &Broker, request: &IncomingRequest) -> bool {
         // Probes, and DescribeNodeStatus, which has the key of DescribeCluster.
         ApiKey::ApiVersions | ApiKey::DescribeCluster => false,
         ApiKey::Produce => service == ClientService::None,
-        _ => {
-            service == ClientService::None
+        key => {
+            // It may not know the active controller, and could not apply the change.
+            let is_change = key != ApiKey::DescribeQuorum
+                && api_table::find_by_number(request.number)
+                    .is_some_and(|api| api.handled_by == RespondingNode::ActiveController);
+            (service == ClientService::None || is_change)
                 && !PeerPurpose::is_node_client_id(&request.context.client_id)
         }
     }

@@ -21,6 +21,7 @@ use milena_harness::process::{Connection, Process};
 use milena_harness::rest_client::http_get;
 use milena_harness::settings::HTTP;
 use milena_protocol::api::heartbeat::HeartbeatRequest;
+use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::offset_commit::OffsetCommitRequest;
 use milena_protocol::api::produce::ProduceRequest;
 use milena_protocol::error_code::ErrorCode;
@@ -164,6 +165,8 @@ fn send_commit(node: &Process, group: &str) -> Connection {
 enum Role {
     Leader,
     Follower,
+    /// The broker that clients normally take for the controller.
+    LowestId,
 }
 
 /// Three nodes that keep data and metadata in separate directories, and one partition.
@@ -189,7 +192,11 @@ impl Fixture {
         cluster.until_created(TOPIC, 1, 3, configs);
         cluster.until_in_sync(TOPIC, 3);
         let leader = cluster.leader(TOPIC).id;
-        let victim = if victim == Role::Leader { leader } else { leader % 3 + 1 };
+        let victim = match victim {
+            Role::Leader => leader,
+            Role::Follower => leader % 3 + 1,
+            Role::LowestId => 1,
+        };
         let disk = disks[victim as usize - 1].clone();
         let mut fixture = Self { cluster, _metadata: metadata, victim, disk, written: 0 };
         fixture.write();
@@ -276,9 +283,26 @@ fn a_node_whose_disks_all_hang_sends_its_clients_elsewhere_until_the_thaw() {
         it.write();
         assert_eq!(old_client.frame(), None, "it would name itself as the leader");
         (0..6).for_each(|_| it.write());
+        let victim = it.cluster.node(it.victim).process();
+        victim.until_outcome("cluster health --json", |it| stdout(it).contains("degraded disks"));
         it.thaw_and_check_records();
         until("it serves again", || it.cluster.node(it.victim).connect().is_served());
     });
+}
+
+#[test]
+fn admin_requests_avoid_a_hung_node_that_a_partition_still_needs() {
+    let mut it = Fixture::start(2, Role::LowestId, &[]);
+    it.cluster.until_created("single", 6, 1, &[]);
+    assert!(it.cluster.replicas("single").contains(&vec![it.victim]), "it would be fenced");
+    it.disk.hang(Path::new("/"));
+    it.write();
+    until("clients are told of another controller", || {
+        let response = it.cluster.connect().ask(&MetadataRequest::default(), 12);
+        response.controller_id.0 != it.victim
+    });
+    it.cluster.until_success("topic create later --replication-factor 2 --if-not-exists");
+    it.thaw_and_check_records();
 }
 
 #[test]

@@ -77,7 +77,8 @@ pub async fn handle(
         distinct(&requested).map(|topic| look.requested(topic)).collect()
     };
     let brokers = broker.endpoints.live_brokers(&image, &context.peer);
-    let controller_id = brokers.first().map_or(NodeId::NONE, |broker| broker.node_id);
+    let live = brokers.iter().map(|broker| broker.node_id);
+    let controller_id = broker.controllers.local.disks().admin_broker(live);
     MetadataResponse {
         brokers: brokers
             .into_iter()
