@@ -236,9 +236,10 @@ impl FetchOperation {
                 false => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             });
         }
-        // A log that has yet to adopt the bucket would look empty or short.
-        let is_behind =
-            self.fetcher == FetcherKind::Consumer && partition.tier().awaited_epoch().is_some();
+        // A log that has yet to adopt the bucket would look empty or short. A fenced replica gets
+        // no more records, but would accept the old epoch, so its consumers would never leave.
+        let is_behind = self.fetcher == FetcherKind::Consumer
+            && (partition.tier().awaited_epoch().is_some() || partition.is_fenced());
         if is_behind || self.needs_leader() && !partition.is_leading() {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }

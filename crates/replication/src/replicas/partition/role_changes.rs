@@ -176,7 +176,7 @@ impl Partition {
     }
 
     /// Whether the published metadata has a leader epoch that this replica has yet to begin.
-    pub(super) fn is_fenced(&self) -> bool {
+    pub fn is_fenced(&self) -> bool {
         !self.fence().admits(self.leader_epoch())
     }
 
