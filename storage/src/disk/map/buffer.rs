@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
 
@@ -42,8 +42,8 @@ struct Mapping {
 }
 
 impl Mapping {
-    fn new(file: &File, len: usize) -> io::Result<Self> {
-        let raw = MmapOptions::new().len(len).map_raw(file)?;
+    fn new(file: &File, range: Range<usize>) -> io::Result<Self> {
+        let raw = MmapOptions::new().offset(range.start as u64).len(range.len()).map_raw(file)?;
         Ok(Self { registration: Registration::new(raw.as_ptr().addr(), raw.len()), raw })
     }
 }
@@ -55,6 +55,8 @@ struct BufferMap {
     table: Mapping,
     slot_bytes: usize,
     filled: Vec<AtomicUsize>,
+    /// A second mapping of each slot's last page. See [`Slot::wait_until_writable`].
+    last_pages: Vec<OnceLock<Mapping>>,
 }
 
 impl BufferMap {
@@ -117,9 +119,10 @@ pub(crate) fn map_slots(
     sigbus::install();
     let map = Arc::new(BufferMap {
         file: Arc::clone(file),
-        slots: Mapping::new(file, slot_bytes * count)?,
-        table: Mapping::new(table, ENTRY_BYTES * count)?,
+        slots: Mapping::new(file, 0..slot_bytes * count)?,
+        table: Mapping::new(table, 0..ENTRY_BYTES * count)?,
         slot_bytes,
+        last_pages: (0..count).map(|_| OnceLock::new()).collect(),
         filled: (0..count).map(|_| AtomicUsize::new(0)).collect(),
     });
     // Huge pages make attaching and direct writes cheaper, where the kernel has them.
@@ -144,6 +147,10 @@ impl Slot {
         self.map.filled.get(self.index).expect("every slot has a length")
     }
 
+    fn last_page(&self) -> &OnceLock<Mapping> {
+        self.map.last_pages.get(self.index).expect("every slot has a last page")
+    }
+
     fn entry(&self) -> *mut u8 {
         self.map.table.raw.as_mut_ptr().wrapping_add(self.index * ENTRY_BYTES)
     }
@@ -156,6 +163,22 @@ impl Slot {
 
     fn store_word(&self, word: u64) {
         self.word().store(word.to_le(), Ordering::Release);
+    }
+
+    /// Takes the fault that follows a write-back on a small page. On the slot's huge page, a fault
+    /// during the write-back is retried with the address-space lock, and would keep that while the
+    /// file system is frozen.
+    ///
+    /// # Safety
+    /// The slot must be free, or have room. Only its writer may call this.
+    #[inline]
+    unsafe fn wait_until_writable(&self) {
+        let Some(page) = self.last_page().get() else { return };
+        // SAFETY: the byte is inside the mapping, and nothing refers to it while it is unused.
+        unsafe {
+            let last = page.raw.as_mut_ptr().add(PAGE_BYTES - 1);
+            last.write_volatile(last.read_volatile());
+        }
     }
 
     fn ensure_intact(&self) -> Result<(), MapError> {
@@ -183,6 +206,10 @@ impl FreeSlot {
             // SAFETY: the mapping is shared, so the next access finds the same bytes.
             let _ = unsafe { raw.unchecked_advise_range(unmap, range.start, range.len()) };
         }
+        if let Ok(page) = Mapping::new(&self.0.map.file, range.end - PAGE_BYTES..range.end) {
+            let _ = page.raw.advise(Advice::Random);
+            self.0.last_page().get_or_init(|| page);
+        }
         self.make_writable();
     }
 
@@ -193,6 +220,8 @@ impl FreeSlot {
             return;
         }
         self.0.store_word(FREE_WORD);
+        // SAFETY: the slot is free.
+        unsafe { self.0.wait_until_writable() };
         for position in self.range().step_by(PAGE_BYTES) {
             // SAFETY: the byte is inside the slot, to which nothing else refers while it is free.
             unsafe { self.0.map.slots.raw.as_mut_ptr().add(position).write_volatile(0) };
@@ -245,6 +274,10 @@ impl SlotWriter {
     pub(crate) fn append(&mut self, parts: [&[u8]; 2]) -> Result<(), MapError> {
         if parts[0].len() + parts[1].len() > self.room() {
             return Err(MapError::CapacityExceeded);
+        }
+        if self.room() > 0 {
+            // SAFETY: this is the slot's writer, and it has room.
+            unsafe { self.slot.wait_until_writable() };
         }
         let mut filled = self.slot.filled().load(Ordering::Relaxed);
         let mut hasher = crc32fast::Hasher::new_with_initial(self.checksum);
