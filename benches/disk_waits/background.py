@@ -40,7 +40,9 @@ def move_replicas(trial: Trial) -> None:
     # At Milena's rate, three nodes of Kafka saturate two cores.
     rate = 60 if isinstance(cluster, Kafka) else 300
     streams = producers(names[0], "moved", MOVED_PARTITIONS, rate)
-    with trial.load(streams + producers(names[1], "unmoved", 6, rate), warm_up_seconds=2):
+    with trial.load(streams + producers(names[1], "unmoved", 6, rate), warm_up_seconds=5):
+        # Writes that remain from the fill would raise the baseline.
+        cluster.sync_disks()
         before = trial.observe(4)
         with trial.window() as window:
             cluster.spread("moved")
