@@ -1,6 +1,7 @@
 //! This node's contribution to a health check.
 
 use std::sync::atomic::Ordering;
+use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
 
 use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
@@ -10,6 +11,7 @@ use milena_reports::health::{
     BrokerReport, DirectoryReport, MirrorProblems, NodeObservations, RepairCounts,
     long_transactions_request,
 };
+use milena_runtime::system::tasks;
 use milena_storage::{LogDirectory, SpaceState};
 use tokio::time::timeout;
 
@@ -21,10 +23,7 @@ use crate::services::tiering::tier_problems;
 
 /// Builds this node's report, waiting at most `transactions_timeout` for its coordinators.
 pub async fn health_report(broker: &Broker, transactions_timeout: Duration) -> BrokerReport {
-    let mut long_transactions = Vec::new();
-    // After a timeout, the transactions of the coordinators that responded are still reported.
-    let listing = list_long_transactions(broker, &mut long_transactions);
-    let _ = timeout(transactions_timeout, listing).await;
+    let long_transactions = list_long_transactions(broker, transactions_timeout).await;
     let damage = &broker.metrics.observed.damage;
     let image = broker.metadata.image_owned();
     BrokerReport {
@@ -125,11 +124,20 @@ fn describe_space(directory: &LogDirectory) -> DirectoryReport {
     }
 }
 
-async fn list_long_transactions(broker: &Broker, ids: &mut Vec<String>) {
-    for shard in broker.coordinators.transactions.all().await.shards {
-        let request = TransactionRequest::List(long_transactions_request());
-        if let Ok(TransactionResponse::List(listed)) = shard.call(request).await {
-            ids.extend(listed.transaction_states.iter().map(|it| it.transactional_id.to_string()));
+/// Returns the long transactions of the coordinators that respond within `limit`.
+async fn list_long_transactions(broker: &Broker, limit: Duration) -> Vec<String> {
+    let (shards, (sender, ids)) = (broker.coordinators.transactions.clone(), mpsc::channel());
+    let listing = async move {
+        for shard in shards.all().await.shards {
+            let request = TransactionRequest::List(long_transactions_request());
+            if let Ok(TransactionResponse::List(listed)) = shard.call(request).await {
+                for state in &listed.transaction_states {
+                    let _ = sender.send(state.transactional_id.to_string());
+                }
+            }
         }
-    }
+    };
+    // Loading a coordinator may append, and a hung disk then blocks the task that does it.
+    let _ = timeout(limit, tasks::spawn(timeout(limit, listing))).await;
+    ids.try_iter().collect()
 }
