@@ -8,9 +8,10 @@
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::MetadataRecord;
 
+use super::elections::PartitionTarget;
 use super::machine::{Controller, ControllerDecision};
 use super::sessions::BrokerSessions;
-use crate::liveness::HeldReplica;
+use crate::liveness::{DiskHold, HeldReplica};
 use crate::metadata::image::{PartitionImage, TopicImage};
 
 impl Controller {
@@ -21,13 +22,32 @@ impl Controller {
         ControllerDecision { response: records.len(), records }
     }
 
-    /// Returns the changes that remove a broker's held replicas from the ISRs.
+    /// Returns the changes that remove a broker's held replicas from the ISRs, or else their
+    /// leadership.
     pub(super) fn demote_held_replicas(&self, id: NodeId) -> Vec<MetadataRecord> {
-        if !self.has_hold(id) {
+        let Some(hold) = self.hold.as_ref().filter(|hold| hold.broker == id) else {
             return Vec::new();
-        }
-        self.demote_where(id, &|topic, partition| {
+        };
+        let records = self.demote_where(id, &|topic, partition| {
             self.stays_out(topic, partition, id, partition.isr.len() - 1)
+        });
+        if records.is_empty() { self.replace_hung_leaders(hold) } else { records }
+    }
+
+    /// A hung leader that its ISR needs cannot admit the replica that would relieve it. So another
+    /// member leads, in the same ISR.
+    fn replace_hung_leaders(&self, hold: &DiskHold) -> Vec<MetadataRecord> {
+        let involves = |partition: &PartitionImage| {
+            let may_join = |id: &NodeId| !partition.isr.contains(id) && self.is_active(*id);
+            partition.leader == hold.broker
+                && partition.directory_of(hold.broker).is_some_and(|id| hold.is_hung(id))
+                && partition.replicas.iter().any(may_join)
+        };
+        self.change_each(involves, |_, partition| {
+            let mut others = partition.isr.iter().copied().filter(|id| *id != hold.broker);
+            let leader =
+                others.find(|id| self.may_lead(partition, *id) && !self.is_full(partition, *id))?;
+            Some(PartitionTarget { leader, ..PartitionTarget::same(partition) })
         })
     }
 

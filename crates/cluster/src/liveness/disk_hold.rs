@@ -71,6 +71,11 @@ impl DiskHold {
         Some(HeldReplica { broker: self.broker, is_hung: condition >= DiskCondition::Hung })
     }
 
+    /// Whether this directory itself hangs, and not only that of the metadata log.
+    pub fn is_hung(&self, directory: Uuid) -> bool {
+        self.directories.iter().any(|it| it.id == directory && it.condition >= DiskCondition::Hung)
+    }
+
     pub fn blocks_metadata(&self) -> bool {
         worst_condition(&self.directories) == Some(DiskCondition::BlocksMetadata)
     }

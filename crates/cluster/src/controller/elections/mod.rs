@@ -434,7 +434,7 @@ impl PartitionElection<'_> {
 }
 
 impl PartitionTarget {
-    fn same(partition: &PartitionImage) -> Self {
+    pub(super) fn same(partition: &PartitionImage) -> Self {
         Self {
             isr: partition.isr.clone(),
             elr: partition.elr.clone(),

@@ -156,3 +156,12 @@ fn a_healthy_replica_joins_even_if_it_is_proposed_with_a_held_one() {
     world.run(2000);
     assert_eq!(world.isr(2), [0, 1]);
 }
+
+#[test]
+fn a_hung_leader_that_its_isr_needs_lets_another_member_admit_a_replica() {
+    let mut world = World::new(3, 2, None);
+    world.propose(2, &[0, 1].map(NodeId));
+    world.nodes[0].sync_ms = HUNG;
+    world.run(15_000);
+    assert_eq!((world.isr(2), world.partition(2).leader), (vec![1, 2], NodeId(1)));
+}

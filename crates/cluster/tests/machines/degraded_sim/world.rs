@@ -210,7 +210,8 @@ impl World {
         self.demotions += usize::from(self.isr(2).len() < in_sync);
     }
 
-    /// Every follower catches up at once and is proposed. Then preferred leaders are elected.
+    /// Every follower catches up at once and is proposed, unless its leader hangs. Then preferred
+    /// leaders are elected.
     fn rejoin(&mut self) {
         for (index, id) in [(1, 0), (1, 1), (2, 0), (2, 1), (2, 2)] {
             let (partition, id) = (self.partition(index), NodeId(id));
@@ -218,7 +219,10 @@ impl World {
             if partition.isr.contains(&id) || is_held && self.bug == Bug::HoldIsNeverLifted {
                 continue;
             }
-            self.propose(index, &[partition.isr, vec![id]].concat());
+            let leader = self.nodes.get(partition.leader.0 as usize);
+            if leader.is_some_and(|it| it.sync_ms != HUNG) {
+                self.propose(index, &[partition.isr, vec![id]].concat());
+            }
         }
         let mut records = self.controller.with_reports(&self.sessions).run_maintenance().records;
         if self.bug == Bug::PreferredLeaderReturns && !self.isr(2).contains(&0) {
