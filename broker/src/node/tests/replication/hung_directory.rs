@@ -202,6 +202,9 @@ async fn a_topic_that_is_recreated_during_a_hang_gets_new_logs() {
     node.apply(&[topic(NEXT_TOPIC_ID), new(HUNG), new(HEALTHY)]);
     let leading = |index| node.manager.leading(&NEXT_TOPIC_ID, PartitionIndex(index));
     eventually("the healthy directory has its new log", || leading(HEALTHY).is_ok()).await;
+    let reports = node.manager.shared().next_directory_reports(usize::MAX).await;
+    let waiting = reports.iter().find(|it| it.partition == old.index()).map(|it| it.directory);
+    assert_eq!(waiting, Some(old.directory_id()), "the controller cannot demote the new replica");
     drop(hang);
     eventually("the other has its new log", || leading(HUNG).is_ok()).await;
     while node.manager.delete_next(0) || node.manager.delete_next(1) {}

@@ -8,10 +8,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
+use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage, STORAGE_VERSION, TopicImage};
 use milena_cluster::mirror::ledger::restricts_writes;
 use milena_protocol::codec::Text;
+use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
 
 use super::{ReplicaManager, throttled_rates};
@@ -129,6 +131,9 @@ impl ReplicaManager {
             if directory.is_none() && outdated == Outdated::Role {
                 directory = self.place(image, (topic, key), late, &mut log_counts);
             }
+            if let Some(directory) = directory.filter(|it| late.contains(it)) {
+                self.report_waiting_replica(image, key, directory);
+            }
             match directory {
                 Some(directory) => pending.add(directory, (topic, key), outdated),
                 None if outdated == Outdated::Role => _ = self.failed.write().remove(&key),
@@ -137,6 +142,19 @@ impl ReplicaManager {
         }
         drop(pending);
         self.note_replacements(image, changed_keys(changes));
+    }
+
+    /// Reports the directory of a new replica that has to wait for it. The controller can then take
+    /// the replica out of the ISR if that disk is degraded.
+    fn report_waiting_replica(&self, image: &MetadataImage, key: TopicIdPartition, index: usize) {
+        let TopicIdPartition { topic_id, partition } = key;
+        // After a restart, the log of a sole replica would seem to be lost.
+        let replicated = image.partition(topic_id, partition).filter(|it| it.replicas.len() > 1);
+        let named = replicated.and_then(|it| it.directory_of(self.node));
+        if named == Some(Uuid::UNASSIGNED_DIRECTORY) && self.find(key).is_none() {
+            let directory = self.directories()[index].id();
+            self.shared.report_directory(DirectoryAssignment { directory, topic_id, partition });
+        }
     }
 
     /// Applies what concerns no single replica.
