@@ -255,13 +255,11 @@ fn check_hung_data_disk(victim: Role) {
         it.write();
         assert!(hung_at.elapsed() < BEFORE_LAG_TIMEOUT, "{threads} threads");
         until("the node has left the ISR", || !it.is_victim_in_sync());
-        if victim == Role::Leader {
-            let mut consumer = it.cluster.node(it.victim).connect();
-            until("its consumers are sent to the new leader", || {
-                let response = fetch(&mut consumer, &fetch_request(TOPIC, 1, 0));
-                response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
-            });
-        }
+        let mut consumer = it.cluster.node(it.victim).connect();
+        until("its consumers are sent to the leader", || {
+            let response = fetch(&mut consumer, &fetch_request(TOPIC, 1, 0));
+            response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
+        });
         // Not because all of the node hangs.
         it.until_reported();
         assert!(it.cluster.node(it.victim).connect().is_served(), "{threads} threads");

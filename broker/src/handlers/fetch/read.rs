@@ -236,14 +236,26 @@ impl FetchOperation {
                 false => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             });
         }
-        // A log that has yet to adopt the bucket would look empty or short. A fenced replica gets
-        // no more records, but would accept the old epoch, so its consumers would never leave.
+        // A log that has yet to adopt the bucket would look empty or short.
         let is_behind = self.fetcher == FetcherKind::Consumer
-            && (partition.tier().awaited_epoch().is_some() || partition.is_fenced());
+            && (partition.tier().awaited_epoch().is_some() || self.is_left_behind(partition));
         if is_behind || self.needs_leader() && !partition.is_leading() {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         partition.check_epoch(wanted.current_leader_epoch)
+    }
+
+    /// Whether the partition has continued without this replica, whose disk hangs. It gets no more
+    /// records but accepts its old leader epoch, so its consumers would not leave.
+    fn is_left_behind(&self, partition: &Partition) -> bool {
+        // Before that, the leader would send the consumers of this rack back.
+        let has_left_isr = || {
+            let image = self.broker.metadata.image();
+            let known = image.partition(partition.topic_id(), partition.index());
+            known.is_some_and(|it| !it.isr.contains(&self.broker.node_id))
+        };
+        !partition.is_leading()
+            && (partition.is_fenced() || (partition.is_disk_stuck() && has_left_isr()))
     }
 
     /// Redirects a consumer to a replica in its rack (KIP-392). The response has no records.
