@@ -33,8 +33,8 @@ const SPARE_BYTES: usize = 8 << 20;
 /// There are also slots for the appends of this many ticks, because the buffer cannot grow while
 /// the disk pauses.
 const RUNWAY_TICKS: usize = 6;
-/// The most bytes of those that are kept writable. The kernel writes them back twice a minute.
-const WRITABLE_BYTES: usize = 32 << 20;
+/// The most bytes of those. They take memory, and the kernel writes them back twice a minute.
+const MAX_RUNWAY_BYTES: usize = 32 << 20;
 /// A chunk is released at this multiple of [`WriteOptions::chunk_time`]. The kernel writes the
 /// buffer's own file back too, so a slow load should use little of it.
 const LIFETIME_FACTOR: u32 = 3;
@@ -463,8 +463,9 @@ impl WriteBuffer {
     fn prepare_runway(&self) {
         let _resizing = self.resizing.lock();
         let mut pool = self.pool.lock();
-        pool.runway_slots = std::mem::take(&mut pool.opened_count) * RUNWAY_TICKS;
-        for depth in 0..pool.free_runway_slots().min(WRITABLE_BYTES / self.options.chunk_bytes) {
+        let wanted = std::mem::take(&mut pool.opened_count) * RUNWAY_TICKS;
+        pool.runway_slots = wanted.min(MAX_RUNWAY_BYTES / self.options.chunk_bytes);
+        for depth in 0..pool.free_runway_slots() {
             let Some(index) = pool.free.len().checked_sub(depth + 1) else { return };
             let mut slot = pool.free.remove(index);
             MutexGuard::unlocked(&mut pool, || slot.make_writable());
