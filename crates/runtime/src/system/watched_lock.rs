@@ -11,7 +11,7 @@ use super::thread_work::{self, Work, WorkKind};
 
 /// A lock is normally held for microseconds. A thread that waits longer than this hands its other
 /// tasks to another thread.
-const USUAL_WAIT: Duration = Duration::from_millis(2);
+const USUAL_WAIT: Duration = Duration::from_millis(5);
 
 /// A lock that is held for this long is stuck: work that visits many locks skips it.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
