@@ -15,7 +15,7 @@ use crate::long_build::plain_cargo;
 /// Kilobytes of x86-64 code, including the crate's copies of generic functions. To raise one, lower
 /// another, or measure that the build times of CONTRIBUTING.md still hold.
 const BUDGETS: &[(&str, u64)] = &[
-    ("milena", 4480),
+    ("milena", 4380),
     ("milena_admin", 580),
     ("milena_auth", 540),
     ("milena_base", 20),
@@ -25,7 +25,7 @@ const BUDGETS: &[(&str, u64)] = &[
     ("milena_coordinators", 1050),
     ("milena_http", 3750),
     ("milena_protocol", 1350),
-    ("milena_replication", 640),
+    ("milena_replication", 740),
     ("milena_reports", 890),
     ("milena_runtime", 1040),
     ("milena_schemas", 1170),
