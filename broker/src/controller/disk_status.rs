@@ -30,7 +30,7 @@ impl StatusQuery for DiskCheckQuery {
 
 #[derive(Debug, Default)]
 pub struct DiskStatus {
-    /// This node's degraded directories. A change of only their latency notifies nobody.
+    /// This node's degraded directories. A change of only their latency wakes no task.
     pub own: watch::Sender<Vec<DegradedDirectory>>,
     /// The hold in the last heartbeat response, likewise.
     pub hold: watch::Sender<Option<DiskHold>>,

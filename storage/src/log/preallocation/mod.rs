@@ -6,7 +6,7 @@
 //! first one, in a sudden burst, or on a nearly full disk. What was not used is given back when the
 //! segment is sealed or the idle log is released. Nothing is taken ahead from the reserve.
 //!
-//! That thread and an append may allocate the same range, but not at once: whoever changes the
+//! That thread and an append may allocate the same range, but not at once: each change of the
 //! file's length waits for the lock `resizing` first.
 
 use std::io;

@@ -49,11 +49,11 @@ impl DirectoryThread {
         }
     }
 
-    /// Waits until all requested work is done, or the current round is `patience` old. Returns
+    /// Waits until all requested work is done, or the current round is `timeout` old. Returns
     /// whether it is done.
-    pub(crate) fn wait(&self, patience: Duration) -> bool {
+    pub(crate) fn wait(&self, timeout: Duration) -> bool {
         let mut round = self.round.lock();
         let Some(began_at) = round.began_at else { return true };
-        !self.ended.wait_until(&mut round, began_at + patience).timed_out()
+        !self.ended.wait_until(&mut round, began_at + timeout).timed_out()
     }
 }

@@ -20,7 +20,7 @@ use super::{ReplicaManager, throttled_rates};
 use crate::replicas::disks::pending_changes::{Outdated, PendingChanges};
 
 /// How long an image waits for a data directory. Later images do not wait again.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MAX_WAIT: Duration = Duration::from_secs(1);
 
 type OutdatedReplica<'a> = (&'a Text, TopicIdPartition, Outdated);
 
@@ -77,7 +77,7 @@ impl ReplicaManager {
         }
         let is_late = |directory: &usize| {
             let stalled_for = self.shared.gate(self.directories()[*directory].id()).stalled_for();
-            !self.queues[*directory].thread.wait(PATIENCE.saturating_sub(stalled_for))
+            !self.queues[*directory].thread.wait(MAX_WAIT.saturating_sub(stalled_for))
         };
         all.filter(is_late).collect()
     }

@@ -1,7 +1,7 @@
 //! A thread that samples a node's sections, and keeps the runtime going while one is blocked.
 //!
 //! Tokio's idle workers sleep until a running one wakes them. If the only running worker blocks,
-//! nobody polls the sockets or the timers. A new task wakes a worker, which then takes that over.
+//! no thread polls the sockets or the timers. A new task wakes a worker, which takes that over.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
