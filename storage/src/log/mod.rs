@@ -7,7 +7,6 @@
 //! | `buffering` | which appends go to the write buffer |
 //! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
 //! | `reader`, `read_ahead` | reading without a lock, and ahead of sequential readers |
-//! | `footprint` | the memory that appends and reads touch |
 //! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
 //! | `idle` | parking it without appends, and releasing its resources |
 //! | `marks` | recording how far it is written and durable |
@@ -37,7 +36,6 @@ pub(crate) mod derived;
 pub(crate) mod evidence;
 pub(crate) mod file_view;
 pub(crate) mod flush;
-mod footprint;
 pub(crate) mod growth_rate;
 pub(crate) mod idle;
 pub(crate) mod inherited;

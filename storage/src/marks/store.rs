@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use super::mark::{LogMark, StoredMarks};
 use super::table::{MAX_SLOTS, MarkTable, PAGE_SLOTS, read_table};
 use crate::disk::Disk;
-use crate::disk::map::footprint::{Access, FootprintRecorder};
 use crate::disk::verified_writes::is_full;
 
 const WRITTEN: &str = "milena-written-marks";
@@ -318,12 +317,6 @@ impl MarkSlot {
             self.tables.written.store(self.index, self.log, mark);
             self.count();
         }
-    }
-
-    /// Adds what storing the written mark touches.
-    pub(crate) fn record_footprint(&self, recorder: &mut FootprintRecorder<'_>) {
-        recorder.add(self, Access::WRITE);
-        recorder.add_range(self.tables.written.addresses(self.index), Access::WRITE);
     }
 
     pub(crate) fn store_durable(&self, mark: &LogMark) {

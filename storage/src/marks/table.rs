@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use milena_protocol::partition::TopicIdPartition;
@@ -70,11 +69,6 @@ impl MarkTable {
     #[inline]
     pub(super) fn store(&self, slot: usize, log: TopicIdPartition, mark: &LogMark) {
         self.store_lines(slot, &mark.encode(log, self.seed));
-    }
-
-    /// Returns the addresses of a slot.
-    pub(super) fn addresses(&self, slot: usize) -> Range<usize> {
-        self.lines.address(2 * slot)..self.lines.address(2 * slot + 2)
     }
 
     pub(super) fn clear(&self, slot: usize) {

@@ -31,7 +31,7 @@ use milena_runtime::request::tracer::FetchTimes;
 use milena_runtime::request::{ListenerScope, RequestContext, ResponseAccounting};
 use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::telemetry::otlp::span::OpenSpan;
-use milena_storage::{Access, FileView};
+use milena_storage::FileView;
 use tokio::time::Instant;
 
 use super::quorum;
@@ -151,11 +151,8 @@ pub async fn handle(
     let operation = FetchOperation { broker, context, by_id, limits, fetcher, rack };
     let session_id = session.as_ref().map_or(0, |session| session.lock().id());
     let unanswered = operation.broker.fetch_sessions.begin_fetch(session_id);
-    // A follower's request mostly reports its progress, and finds no new records.
-    let is_follower = matches!(fetcher, FetcherKind::Follower(..));
-    let access = if is_follower { Access::COMMIT } else { Access::READ };
     let mut targets = Vec::new();
-    operation.add_targets(&mut targets, wanted, access);
+    operation.add_targets(&mut targets, wanted);
     if operation.is_position_query() {
         Box::pin(operation.sync_targets(&mut targets, deadline)).await;
     }
@@ -402,14 +399,9 @@ impl FetchOperation {
         self.broker.tracer.as_ref()?.fetch(&self.context, times, follower, read)
     }
 
-    /// Resolves partitions and adds them to `targets`. A topic is looked up, authorized and
-    /// prefetched once per run of consecutive partitions.
-    fn add_targets(
-        &self,
-        targets: &mut Vec<FetchTarget>,
-        wanted: Vec<WantedPartition>,
-        access: Access,
-    ) {
+    /// Resolves partitions and adds them to `targets`. A topic is looked up and authorized
+    /// once per run of consecutive partitions.
+    fn add_targets(&self, targets: &mut Vec<FetchTarget>, wanted: Vec<WantedPartition>) {
         let is_impostor = is_impostor(&self.broker, &self.context, self.fetcher);
         targets.reserve(wanted.len());
         let mut wanted = wanted.into_iter();
@@ -418,10 +410,6 @@ impl FetchOperation {
                 Some(first) if !is_impostor => self.topic(&first.key),
                 _ => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
             };
-            if let Ok(topic) = &topic {
-                let indexes = run.iter().map(|wanted| wanted.key.partition);
-                self.broker.replicas.prefetch(&topic.id, indexes, access);
-            }
             let count = run.len();
             targets.extend(wanted.by_ref().take(count).map(|wanted| {
                 let topic = topic.as_ref().map_err(|code| *code);

@@ -46,13 +46,13 @@ impl FetchOperation {
             }
             match self.wait(targets, idle.as_ref(), deadline, times).await {
                 WaitEnd::Enough(results) => return results,
-                WaitEnd::Changed(changed) => self.add_targets(targets, changed, Access::READ),
+                WaitEnd::Changed(changed) => self.add_targets(targets, changed),
                 WaitEnd::Timeout => break,
             }
         }
         times.iter_mut().for_each(FetchTimes::resumes);
         if let Some(idle) = &idle {
-            self.add_targets(targets, idle.take_all_changed(), Access::READ);
+            self.add_targets(targets, idle.take_all_changed());
         }
         self.read(targets, ReadAttempt::Later).await
     }

@@ -40,7 +40,7 @@ use milena_runtime::security::AclOperation;
 use milena_runtime::system::blocking::{run_blocking_in_place, run_in_place_if};
 use milena_runtime::system::task_timer;
 use milena_runtime::telemetry::stages;
-use milena_storage::{Access, AppendError, ContentCheck, StorageError};
+use milena_storage::{AppendError, ContentCheck, StorageError};
 use schema_checks::{SchemaChecks, SchemaVerdict};
 use tokio::time::Instant;
 use transaction_verification::{
@@ -383,10 +383,6 @@ impl<'a> ProduceAppender<'a> {
         let by_id = self.context.version >= FIRST_BY_ID;
         let key = TopicKey::new(by_id, &topic.name, topic.topic_id);
         let found = rejected.map_or_else(|| self.find(key), Err);
-        if let Ok(found) = &found {
-            let indexes = topic.partitions.iter().map(|produced| produced.index);
-            self.broker.replicas.prefetch(&found.id, indexes, Access::APPEND);
-        }
         let rejections = &self.context.peer.rejected_batches;
         let partition_responses = topic
             .partitions

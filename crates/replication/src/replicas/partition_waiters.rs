@@ -7,7 +7,6 @@
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Weak};
 
-use milena_storage::{Access, FootprintRecorder};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -58,16 +57,6 @@ impl PartitionWaiters {
             watchers.push(watcher);
         });
         fence(Ordering::SeqCst);
-    }
-
-    /// Adds the list of watchers and the first of them, which sessions reuse.
-    pub(super) fn record_footprint(&self, recorder: &mut FootprintRecorder<'_>, access: Access) {
-        let watchers = &self.lists.lock().watchers;
-        recorder.add(watchers.as_slice(), access);
-        for start in watchers.iter().take(3).map(|watcher| watcher.as_ptr().addr()) {
-            // The reference counts precede the watcher.
-            recorder.add_range(start.saturating_sub(16)..start.saturating_add(24), access);
-        }
     }
 
     fn change(&self, change: impl FnOnce(&mut WaiterLists)) {

@@ -6,13 +6,9 @@ use arc_swap::ArcSwap;
 use milena_base::collections::OrdMap;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::Access;
 use parking_lot::Mutex;
 
 use super::partition::Partition;
-
-/// Up to about this many partitions, none is prefetched.
-const FEW_PARTITIONS: usize = 32;
 
 /// The partitions of one topic.
 #[derive(Clone, Debug, Default)]
@@ -54,21 +50,6 @@ impl PartitionRegistry {
     /// A partition whose log this broker keeps.
     pub fn find(&self, topic_id: &Uuid, index: PartitionIndex) -> Option<Arc<Partition>> {
         self.topics.load().get(topic_id)?.get(index).cloned()
-    }
-
-    /// Calls [`Partition::prefetch_all`] for those of a topic's partitions that this broker hosts.
-    pub fn prefetch(
-        &self,
-        topic_id: &Uuid,
-        indexes: impl Iterator<Item = PartitionIndex> + Clone,
-        access: Access,
-    ) {
-        let topics = self.topics.load();
-        // The state of a few partitions stays in the CPU's caches.
-        let is_cached = |hosted: &HostedPartitions| hosted.count * topics.len() <= FEW_PARTITIONS;
-        if let Some(hosted) = topics.get(topic_id).filter(|hosted| !is_cached(hosted)) {
-            Partition::prefetch_all(indexes.filter_map(|index| hosted.get(index)), access);
-        }
     }
 
     /// Every partition, topic by topic.

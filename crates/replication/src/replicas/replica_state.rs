@@ -38,8 +38,6 @@ pub(super) struct ReplicaState {
     pub(super) role: ReplicaRole,
     pub(super) transactions: TransactionGate,
     pub(super) acks: PendingAcks,
-    /// Counts appends, to decide when the partition's footprint is rebuilt.
-    pub(super) footprint_age: u8,
     /// The syncs of the followed epoch that fetchers have yet to end.
     pub(super) pending_mark_syncs: u16,
     stable: StableOffsetTracker,
@@ -63,7 +61,6 @@ impl ReplicaState {
             role: ReplicaRole::Following(FollowerState::default()),
             transactions: TransactionGate::default(),
             acks: PendingAcks::default(),
-            footprint_age: 0,
             pending_mark_syncs: 0,
             stable,
             mirror: MirrorRole::default(),

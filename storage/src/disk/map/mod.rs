@@ -24,7 +24,6 @@
 pub(crate) mod arenas;
 pub(crate) mod budget;
 pub(crate) mod buffer;
-pub(crate) mod footprint;
 pub(crate) mod lines;
 pub(crate) mod page_cache;
 mod registry;
@@ -45,7 +44,6 @@ use memmap2::{Advice, MmapOptions, MmapRaw};
 
 use crate::disk::{Disk, is_unsupported};
 use crate::error::StorageError;
-use footprint::{Access, FootprintRecorder};
 use registry::Registration;
 use residency::Residency;
 use views::PAGE_BYTES;
@@ -449,19 +447,6 @@ impl MapWriter {
     /// Returns the size of the mapping, in bytes.
     pub(crate) fn capacity(&self) -> usize {
         self.map.raw.len()
-    }
-
-    /// Returns the address after the last published byte.
-    pub(crate) fn end_address(&self) -> usize {
-        self.map.raw.as_ptr().addr() + self.map.published()
-    }
-
-    /// Adds what an append or a read touches besides the records.
-    pub(crate) fn record_footprint(&self, recorder: &mut FootprintRecorder<'_>) {
-        recorder.add_shared(&self.map, Access::READ | Access::APPEND);
-        self.map.registration.record_footprint(recorder);
-        let allocated_end = self.map.raw.as_ptr().addr() + self.allocated;
-        recorder.add_range(allocated_end - 1..allocated_end, Access::APPEND);
     }
 
     /// Returns how many bytes of the file can be written without allocating more.

@@ -9,8 +9,6 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use parking_lot::Mutex;
 
-use super::footprint::{Access, FootprintRecorder};
-
 const CHUNK_SLOTS: usize = 256;
 
 static FIRST_CHUNK: Chunk = Chunk::new();
@@ -156,10 +154,6 @@ impl Registration {
 
     pub(super) fn mark_faulted(&self, position: usize) {
         self.0.mark_faulted(position);
-    }
-
-    pub(super) fn record_footprint(&self, recorder: &mut FootprintRecorder<'_>) {
-        recorder.add(&self.0.slot.fault, Access::READ | Access::APPEND);
     }
 }
 

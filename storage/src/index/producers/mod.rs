@@ -27,7 +27,6 @@ use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestam
 use milena_protocol::record::batch::{Batch, crc32c};
 
 use self::spent_sequences::SpentSequences;
-use crate::disk::map::footprint::{Access, FootprintRecorder};
 use crate::error::AppendError;
 use crate::index::AbortedTransaction;
 
@@ -493,13 +492,6 @@ impl ProducerStateManager {
     pub(crate) fn first_undecided_offset(&self) -> Option<Offset> {
         let doubt = self.doubt.filter(|it| !it.is_accepted || self.has_transactional_producers());
         self.first_open_offset().into_iter().chain(doubt.map(|it| it.stable_end)).min()
-    }
-
-    /// Adds the entries of the producers, if they are so few that an append probably needs one.
-    pub(crate) fn record_footprint(&self, recorder: &mut FootprintRecorder<'_>) {
-        if self.by_id.len() <= 2 {
-            self.by_id.values().for_each(|producer| recorder.add(producer, Access::APPEND));
-        }
     }
 
     /// Returns the producers for DescribeProducers, ordered by id.

@@ -14,7 +14,6 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::clock::SteadyClock;
-use milena_storage::Access;
 
 use super::super::partition::Partition;
 use super::super::role::{NextFetch, ReplicaFetch};
@@ -280,12 +279,6 @@ impl FetchPlan {
     /// Returns a partition's index in the plan.
     pub(super) fn index_of(&self, key: &TopicIdPartition) -> Option<usize> {
         self.indexes.get(key).copied()
-    }
-
-    /// Starts to load what an append touches in the partitions at these indexes.
-    pub(super) fn prefetch(&self, indexes: impl Iterator<Item = usize> + Clone) {
-        let planned = indexes.filter_map(|index| self.partitions.get(index)?.as_ref());
-        Partition::prefetch_all(planned.map(|it| &it.partition), Access::WRITE);
     }
 
     /// Notes that a response has a partition, and returns it with what was requested for it.

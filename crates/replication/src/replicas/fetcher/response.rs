@@ -28,8 +28,6 @@ const COSTLY_BACKLOG_BYTES: usize = 128 << 10;
 /// This many truncations share one write of the checkpoint files. More would gain little, because
 /// the periodic checkpoint undoes the announcements.
 const TRUNCATED_TOGETHER: usize = 128;
-/// The state of this many partitions fits into a core's own cache.
-const PREFETCHED_TOGETHER: usize = 32;
 /// How long a response with many partitions may delay the thread's other tasks.
 const LONGEST_TURN: Duration = Duration::from_millis(1);
 
@@ -95,10 +93,6 @@ impl ResponseWalk<'_> {
     fn take_turn(&mut self) -> bool {
         let (parts, began_at, appended_at) = (self.parts, Instant::now(), WallClock.now());
         while let Some(part) = parts.get(self.next) {
-            if self.next.is_multiple_of(PREFETCHED_TOGETHER) {
-                let ahead = parts.iter().skip(self.next).take(PREFETCHED_TOGETHER);
-                self.plan.prefetch(ahead.filter_map(|it| it.index));
-            }
             if self.next >= self.announced_end && part.truncation().is_some() {
                 self.announce_truncations();
             }

@@ -18,10 +18,6 @@ const UNBOUNDED: Offset = Offset(i64::MAX);
 pub(crate) struct UndecidedFrom(Arc<AtomicI64>);
 
 impl UndecidedFrom {
-    pub(crate) fn cell(&self) -> &AtomicI64 {
-        &self.0
-    }
-
     pub(crate) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         Offset(self.0.load(Ordering::Acquire)).min(high_watermark)
     }

@@ -197,7 +197,7 @@ impl Partition {
         now: Timestamp,
         appender: &Appender,
     ) -> Result<AppendReceipt, ProduceError> {
-        let (origin, bytes) = (appender.origin(), batch.total_bytes());
+        let origin = appender.origin();
         let must_sync = self.must_sync(batch, || origin != AppendOrigin::BumpedEpochMarker);
         let transaction = transaction_of(batch, origin);
         let mut state = self.state.lock(Work::Append);
@@ -262,7 +262,6 @@ impl Partition {
             }
         }
         state.log_changed();
-        self.update_footprint(&mut state, bytes);
         let must_flush = must_sync || self.is_durable();
         let acknowledgement = AckRequirement {
             end: appended.last_offset.plus(1),

@@ -143,9 +143,6 @@ impl Partition {
         let end = state.log.log_end_offset();
         let has_moved = state.log.high_watermark() != high_watermark_before;
         let bytes = records_of(responded).len();
-        if end > end_before {
-            self.update_footprint(&mut state, bytes);
-        }
         if has_batch_to_sync {
             state.follower_sync.require(end);
         }

@@ -176,7 +176,6 @@ impl Partition {
         }
         let appended = state.log.append_mirrored(records, now);
         state.log_changed();
-        self.update_footprint(&mut state, records.len());
         let end = state.log.log_end_offset();
         let last_epoch = state.log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
         if !self.is_durable() || state.log.flushed_offset() >= end {

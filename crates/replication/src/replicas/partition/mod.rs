@@ -15,7 +15,6 @@
 //! | `log_sync` | syncs the log for steps that rely on it |
 //! | `followers` | serves the replicas that follow this leader |
 //! | `follow` | fetches from the leader and applies its responses |
-//! | `footprint` | lists its memory, for prefetching |
 //! | `completeness` | tracks a log that may lack records |
 //! | `deletion` | deletes the oldest records |
 //! | `remote_tier` | continues the log at the end of the bucket |
@@ -30,7 +29,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::schema_validation::SchemaValidation;
-use milena_storage::{ActiveProducer, CompactionHandle, Footprint, Log, LogReader, LogSyncs};
+use milena_storage::{ActiveProducer, CompactionHandle, Log, LogReader, LogSyncs};
 use parking_lot::RwLock;
 
 use super::context::ReplicaContext;
@@ -56,7 +55,6 @@ pub mod deletion;
 mod disk_waits;
 mod follow;
 pub mod followers;
-mod footprint;
 pub mod inherited;
 mod log_sync;
 pub mod mirror;
@@ -114,7 +112,6 @@ pub struct Partition {
     may_lack_records: AtomicBool,
     /// Whether the log is from an earlier process, and the partition has had no leader since.
     awaits_first_leader: AtomicBool,
-    footprint: Footprint,
     state: WatchedLock<ReplicaState>,
 }
 
@@ -156,7 +153,6 @@ impl Partition {
             is_retired: AtomicBool::new(false),
             may_lack_records: AtomicBool::new(may_lack_records),
             awaits_first_leader: AtomicBool::new(false),
-            footprint: Footprint::default(),
             state: WatchedLock::new(state),
         }
     }

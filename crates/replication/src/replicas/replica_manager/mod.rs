@@ -180,16 +180,6 @@ impl ReplicaManager {
         }
     }
 
-    /// Starts to load what an operation touches in these partitions of a topic.
-    pub fn prefetch(
-        &self,
-        topic_id: &Uuid,
-        indexes: impl Iterator<Item = PartitionIndex> + Clone,
-        access: milena_storage::Access,
-    ) {
-        self.registry.prefetch(topic_id, indexes, access);
-    }
-
     /// A partition whose log is open.
     pub fn find(&self, key: TopicIdPartition) -> Option<Arc<Partition>> {
         self.registry.find(&key.topic_id, key.partition)
