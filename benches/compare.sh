@@ -4,7 +4,7 @@
 #   benches/compare.sh [OUTPUT_DIRECTORY]
 # It writes each table as .md, .svg and .json, by default to target/bench.
 #   TABLES               comparison (one node), cluster and cluster-tls (three nodes), and
-#                        workloads (rows A to E, without a chart); default: all
+#                        workloads (rows A to G, without a chart); default: all
 #   WITHOUT_KAFKA        if set, only Milena is measured
 #   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 13m)
 #   CLUSTER_LOADS        LOAD:RECORDS_PER_SECOND for each table of a cluster, with commas
@@ -13,10 +13,11 @@
 #   ROUNDS, RUN_SECONDS, WARM_UP, SETUP_LIMIT    as --rounds, --seconds, --warm-up and so on
 #   FLOOR_SECONDS        how long floor.c measures each workload (default: 1.5)
 # The table workloads has ROUNDS, and these:
-#   ROWS                 A to E, or parts such as A-10000, B-lz4 and C-reads, with commas
+#   ROWS                 A to G, or parts such as B-lz4 and C-reads, with commas
 #   SYSTEMS              milena, kafka and floor, with commas (default: all)
 #   JVM_WARM_UP          seconds before row A; half as many before the other rows (default: 100)
-#   WINDOW_SECONDS       how long row A is measured at each rate (default: 30)
+#   RATE                 records per second in row A, which both must keep (default: 2000)
+#   WINDOW_SECONDS       how long row A is measured (default: 30)
 #   AGE_SECONDS          how long row C waits before its first read (default: 35)
 # See brokers.sh for more variables.
 # It needs Java, Maven, OpenSSL, Python 3.11, a C compiler and librdkafka-dev.
@@ -122,14 +123,14 @@ compare_workloads() {
         [[ $system =~ ^(milena|kafka|floor)$ ]] ||
             { echo "there is no system $system; use milena, kafka or floor" >&2; exit 2; }
     done
-    rows=$(workloads list --rows "${ROWS:-A,B,C,D,E}")
+    rows=$(workloads list --rows "${ROWS:-A,B,C,D,E,F,G}")
     replicated=$(sed -n '/^A/p' <<<"$rows" | paste -sd,)
     single=$(sed '/^A/d' <<<"$rows" | paste -sd,)
     [[ " ${systems[*]} " != *" floor "* ]] || for source in floor workloads/replicated_floor; do
         cc -O2 -march=native -pthread -o "$data/${source#*/}" "$root/benches/$source.c" || true
     done
     fetch_jars
-    [[ $rows != *[AB]-* && " ${systems[*]} " != *" kafka "* ]] ||
+    [[ $rows != *[AB]* && " ${systems[*]} " != *" kafka "* ]] ||
         compgen -G "$jars/kafka-tools-*.jar" >/dev/null ||
         { echo "$jars lacks Kafka's jars; Maven fills only a new KAFKA_JARS directory" >&2; exit 2; }
     write_java_producer

@@ -6,20 +6,22 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from . import late_reads, one_node, replicated
+from . import idle, late_reads, one_node, replicated
 from .setup import Cluster, Setup
 from .table import Table
 
 ROWS: dict[str, Callable[[Setup, str], None]] = {
-    "A-2000": replicated.measure,
-    "A-10000": replicated.measure,
-    "E": one_node.measure_requests,
+    "A": replicated.measure,
+    "E-16": one_node.measure_requests,
+    "E-1": one_node.measure_requests,
+    "F": one_node.measure_requests,
     "B-12": one_node.measure_requests,
     "B-lz4": one_node.measure_requests,
     "B-1000": one_node.measure_requests,
     "D": one_node.measure_large_batches,
     "C-reads": late_reads.measure_reads,
     "C-catch-up": late_reads.measure_catch_up,
+    "G": idle.measure,
 }
 
 

@@ -1,16 +1,26 @@
-"""Rows B, D and E: producers at full speed on one node."""
+"""Rows B, D, E and F: producers at full speed on one node."""
 
 import os
 import statistics
 
 from .setup import Cluster, Setup, progress, setting
-from .table import CPU
+from .table import CPU, CPU_PER_GIB
 from .usage import cpu_seconds
 
-LOADS = {"B-12": "java", "B-lz4": "java-lz4", "B-1000": "java-1000", "E": "single-16"}
+LOADS = {
+    "B-12": "java",
+    "B-lz4": "java-lz4",
+    "B-1000": "java-1000",
+    "E-1": "single",
+    "E-16": "single-16",
+    "F": "small",
+}
 METRICS = {
     "CPU µs each": CPU,
     "machine CPU µs each": f"machine {CPU}",
+    "CPU s/GiB": CPU_PER_GIB,
+    "machine CPU s/GiB": f"machine {CPU_PER_GIB}",
+    "MB/s": "MB/s",
     "1/s": "records/s",
     "p99 ms": "p99 ms",
 }
@@ -38,7 +48,7 @@ def measure_requests(setup: Setup, row: str) -> None:
         fields = (line.split(",") for line in lines)
         setup.table.add(row, "floor", {METRICS[name]: float(value) for _, name, value in fields})
     for cluster in setup.clusters:
-        if setup.table.value(row, CPU, cluster.name) is None:
+        if not any(setup.table.value(row, cpu, cluster.name) for cpu in (CPU, CPU_PER_GIB)):
             raise RuntimeError(f"{load} failed on {cluster.name}")
 
 
@@ -75,6 +85,6 @@ def send_large_batches(setup: Setup, cluster: Cluster, topic: str) -> dict[str, 
         raise RuntimeError(f"{report['failed']} requests failed on {cluster.name}")
     values = {f"{name} ms": report["latency_us"][name] / 1e3 for name in ("p99", "p99.9")}
     values["MB/s"] = report["bytes_per_second"] / 1e6
-    values["CPU-s/GiB"] = cpu / report["bytes"] * 2**30
+    values[CPU_PER_GIB] = cpu / report["bytes"] * 2**30
     progress(f"{topic} on {cluster.name}: p99 {values['p99 ms']} ms, {values['MB/s']:.0f} MB/s")
     return values

@@ -24,6 +24,9 @@ JSON_BYTES = 460
 # With the optimizing compiler and G1, the two clients alone would saturate two cores.
 JAVA = ("java", "-Xms256m", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 SYNC_LEAD_SECONDS = 3
+# A cluster that lags or catches up has another load. Each attempt warms it up further.
+RATE_TOLERANCE = 0.03
+ATTEMPTS = 3
 REQUEST_RECORDS = "(records per request)"
 # For a floor that is measured without Milena.
 DEFAULT_REQUESTS = 500
@@ -101,9 +104,16 @@ class Clients:
 
 
 def measure(setup: Setup, row: str) -> None:
-    rate = int(row.removeprefix("A-"))
+    rate = setting("RATE", 2000)
     for cluster in setup.clusters:
-        setup.table.add(row, cluster.name, measure_cluster(setup, cluster, rate))
+        for _ in range(ATTEMPTS):
+            values = measure_cluster(setup, cluster, rate)
+            setup.table.add(row, cluster.name, values)
+            if abs(values["records/s"] / rate - 1) <= RATE_TOLERANCE:
+                break
+            progress(f"{cluster.name} has taken {values['records/s']:.0f} records/s")
+        else:
+            raise RuntimeError(f"{cluster.name} does not keep the rate; lower it with RATE")
     if setup.has_floor:
         records = setup.table.value(row, REQUEST_RECORDS, "milena")
         requests = rate / records if records else DEFAULT_REQUESTS

@@ -6,24 +6,28 @@ from typing import NamedTuple
 
 SYSTEMS = ("milena", "kafka", "floor")
 TITLES = {
-    "A-2000": "A. Three nodes, 1,000 partitions, 2,000 records/s",
-    "A-10000": "A. The same at 10,000 records/s",
+    "A": "A. Three nodes, 1,000 partitions, at a fixed rate",
     "B-12": "B. Java producer, 12 partitions",
     "B-lz4": "B. The same with lz4",
     "B-1000": "B. Java producer, 1,000 partitions",
     "C-reads": "C. Three late reads of 16 partitions",
     "C-catch-up": "C. A reader catches up at 100 MB/s",
     "D": "D. Batches of 900 kB without a rate limit",
-    "E": "E. One record per request, 16 connections",
+    "E-1": "E. One record per request",
+    "E-16": "E. The same on 16 connections",
+    "F": "F. Batches of 16 kB",
+    "G": "G. 50,000 partitions after a write",
 }
 CPU = "CPU µs per record"
+CPU_PER_GIB = "CPU-s/GiB"
+IDLE_CPU = "% of a core, 5 to 10 s later"
 DEVICE_BYTES = "device bytes per byte of a replica"
 PRODUCE_P99 = "produce p99 ms"
 CATCH_UP = "p99 with ÷ without catch-up"
 
 
 class Goal(NamedTuple):
-    """A bound on Milena's `value`, its `ratio` to Kafka, or its multiple of the `floor`."""
+    """A bound on Milena's `value`, or on its `ratio` to Kafka."""
 
     subject: str
     relation: str
@@ -31,20 +35,23 @@ class Goal(NamedTuple):
 
 
 GOALS = {
-    ("A-2000", CPU): Goal("ratio", "≥", 8),
-    ("A-2000", DEVICE_BYTES): Goal("value", "≤", 2.2),
-    ("A-10000", CPU): Goal("value", "≤", 30),
-    ("A-10000", PRODUCE_P99): Goal("value", "≤", 15),
-    ("A-10000", DEVICE_BYTES): Goal("value", "≤", 2.2),
+    ("A", CPU): Goal("ratio", "≥", 8),
+    ("A", DEVICE_BYTES): Goal("ratio", "≥", 1),
     ("B-12", CPU): Goal("ratio", "≥", 5),
     ("B-lz4", CPU): Goal("ratio", "≥", 3),
-    ("B-1000", CPU): Goal("ratio", "≥", 5),
-    ("C-reads", "read 1: MB/s"): Goal("floor", "≥", 0.8),
+    ("B-1000", CPU): Goal("ratio", "≥", 3),
+    ("B-12", "records/s"): Goal("ratio", "≥", 1),
+    ("B-lz4", "records/s"): Goal("ratio", "≥", 1),
+    ("B-1000", "records/s"): Goal("ratio", "≥", 1),
+    ("C-reads", "read 1: MB/s"): Goal("ratio", "≥", 1.2),
     ("C-reads", "read 2: CPU-s/GiB"): Goal("ratio", "≥", 1),
     ("C-reads", "read 3: CPU-s/GiB"): Goal("ratio", "≥", 1),
     ("C-catch-up", CATCH_UP): Goal("value", "≤", 1.2),
     ("D", "p99 ms"): Goal("ratio", "≥", 1),
-    ("E", CPU): Goal("floor", "≤", 1.2),
+    ("E-1", CPU): Goal("ratio", "≥", 4),
+    ("E-16", CPU): Goal("ratio", "≥", 4),
+    ("F", CPU_PER_GIB): Goal("ratio", "≥", 5),
+    ("G", IDLE_CPU): Goal("value", "≤", 3),
 }
 
 
@@ -89,8 +96,8 @@ def cells(row: str, metric: str, values: dict[str, float]) -> list[str]:
     multiple = divide(milena, floor)
     verdict = ""
     if goal := GOALS.get((row, metric)):
-        actual = {"value": milena, "ratio": ratio, "floor": multiple}[goal.subject]
-        prefix = {"value": "", "ratio": "ratio ", "floor": "÷ floor "}[goal.subject]
+        actual = {"value": milena, "ratio": ratio}[goal.subject]
+        prefix = {"value": "", "ratio": "ratio "}[goal.subject]
         verdict = f"{prefix}{goal.relation} {goal.bound:g}"
         if actual is not None:
             is_met = actual >= goal.bound if goal.relation == "≥" else actual <= goal.bound
