@@ -192,8 +192,7 @@ pub(super) enum Encoder<W: Write> {
     None(W),
     Gzip(flate2::write::GzEncoder<W>),
     Snappy(snappy::Stream<W>),
-    Lz4(Box<lz4_flex::frame::FrameEncoder<W>>),
-    DenseLz4(::lz4::Encoder<W>),
+    Lz4(::lz4::Encoder<W>),
     Zstd(zstd::stream::write::Encoder<'static, W>),
 }
 
@@ -215,9 +214,10 @@ impl<W: Write> Encoder<W> {
                 Self::Gzip(flate2::write::GzEncoder::new(out, level))
             }
             Compression::Snappy => Self::Snappy(snappy::Stream::begin(out)?),
-            Compression::Lz4 if level.is_some_and(|level| level != LZ4_FAST_LEVEL) => {
+            Compression::Lz4 => {
                 let (least, most) = LZ4_DENSE_LEVELS.into_inner();
-                let level = level.unwrap_or(least).clamp(least, most).unsigned_abs();
+                let dense = level.filter(|level| *level != LZ4_FAST_LEVEL);
+                let level = dense.map_or(0, |level| level.clamp(least, most).unsigned_abs());
                 let encoder = ::lz4::EncoderBuilder::new()
                     .level(level)
                     .block_size(::lz4::BlockSize::Max64KB)
@@ -225,14 +225,7 @@ impl<W: Write> Encoder<W> {
                     .block_checksum(::lz4::liblz4::BlockChecksum::NoBlockChecksum)
                     .checksum(::lz4::ContentChecksum::NoChecksum)
                     .build(out)?;
-                Self::DenseLz4(encoder)
-            }
-            Compression::Lz4 => {
-                let info = lz4_flex::frame::FrameInfo::new()
-                    .block_size(lz4_flex::frame::BlockSize::Max64KB)
-                    .block_mode(lz4_flex::frame::BlockMode::Independent);
-                let encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, out);
-                Self::Lz4(Box::new(encoder))
+                Self::Lz4(encoder)
             }
             Compression::Zstd => {
                 let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL);
@@ -250,11 +243,7 @@ impl<W: Write> Encoder<W> {
             Self::None(out) => Ok(out),
             Self::Gzip(encoder) => encoder.finish(),
             Self::Snappy(encoder) => encoder.finish(),
-            Self::Lz4(encoder) => encoder.finish().map_err(|error| match error {
-                lz4_flex::frame::Error::IoError(error) => error,
-                error => io::Error::other(error),
-            }),
-            Self::DenseLz4(encoder) => {
+            Self::Lz4(encoder) => {
                 let (out, finished) = encoder.finish();
                 finished.map(|()| out)
             }
@@ -270,7 +259,6 @@ impl<W: Write> Write for Encoder<W> {
             Self::Gzip(encoder) => encoder.write(bytes),
             Self::Snappy(encoder) => encoder.write(bytes),
             Self::Lz4(encoder) => encoder.write(bytes),
-            Self::DenseLz4(encoder) => encoder.write(bytes),
             Self::Zstd(encoder) => encoder.write(bytes),
         }
     }

@@ -15,10 +15,10 @@
 //! decompressed bytes, not for the declared size. An independent block that fits into the reader's
 //! buffer is decompressed there, and needs no memory at all.
 
+use std::borrow::Cow;
 use std::hash::Hasher;
 use std::io::{self, Read};
 
-use lz4_flex::block::{DecompressError, decompress_into, decompress_into_with_dict};
 use twox_hash::XxHash32;
 
 const MAGIC: u32 = 0x184d_2204;
@@ -158,24 +158,26 @@ impl<'a> Frame<'a> {
             return None;
         }
         let capacity = out.len().min(self.block_bytes);
-        let length = decompress_into(stored, out.get_mut(..capacity)?).ok()?;
+        let length = decompress_block(stored, out.get_mut(..capacity)?)?;
         out.get(..length)
     }
 
-    /// Decompresses a block into a buffer of the typical size, which grows only when it is full.
+    /// Decompresses a block into a buffer of the typical size. liblz4 does not distinguish a full
+    /// buffer from invalid data, so the buffer grows up to the most that the block could contain.
     fn expand(&mut self, stored: &[u8]) -> io::Result<()> {
-        let mut room = stored.len().saturating_mul(GROWTH).max(FIRST_BYTES).min(self.block_bytes);
+        let most = stored.len().saturating_mul(MAX_EXPANSION).min(self.block_bytes);
+        let mut room = stored.len().saturating_mul(GROWTH).max(FIRST_BYTES).min(most);
+        let stored = with_history(&self.history, stored)?;
         loop {
-            self.block.resize(room, 0);
-            match decompress_into_with_dict(stored, &mut self.block, &self.history) {
-                Ok(length) => {
+            self.block.resize(self.history.len() + room, 0);
+            match decompress_block(&stored, &mut self.block) {
+                Some(length) => {
                     self.block.truncate(length);
+                    self.block.drain(..self.history.len().min(length));
                     return Ok(());
                 }
-                Err(DecompressError::OutputTooSmall { .. }) if room < self.block_bytes => {
-                    room = room.saturating_mul(GROWTH).min(self.block_bytes);
-                }
-                Err(_) => return Err(damaged()),
+                None if room < most => room = room.saturating_mul(GROWTH).min(most),
+                None => return Err(damaged()),
             }
         }
     }
@@ -215,6 +217,35 @@ impl Read for Frame<'_> {
     }
 }
 
+/// Returns the decompressed size, or `None` if the block is invalid or does not fit.
+fn decompress_block(stored: &[u8], out: &mut [u8]) -> Option<usize> {
+    lz4::block::decompress_to_buffer(stored, Some(i32::try_from(out.len()).ok()?), out).ok()
+}
+
+/// Makes a linked block independent by prepending `history` to its first literals. The safe
+/// interface of liblz4 takes no dictionary.
+fn with_history<'a>(history: &[u8], mut stored: &'a [u8]) -> io::Result<Cow<'a, [u8]>> {
+    if history.is_empty() {
+        return Ok(Cow::Borrowed(stored));
+    }
+    // The number of literals is the token's upper half. From 15, bytes are added until one is less
+    // than 255.
+    let [token] = take(&mut stored)?;
+    let mut literal_count = history.len() + usize::from(token >> 4);
+    let mut continues = token >> 4 == 15;
+    while continues {
+        let [more] = take(&mut stored)?;
+        literal_count += usize::from(more);
+        continues = more == 255;
+    }
+    let mut head = vec![((literal_count.min(15) as u8) << 4) | (token & 15)];
+    if let Some(more) = literal_count.checked_sub(15) {
+        head.resize(1 + more / 255, 255);
+        head.push((more % 255) as u8);
+    }
+    Ok(Cow::Owned([head.as_slice(), history, stored].concat()))
+}
+
 fn take<const N: usize>(rest: &mut &[u8]) -> io::Result<[u8; N]> {
     let (taken, behind) = rest.split_first_chunk().ok_or_else(damaged)?;
     *rest = behind;
@@ -233,14 +264,17 @@ fn damaged() -> io::Error {
 mod tests {
     use std::io::Write;
 
-    use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+    use lz4::liblz4::BlockChecksum;
+    use lz4::{BlockMode, BlockSize, ContentChecksum, EncoderBuilder};
 
     use super::*;
 
-    fn compressed(info: FrameInfo, plain: &[u8]) -> Vec<u8> {
-        let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
+    fn compressed(info: &EncoderBuilder, plain: &[u8]) -> Vec<u8> {
+        let mut encoder = info.build(Vec::new()).unwrap();
         encoder.write_all(plain).unwrap();
-        encoder.finish().unwrap()
+        let (bytes, finished) = encoder.finish();
+        finished.unwrap();
+        bytes
     }
 
     fn read(bytes: &[u8]) -> io::Result<Vec<u8>> {
@@ -262,7 +296,7 @@ mod tests {
     #[test]
     fn the_blocks_of_kafka_clients_need_no_buffer() {
         let plain = b"order 17, ".repeat(50_000);
-        let bytes = compressed(FrameInfo::new().block_size(BlockSize::Max64KB), &plain);
+        let bytes = compressed(EncoderBuilder::new().block_mode(BlockMode::Independent), &plain);
         assert!(read_through_window(&bytes) == (plain, 0));
     }
 
@@ -278,13 +312,15 @@ mod tests {
         {
             for mode in [BlockMode::Independent, BlockMode::Linked] {
                 for checksums in [false, true] {
-                    let info = FrameInfo::new()
-                        .block_size(size)
-                        .block_mode(mode)
-                        .block_checksums(checksums)
-                        .content_checksum(checksums)
-                        .content_size(checksums.then_some(plain.len() as u64));
-                    let bytes = compressed(info, &plain);
+                    let mut info = EncoderBuilder::new();
+                    info.block_size(size.clone()).block_mode(mode.clone());
+                    if checksums {
+                        info.content_size(plain.len() as u64);
+                    } else {
+                        info.block_checksum(BlockChecksum::NoBlockChecksum);
+                        info.checksum(ContentChecksum::NoChecksum);
+                    }
+                    let bytes = compressed(&info, &plain);
                     assert!(read(&bytes).unwrap() == plain, "{size:?} {mode:?} {checksums}");
                     assert!(
                         read_through_window(&bytes).0 == plain,
@@ -300,8 +336,7 @@ mod tests {
 
     #[test]
     fn frames_with_wrong_checksums_or_sizes_are_rejected() {
-        let info = || FrameInfo::new().content_checksum(true).block_checksums(true);
-        let good = compressed(info().content_size(Some(11)), b"hello hello");
+        let good = compressed(EncoderBuilder::new().content_size(11), b"hello hello");
         for position in 0..good.len() {
             let mut bad = good.clone();
             bad[position] ^= 0x55;
@@ -311,8 +346,7 @@ mod tests {
 
     #[test]
     fn a_declared_block_size_allocates_nothing() {
-        let info = FrameInfo::new().block_size(BlockSize::Max4MB);
-        let bytes = compressed(info, b"small");
+        let bytes = compressed(EncoderBuilder::new().block_size(BlockSize::Max4MB), &[7; 1000]);
         let mut frame = Frame::open(&bytes).unwrap();
         frame.read_to_end(&mut Vec::new()).unwrap();
         assert!(frame.block.capacity() <= 2 * FIRST_BYTES, "{}", frame.block.capacity());
