@@ -13,11 +13,13 @@ pub struct MonotonicTime(pub u64);
 
 impl MonotonicTime {
     #[must_use]
+    #[inline]
     pub fn plus(self, span: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
     }
 
     /// The duration since an earlier instant; zero if that is later.
+    #[inline]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }

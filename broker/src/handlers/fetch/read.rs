@@ -309,16 +309,21 @@ impl FetchOperation {
             LeaderEpoch::NONE => partition.leader_epoch(),
             epoch => epoch,
         };
-        partition.fetched_by(FollowerFetch {
-            follower,
-            broker_epoch,
-            leader_epoch,
-            followed_epoch: wanted.followed_epoch,
-            fetch_offset: wanted.fetch_offset,
-            log_start_offset: wanted.log_start_offset,
-            leader_end_offset: offsets.log_end_offset,
-            is_full: wanted.is_full,
-        })
+        partition
+            .fetched_by(
+                FollowerFetch {
+                    follower,
+                    broker_epoch,
+                    leader_epoch,
+                    followed_epoch: wanted.followed_epoch,
+                    fetch_offset: wanted.fetch_offset,
+                    log_start_offset: wanted.log_start_offset,
+                    leader_end_offset: offsets.log_end_offset,
+                    is_full: wanted.is_full,
+                },
+                partition.now(),
+            )
+            .map(drop)
     }
 
     fn read_fault(&self, partition: &Partition, error: ReadError) -> ErrorCode {

@@ -16,7 +16,9 @@ mod throttled;
 pub mod tombstones;
 
 pub use follower::PartitionFollower;
-pub use leader::{LeaderInput, LeaderOutput, LeaderSettings, LeadershipStart, PartitionLeader};
+pub use leader::{
+    FetchEffect, LeaderInput, LeaderOutput, LeaderSettings, LeadershipStart, PartitionLeader,
+};
 pub use partition_state::{PartitionEpochState, ReplicaBroker};
 pub use progress::{FetchRejection, FollowerFetch, FollowerProgress};
 pub use proposal::{CommittedIsr, IsrProposal, ProposalId};

@@ -56,6 +56,7 @@ impl FollowerProgress {
 
     /// Records a fetch. The follower is caught up now if it has everything the leader has. If it
     /// has everything that the leader had at the previous fetch, it was caught up at that time.
+    #[inline]
     pub fn note(&mut self, fetch: &FollowerFetch, now: MonotonicTime) {
         if fetch.broker_epoch > self.broker_epoch && self.broker_epoch.is_some() {
             *self = Self::default();
@@ -93,6 +94,7 @@ impl FollowerProgress {
     }
 
     /// Whether it reaches the leader's log end, or did so within `lag` (`replica.lag.time.max.ms`).
+    #[inline]
     pub fn is_caught_up(&self, leader_end: Offset, now: MonotonicTime, lag: Duration) -> bool {
         self.end_offset.is_some_and(|end| end >= leader_end)
             || self.caught_up_at.is_some_and(|at| now.since(at) <= lag)

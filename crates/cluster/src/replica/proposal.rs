@@ -78,6 +78,11 @@ impl ProposalTracker {
         }
     }
 
+    /// Whether no proposal is in flight, to be retried or to be cancelled.
+    pub(super) fn is_settled(&self) -> bool {
+        self.status == ProposalStatus::Idle && !self.adds_replicas()
+    }
+
     /// When the next attempt may start after a failure.
     pub(super) fn retry_at(&self) -> Option<MonotonicTime> {
         match self.status {

@@ -75,11 +75,13 @@ pub struct FollowerSync {
 
 impl FollowerSync {
     /// Starts with a log that ends at `end`. An earlier process may have left a sync undone.
+    #[inline]
     pub fn new(end: Offset) -> Self {
         Self { end, has_lagged: false }
     }
 
     /// Notes a response that has extended the log from `from` to `end`.
+    #[inline]
     pub fn note_fetched(&mut self, (from, end): (Offset, Offset), high_watermark: Offset) {
         self.has_lagged |= from < high_watermark;
         if self.has_lagged && end >= high_watermark {
@@ -93,6 +95,7 @@ impl FollowerSync {
     }
 
     /// Returns the offset, for a log that ends at `log_end`.
+    #[inline]
     pub fn end(&self, log_end: Offset) -> Offset {
         self.end.min(log_end)
     }

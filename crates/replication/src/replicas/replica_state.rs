@@ -3,12 +3,11 @@
 //!
 //! Nothing here waits, wakes or locks: the lock holder does that after releasing the lock.
 
-use std::cell::Cell;
-
 use milena_cluster::mirror::role::{MirrorRole, WriteAccess};
 use milena_cluster::replica::sync_duty::FollowerSync;
 use milena_cluster::replica::{
-    LeaderInput, LeaderOutput, LeadershipStart, PartitionEpochState, PartitionLeader,
+    FetchEffect, FollowerFetch, LeaderInput, LeaderOutput, LeadershipStart, PartitionEpochState,
+    PartitionLeader,
 };
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
@@ -24,26 +23,24 @@ use crate::replicas::leader::pending_acks::PendingAcks;
 use crate::replicas::leader::stable_offset::StableOffsetTracker;
 use crate::replicas::leader::transaction_gate::TransactionGate;
 
-thread_local! {
-    /// An empty list for the outputs of a step, which all partitions reuse.
-    static OUTPUTS: Cell<Vec<LeaderOutput>> = const { Cell::new(Vec::new()) };
-}
-
 /// A partition's log and role, and the state that must change together with them.
+///
+/// The fields that every append and fetch uses lie between the lock and the start of the log.
 #[derive(Debug)]
+#[repr(C)]
 pub(super) struct ReplicaState {
-    pub(super) log: Log,
-    /// The gate of the log's directory.
-    pub(super) gate: DiskGate,
-    pub(super) role: ReplicaRole,
-    pub(super) transactions: TransactionGate,
-    pub(super) acks: PendingAcks,
     /// The syncs of the followed epoch that fetchers have yet to end.
     pub(super) pending_mark_syncs: u16,
+    pub(super) follower_sync: FollowerSync,
+    /// The gate of the log's directory.
+    pub(super) gate: DiskGate,
     stable: StableOffsetTracker,
+    pub(super) acks: PendingAcks,
+    pub(super) role: ReplicaRole,
+    pub(super) log: Log,
+    pub(super) transactions: TransactionGate,
     /// As of the latest metadata, whose leader epoch may not have begun yet.
     pub(super) mirror: MirrorRole,
-    pub(super) follower_sync: FollowerSync,
     /// The log end offset at which a reassignment began to rely on this replica to replace another.
     pub(super) replacement_from: Option<Offset>,
 }
@@ -125,7 +122,7 @@ impl ReplicaState {
         let leading = LeaderState { machine, access: self.mirror.access, appended_end, idle_until };
         self.role = ReplicaRole::Leading(leading);
         self.transactions = TransactionGate::default();
-        self.execute(context, &mut outputs);
+        self.execute(context, outputs);
         self.step(context, LeaderInput::LogStart(self.log.log_start_offset()));
     }
 
@@ -144,19 +141,55 @@ impl ReplicaState {
         self.transactions = TransactionGate::default();
     }
 
+    /// Reports the end of the records that may be committed, if this broker leads. Returns whether
+    /// the high watermark has moved.
+    #[inline]
+    pub(super) fn appended(&mut self, end: Offset, now: MonotonicTime) -> bool {
+        let ReplicaRole::Leading(leading) = &mut self.role else { return false };
+        if leading.machine.high_watermark() >= leading.appended_end {
+            leading.idle_until = leading.idle_until.max(now);
+        }
+        leading.appended_end = end;
+        let Some(high_watermark) = leading.machine.on_append(now, end) else { return false };
+        self.commit(high_watermark);
+        true
+    }
+
+    /// Records a follower's fetch.
+    ///
+    /// # Errors
+    /// Those of [`Self::leader`] and [`PartitionLeader::check_fetch`].
+    #[inline]
+    pub(super) fn fetched(
+        &mut self,
+        context: &ReplicaContext,
+        fetch: &FollowerFetch,
+        now: MonotonicTime,
+    ) -> Result<FetchEffect, ErrorCode> {
+        let ReplicaRole::Leading(leading) = &mut self.role else {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        };
+        let mut proposals = Vec::new();
+        let effect = leading.machine.on_fetch(now, fetch, &mut proposals)?;
+        if !proposals.is_empty() {
+            self.execute(context, proposals);
+        }
+        if let Some(high_watermark) = effect.high_watermark {
+            self.commit(high_watermark);
+        }
+        Ok(effect)
+    }
+
     /// Steps the leader's state machine, if this broker leads, and executes its outputs. Returns
     /// whether the high watermark has moved.
     pub(super) fn step(&mut self, context: &ReplicaContext, input: LeaderInput) -> bool {
         let ReplicaRole::Leading(leading) = &mut self.role else { return false };
-        let mut outputs = OUTPUTS.take();
-        let before = leading.machine.standing().isr.len();
         let now = context.clock().now();
         if let LeaderInput::Appended(end) = input {
-            if leading.machine.high_watermark() >= leading.appended_end {
-                leading.idle_until = now;
-            }
-            leading.appended_end = end;
+            return self.appended(end, now);
         }
+        let mut outputs = Vec::new();
+        let before = leading.machine.standing().isr.len();
         leading.machine.step(now, input, &mut outputs);
         let PartitionEpochState { replicas, isr, .. } = leading.machine.standing();
         if before != isr.len() {
@@ -165,14 +198,13 @@ impl ReplicaState {
             context.digest().note(PartitionEvent::InSyncChanged { missing }, &name);
             context.count_isr_change(before, isr.len());
         }
-        let has_moved = self.execute(context, &mut outputs);
-        OUTPUTS.set(outputs);
-        has_moved
+        self.execute(context, outputs)
     }
 
-    fn execute(&mut self, context: &ReplicaContext, outputs: &mut Vec<LeaderOutput>) -> bool {
+    #[cold]
+    fn execute(&mut self, context: &ReplicaContext, outputs: Vec<LeaderOutput>) -> bool {
         let mut has_moved = false;
-        for output in outputs.drain(..) {
+        for output in outputs {
             match output {
                 LeaderOutput::Propose(proposal) => context.propose(PartitionProposal {
                     topic_id: self.log.topic_id(),
@@ -180,15 +212,17 @@ impl ReplicaState {
                     proposal,
                 }),
                 LeaderOutput::AdvanceHighWatermark(high_watermark) => {
-                    self.gate.run(|| self.log.update_high_watermark(high_watermark));
+                    self.commit(high_watermark);
                     has_moved = true;
                 }
             }
         }
-        if has_moved {
-            self.high_watermark_moved();
-        }
         has_moved
+    }
+
+    fn commit(&mut self, high_watermark: Offset) {
+        self.gate.run(|| self.log.update_high_watermark(high_watermark));
+        self.high_watermark_moved();
     }
 
     /// Updates the last stable offset after an append or truncation. Must be called before more is

@@ -12,8 +12,9 @@ use milena_storage::Log;
 
 use crate::replicas::follower::initial_copy::InitialCopyState;
 
-/// The role of this broker in a partition.
+/// The role of this broker in a partition. The tag precedes the fields that are used most.
 #[derive(Debug)]
+#[repr(u8)]
 pub(super) enum ReplicaRole {
     Leading(LeaderState),
     /// It follows a leader, or waits for one.
@@ -23,8 +24,8 @@ pub(super) enum ReplicaRole {
 }
 
 #[derive(Debug)]
+#[repr(C)]
 pub(super) struct LeaderState {
-    pub(super) machine: PartitionLeader,
     /// It holds for the whole leader epoch.
     pub(super) access: WriteAccess,
     /// The log end offset after the last append.
@@ -32,6 +33,7 @@ pub(super) struct LeaderState {
     /// The time of the last append before which everything was committed. The ISR was caught up
     /// until then, even if its fetches had skipped the idle partition for longer.
     pub(super) idle_until: MonotonicTime,
+    pub(super) machine: PartitionLeader,
 }
 
 #[derive(Debug, Default)]

@@ -10,13 +10,16 @@
 //! | fetches count in one leader epoch and one broker epoch | an offset can be another record in another leader epoch, and a restarted broker may have lost records |
 //! | fetches count once the follower has recorded this epoch | so that its log wins a [comparison](super::comparison) if this one is lost |
 
+mod followers;
+
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use milena_base::collections::{OrdMap, OrdSet};
+use milena_base::collections::OrdSet;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId};
 
+use self::followers::{Follower, FollowerList};
 use super::partition_state::{PartitionEpochState, ReplicaBroker};
 use super::progress::{FetchRejection, FollowerFetch, FollowerProgress};
 use super::proposal::{CommittedIsr, IsrProposal, ProposalId, ProposalTracker};
@@ -79,24 +82,50 @@ pub enum LeaderOutput {
     AdvanceHighWatermark(Offset),
 }
 
+/// What a follower's fetch has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchEffect {
+    /// The new high watermark, if it has advanced.
+    pub high_watermark: Option<Offset>,
+    /// See [`PartitionLeader::is_waited_for`].
+    pub is_waited_for: bool,
+    /// Whether the follower's log starts later than was known.
+    pub starts_later: bool,
+}
+
+/// While all replicas are in sync, appends and fetches follow no pointer from here. What they need
+/// of the membership is derived whenever that changes.
 #[derive(Clone, Debug)]
+#[repr(C)]
 pub struct PartitionLeader<R = KafkaReplicaRules> {
+    log_end_offset: Offset,
+    high_watermark: Offset,
+    stepped_at: MonotonicTime,
+    leader_epoch: LeaderEpoch,
+    /// Derived: whether the committed ISR has `min.insync.replicas`.
+    has_enough: bool,
+    /// Derived: whether only a different ISR would need a proposal.
+    is_settled: bool,
+    max_lag: Duration,
+    followers: FollowerList,
+    membership: Box<Membership>,
+    rules: PhantomData<R>,
+}
+
+/// The state that decides on the ISR, and whatever else is rarely needed.
+#[derive(Clone, Debug)]
+struct Membership {
     node: NodeId,
     /// The partition's committed state, from the metadata or from a controller response.
     standing: PartitionEpochState,
-    settings: LeaderSettings,
+    min_insync_replicas: usize,
     epoch_start: Offset,
     /// A follower with earlier records would return deleted ones if it were elected.
     log_start_offset: Offset,
-    log_end_offset: Offset,
-    high_watermark: Offset,
-    followers: OrdMap<NodeId, FollowerProgress>,
     proposals: ProposalTracker,
     held: Option<HeldReplica>,
     /// The producers whose first sequence gap has been returned as retriable.
     retried_gaps: OrdSet<ProducerId>,
-    stepped_at: MonotonicTime,
-    rules: PhantomData<R>,
 }
 
 impl<R: ReplicaRules> PartitionLeader<R> {
@@ -107,25 +136,30 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         outputs: &mut Vec<LeaderOutput>,
     ) -> Self {
         let LeadershipStart { node, standing, log_end_offset, high_watermark, settings } = begin;
-        let followers = standing.replicas.iter().filter(|id| **id != node).map(|id| {
-            let in_sync_at = standing.isr.contains(id).then_some(now);
-            (*id, FollowerProgress::unknown(in_sync_at))
-        });
+        let unknown = |id| FollowerProgress::unknown(standing.isr.contains(&id).then_some(now));
+        let followers = FollowerList::new(&standing.replicas, node, &unknown);
         let mut leader = Self {
-            node,
-            settings,
-            epoch_start: log_end_offset,
-            log_start_offset: Offset::ZERO,
             log_end_offset,
             high_watermark: high_watermark.min(log_end_offset),
-            followers: followers.collect(),
-            proposals: ProposalTracker::default(),
-            held: None,
-            retried_gaps: OrdSet::new(),
-            standing,
             stepped_at: now,
+            leader_epoch: standing.leader_epoch,
+            has_enough: false,
+            is_settled: false,
+            max_lag: settings.max_lag,
+            followers,
+            membership: Box::new(Membership {
+                node,
+                standing,
+                min_insync_replicas: settings.min_insync_replicas,
+                epoch_start: log_end_offset,
+                log_start_offset: Offset::ZERO,
+                proposals: ProposalTracker::default(),
+                held: None,
+                retried_gaps: OrdSet::new(),
+            }),
             rules: PhantomData,
         };
+        leader.derive();
         leader.step(now, LeaderInput::Tick, outputs);
         leader
     }
@@ -136,28 +170,106 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         input: LeaderInput,
         outputs: &mut Vec<LeaderOutput>,
     ) {
-        let is_append = matches!(input, LeaderInput::Appended(_));
         self.stepped_at = self.stepped_at.max(now);
-        match input {
-            LeaderInput::Appended(end) => self.log_end_offset = self.log_end_offset.max(end),
+        let high_watermark = match input {
+            LeaderInput::Appended(end) => self.on_append(now, end),
+            LeaderInput::Fetched(fetch) => match self.on_fetch(now, &fetch, outputs) {
+                Ok(effect) => effect.high_watermark,
+                Err(_) => self.decide(now, outputs),
+            },
+            LeaderInput::Tick => self.decide(now, outputs),
+            change => {
+                self.change_membership(now, change);
+                self.decide(now, outputs)
+            }
+        };
+        outputs.extend(high_watermark.map(LeaderOutput::AdvanceHighWatermark));
+    }
+
+    /// The step for [`LeaderInput::Appended`]. Returns the high watermark if it has advanced. A
+    /// time before that of the last step counts as the latter.
+    #[inline]
+    #[must_use]
+    pub fn on_append(&mut self, now: MonotonicTime, end: Offset) -> Option<Offset> {
+        self.stepped_at = self.stepped_at.max(now);
+        self.log_end_offset = self.log_end_offset.max(end);
+        self.advance(self.stepped_at)
+    }
+
+    /// The step for [`LeaderInput::Fetched`], whose `outputs` get only proposals. A time before
+    /// that of the last step counts as the latter.
+    ///
+    /// # Errors
+    /// Those of [`Self::check_fetch`]; nothing has changed then.
+    #[inline]
+    pub fn on_fetch(
+        &mut self,
+        now: MonotonicTime,
+        fetch: &FollowerFetch,
+        outputs: &mut Vec<LeaderOutput>,
+    ) -> Result<FetchEffect, FetchRejection> {
+        let index = self.admit_fetch(fetch)?;
+        self.stepped_at = self.stepped_at.max(now);
+        let progress = &mut self.followers[index].progress;
+        let starts_later = progress.log_start_offset < fetch.log_start_offset;
+        if R::has_followed(fetch.followed_epoch, self.leader_epoch) {
+            progress.note(fetch, self.stepped_at);
+        }
+        let high_watermark = self.decide(self.stepped_at, outputs);
+        let is_waited_for = self.followers[index].is_counted;
+        Ok(FetchEffect { high_watermark, is_waited_for, starts_later })
+    }
+
+    #[cold]
+    fn change_membership(&mut self, now: MonotonicTime, change: LeaderInput) {
+        let membership = &mut self.membership;
+        match change {
             LeaderInput::LogStart(start) => {
-                self.log_start_offset = self.log_start_offset.max(start)
+                membership.log_start_offset = membership.log_start_offset.max(start);
             }
-            LeaderInput::Fetched(fetch) => self.fetched(now, &fetch),
             LeaderInput::Learned(standing) => self.learn(standing),
-            LeaderInput::Configured(settings) => self.settings = settings,
-            LeaderInput::Held(held) => self.held = held,
-            LeaderInput::Answered { proposal, response } => {
-                self.on_response(now, proposal, response)
+            LeaderInput::Configured(settings) => {
+                membership.min_insync_replicas = settings.min_insync_replicas;
+                self.max_lag = settings.max_lag;
             }
-            LeaderInput::Tick => {}
+            LeaderInput::Held(held) => membership.held = held,
+            LeaderInput::Answered { proposal, response } => {
+                self.on_response(now, proposal, response);
+            }
+            LeaderInput::Appended(_) | LeaderInput::Fetched(_) | LeaderInput::Tick => {}
         }
-        // Proposed replicas hold back the high watermark, so the proposal comes first.
-        if !is_append {
-            self.propose(now, outputs);
+        self.derive();
+    }
+
+    /// Updates the derived fields. It must follow every change of the membership.
+    #[cold]
+    fn derive(&mut self) {
+        let Membership { standing, proposals, .. } = &*self.membership;
+        self.has_enough = R::is_enough(standing.isr.len(), self.min_in_sync());
+        self.is_settled = proposals.is_settled() && !standing.is_recovering;
+        for index in 0..self.followers.len() {
+            let id = self.followers[index].id;
+            let registered = self.peer(id).map(|peer| peer.epoch);
+            let derived = (self.is_in_sync(id), self.is_counted(id), registered);
+            let follower = &mut self.followers[index];
+            (follower.is_in_sync, follower.is_counted, follower.registered) = derived;
         }
-        self.advance(now, outputs);
         self.check_invariants();
+    }
+
+    /// Proposes an ISR if that is due, and returns the high watermark if it has advanced.
+    #[inline]
+    fn decide(&mut self, now: MonotonicTime, outputs: &mut Vec<LeaderOutput>) -> Option<Offset> {
+        let moves = |it: &Follower| match it.is_in_sync {
+            true => self.lags(it, now),
+            false => self.may_join(it, now),
+        };
+        // Proposed replicas hold back the high watermark, so the proposal comes first.
+        if !self.is_settled || self.followers.iter().any(moves) {
+            self.propose(now, outputs);
+            self.derive();
+        }
+        self.advance(now)
     }
 
     /// When the driver has to step with [`LeaderInput::Tick`] unless another input comes first.
@@ -165,17 +277,18 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         let behind = self
             .followers
             .iter()
-            .filter(|(_, it)| it.end_offset.is_none_or(|end| end < self.log_end_offset));
-        let lag_ends = behind.filter_map(|(id, it)| {
-            let out_at = it.caught_up_at?.plus(self.settings.max_lag + Duration::from_millis(1));
-            let is_due = match self.is_in_sync(*id) {
-                true => self.proposals.may_begin(out_at.max(self.stepped_at)),
+            .filter(|it| it.progress.end_offset.is_none_or(|end| end < self.log_end_offset));
+        let lag_ends = behind.filter_map(|it| {
+            let out_at = it.progress.caught_up_at?.plus(self.max_lag + Duration::from_millis(1));
+            let is_due = match it.is_in_sync {
+                true => self.membership.proposals.may_begin(out_at.max(self.stepped_at)),
                 // From then on the high watermark does not wait for it.
                 false => out_at > self.stepped_at,
             };
             is_due.then_some(out_at)
         });
-        lag_ends.chain(self.proposals.retry_at()).min()
+        let retry_at = if self.is_settled { None } else { self.membership.proposals.retry_at() };
+        lag_ends.chain(retry_at).min()
     }
 
     /// Checks whether an append is allowed.
@@ -183,7 +296,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// # Errors
     /// NOT_ENOUGH_REPLICAS if `acks` is −1 and the ISR is smaller than `min.insync.replicas`.
     pub fn check_append(&self, acks: i16) -> Result<(), ErrorCode> {
-        if acks == -1 && !self.has_enough() {
+        if acks == -1 && !self.has_enough {
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
         Ok(())
@@ -194,8 +307,8 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// and only while the producer's last record, at `last_offset`, is of an earlier leader epoch.
     pub fn retries_gap(&mut self, producer: ProducerId, last_offset: Option<Offset>) -> bool {
         !self.followers.is_empty()
-            && last_offset.is_some_and(|last| last < self.epoch_start)
-            && self.retried_gaps.insert(producer)
+            && last_offset.is_some_and(|last| last < self.membership.epoch_start)
+            && self.membership.retried_gaps.insert(producer)
     }
 
     /// The result of an acks=all append with this end offset; none until the high watermark reaches
@@ -207,7 +320,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     pub fn acknowledgement(&self, end: Offset) -> Option<Result<(), ErrorCode>> {
         (self.high_watermark >= end).then(|| {
             let code = ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND;
-            if self.has_enough() { Ok(()) } else { Err(code) }
+            if self.has_enough { Ok(()) } else { Err(code) }
         })
     }
 
@@ -218,57 +331,52 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// UNKNOWN_LEADER_EPOCH if this leader does not know the follower as a replica yet, so that it
     /// retries; NOT_LEADER_OR_FOLLOWER if the broker has registered again since (KIP-903).
     pub fn check_fetch(&self, fetch: &FollowerFetch) -> Result<(), FetchRejection> {
-        let own = self.standing.leader_epoch;
+        self.admit_fetch(fetch).map(drop)
+    }
+
+    /// Checks a fetch, and returns the index of its follower.
+    #[inline]
+    fn admit_fetch(&self, fetch: &FollowerFetch) -> Result<usize, FetchRejection> {
+        let own = self.leader_epoch;
         if !R::is_of_epoch(fetch.leader_epoch, own) {
             return Err(match fetch.leader_epoch < own {
                 true => ErrorCode::FENCED_LEADER_EPOCH,
                 false => ErrorCode::UNKNOWN_LEADER_EPOCH,
             });
         }
-        let Some(progress) = self.followers.get(&fetch.follower) else {
+        let Some(index) = self.followers.iter().position(|it| it.id == fetch.follower) else {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
         };
-        let registered = self.peer(fetch.follower).map(|peer| peer.epoch);
-        if !R::is_current(fetch.broker_epoch, registered.max(progress.broker_epoch)) {
+        let known = &self.followers[index];
+        if !R::is_current(fetch.broker_epoch, known.registered.max(known.progress.broker_epoch)) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        Ok(())
-    }
-
-    fn fetched(&mut self, now: MonotonicTime, fetch: &FollowerFetch) {
-        let has_followed = R::has_followed(fetch.followed_epoch, self.standing.leader_epoch);
-        if !has_followed || self.check_fetch(fetch).is_err() {
-            return;
-        }
-        if let Some(progress) = self.followers.get_mut(&fetch.follower) {
-            progress.note(fetch, now);
-        }
+        Ok(index)
     }
 
     /// Adopts newer metadata. A state with a different leader epoch belongs to another leader, and
     /// one with an earlier partition epoch is older than the controller's last response.
     fn learn(&mut self, learned: PartitionEpochState) {
-        if learned.leader_epoch != self.standing.leader_epoch {
+        if learned.leader_epoch != self.leader_epoch {
             return;
         }
-        if learned.peers != self.standing.peers {
-            self.proposals.learn();
+        if learned.peers != self.membership.standing.peers {
+            self.membership.proposals.learn();
         }
-        for (id, peer) in &learned.peers {
-            if let Some(progress) = self.followers.get_mut(id) {
-                progress.registered(peer.epoch);
+        for follower in self.followers.iter_mut() {
+            if let Some(peer) = learned.peers.get(&follower.id) {
+                follower.progress.registered(peer.epoch);
             }
         }
-        if learned.partition_epoch > self.standing.partition_epoch {
-            self.followers.retain(|id, _| learned.replicas.contains(id));
-            for id in learned.replicas.iter().filter(|id| **id != self.node) {
-                self.followers.entry(*id).or_default();
-            }
-            self.proposals.end();
-            let before = std::mem::replace(&mut self.standing, learned);
+        if learned.partition_epoch > self.membership.standing.partition_epoch {
+            let known = |id| self.followers.find(id).map(|it| it.progress.clone());
+            let progress_of = |id| known(id).unwrap_or_default();
+            self.followers = FollowerList::new(&learned.replicas, self.node(), &progress_of);
+            self.membership.proposals.end();
+            let before = std::mem::replace(&mut self.membership.standing, learned);
             self.note_removed_from_isr(&before.isr);
         } else {
-            self.standing.peers = learned.peers;
+            self.membership.standing.peers = learned.peers;
         }
     }
 
@@ -278,26 +386,26 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         id: ProposalId,
         response: Result<CommittedIsr, ErrorCode>,
     ) {
-        if id.leader_epoch != self.standing.leader_epoch {
+        if id.leader_epoch != self.leader_epoch {
             return;
         }
-        let is_awaited = self.proposals.is_awaited(id.attempt);
+        let is_awaited = self.membership.proposals.is_awaited(id.attempt);
         match response {
             Ok(decided) if decided.leader_epoch != id.leader_epoch => {
                 self.fail(now, is_awaited, ErrorCode::FENCED_LEADER_EPOCH);
             }
-            Ok(decided) if decided.partition_epoch > self.standing.partition_epoch => {
-                self.standing.partition_epoch = decided.partition_epoch;
-                let before = std::mem::replace(&mut self.standing.isr, decided.isr);
+            Ok(decided) if decided.partition_epoch > self.membership.standing.partition_epoch => {
+                self.membership.standing.partition_epoch = decided.partition_epoch;
+                let before = std::mem::replace(&mut self.membership.standing.isr, decided.isr);
                 self.note_removed_from_isr(&before);
-                self.standing.is_recovering = decided.is_recovering;
-                self.proposals.end();
+                self.membership.standing.is_recovering = decided.is_recovering;
+                self.membership.proposals.end();
             }
             // Apache Kafka's controller keeps the partition epoch if a proposal changes nothing, so
             // such a response also completes the proposal.
-            Ok(decided) if decided.partition_epoch == self.standing.partition_epoch => {
+            Ok(decided) if decided.partition_epoch == self.membership.standing.partition_epoch => {
                 if is_awaited {
-                    self.proposals.end();
+                    self.membership.proposals.end();
                 }
             }
             Ok(_) => self.fail(now, is_awaited, ErrorCode::INVALID_UPDATE_VERSION),
@@ -309,8 +417,8 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// stopped follower that holds enough records would leave and rejoin as fast as the controller
     /// responds.
     fn note_removed_from_isr(&mut self, before: &[NodeId]) {
-        for id in before.iter().filter(|id| !self.standing.isr.contains(id)) {
-            if let Some(progress) = self.followers.get_mut(id) {
+        for Follower { id, progress, .. } in self.followers.iter_mut() {
+            if before.contains(id) && !self.membership.standing.isr.contains(id) {
                 progress.leave_isr();
             }
         }
@@ -320,32 +428,36 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         if !is_awaited {
             return;
         }
-        self.proposals.fail(code, now);
+        self.membership.proposals.fail(code, now);
         if !R::keeps_rejected() {
-            self.proposals.end();
+            self.membership.proposals.end();
         }
     }
 
     /// Proposes the desired ISR if it differs from the committed one. It also proposes an unchanged
     /// ISR to cancel an earlier proposal: the new partition epoch makes that one invalid.
+    #[cold]
     fn propose(&mut self, now: MonotonicTime, outputs: &mut Vec<LeaderOutput>) {
-        if !self.proposals.may_begin(now) {
+        if !self.membership.proposals.may_begin(now) {
             return;
         }
         let wanted = self.wanted(now);
-        let is_same = wanted == self.standing.isr;
-        if is_same && !self.proposals.adds_replicas() && !self.standing.is_recovering {
-            self.proposals.stop_retrying();
+        let is_same = wanted == self.membership.standing.isr;
+        if is_same
+            && !self.membership.proposals.adds_replicas()
+            && !self.membership.standing.is_recovering
+        {
+            self.membership.proposals.stop_retrying();
             return;
         }
-        let is_known = |id| self.is_in_sync(id) || self.followers.contains_key(&id);
+        let is_known = |id| self.is_in_sync(id) || self.followers.find(id).is_some();
         assert!(wanted.iter().copied().all(is_known), "a proposal adds a node without a replica");
-        let attempt = self.proposals.begin(&wanted, &self.standing.isr);
+        let attempt = self.membership.proposals.begin(&wanted, &self.membership.standing.isr);
         let isr = wanted.into_iter().map(|id| (id, self.broker_epoch(id))).collect();
-        let leader_epoch = self.standing.leader_epoch;
+        let leader_epoch = self.leader_epoch;
         outputs.push(LeaderOutput::Propose(IsrProposal {
             id: ProposalId { leader_epoch, attempt },
-            partition_epoch: self.standing.partition_epoch,
+            partition_epoch: self.membership.standing.partition_epoch,
             isr,
             // A leader has nothing to recover after an unclean election: its log is authoritative.
             is_recovering: false,
@@ -354,92 +466,89 @@ impl<R: ReplicaRules> PartitionLeader<R> {
 
     /// The desired ISR: in-sync replicas that do not lag, and replicas that may join.
     fn wanted(&self, now: MonotonicTime) -> Vec<NodeId> {
-        let joins_now = |id: &NodeId| !self.is_in_sync(*id) && self.may_join(*id, now);
-        let stay = self.standing.isr.iter().copied().filter(|id| !self.lags(*id, now));
-        stay.chain(self.followers.keys().copied().filter(joins_now)).collect()
+        let joins = |it: &&Follower| !it.is_in_sync && self.may_join(it, now);
+        let stays = |id: &NodeId| self.followers.find(*id).is_none_or(|it| !self.lags(it, now));
+        let stay = self.membership.standing.isr.iter().copied().filter(stays);
+        stay.chain(self.followers.iter().filter(joins).map(|it| it.id)).collect()
     }
 
-    fn lags(&self, id: NodeId, now: MonotonicTime) -> bool {
-        let (end, max_lag) = (self.log_end_offset, self.settings.max_lag);
-        self.followers.get(&id).is_some_and(|it| !it.is_caught_up(end, now, max_lag))
+    fn lags(&self, follower: &Follower, now: MonotonicTime) -> bool {
+        !follower.progress.is_caught_up(self.log_end_offset, now, self.max_lag)
     }
 
-    fn may_join(&self, id: NodeId, now: MonotonicTime) -> bool {
-        let Some(progress) = self.followers.get(&id) else { return false };
+    #[cold]
+    fn may_join(&self, follower: &Follower, now: MonotonicTime) -> bool {
+        let progress = &follower.progress;
         let has_enough = progress
             .end_offset
-            .is_some_and(|end| R::may_join(end, self.high_watermark, self.epoch_start));
+            .is_some_and(|end| R::may_join(end, self.high_watermark, self.membership.epoch_start));
         has_enough
-            && progress.log_start_offset >= self.log_start_offset
+            && progress.log_start_offset >= self.membership.log_start_offset
             && progress.has_fetched_since
-            && progress.is_fetching(now, self.settings.max_lag)
-            && self.is_eligible(id, now)
+            && progress.is_fetching(now, self.max_lag)
+            && self.is_eligible(follower, now)
     }
 
     /// Whether the controller would accept it, as far as is known: its broker is active,
     /// fetches with its current broker epoch, and is not held.
-    fn is_eligible(&self, id: NodeId, now: MonotonicTime) -> bool {
-        let fetches = self.followers.get(&id).and_then(|progress| progress.broker_epoch);
+    fn is_eligible(&self, follower: &Follower, now: MonotonicTime) -> bool {
+        let (id, fetches) = (follower.id, follower.progress.broker_epoch);
         let is_same = |peer: &ReplicaBroker| fetches.is_none_or(|epoch| epoch == peer.epoch);
         let stays_out = |held: HeldReplica| {
-            held.broker == id && held.stays_out(self.standing.isr.len(), self.min_in_sync())
+            held.broker == id
+                && held.stays_out(self.membership.standing.isr.len(), self.min_in_sync())
         };
-        self.proposals.may_join(now)
-            && !self.held.is_some_and(stays_out)
+        self.membership.proposals.may_join(now)
+            && !self.membership.held.is_some_and(stays_out)
             && self.peer(id).is_some_and(|peer| peer.is_active && is_same(peer))
     }
 
-    fn advance(&mut self, now: MonotonicTime, outputs: &mut Vec<LeaderOutput>) {
-        if !self.has_enough() {
-            return;
+    /// Returns the high watermark if it has advanced.
+    #[inline]
+    fn advance(&mut self, now: MonotonicTime) -> Option<Offset> {
+        if !self.has_enough {
+            return None;
         }
         let mut end = self.log_end_offset;
-        for (id, progress) in &self.followers {
-            if self.is_counted(*id) || self.is_about_to_join(*id, progress, now) {
-                end = end.min(progress.end_offset.unwrap_or(Offset::ZERO));
+        for follower in self.followers.iter() {
+            if follower.is_counted || self.is_about_to_join(follower, now) {
+                end = end.min(follower.progress.end_offset.unwrap_or(Offset::ZERO));
             }
         }
-        if end > self.high_watermark {
-            self.high_watermark = end;
-            outputs.push(LeaderOutput::AdvanceHighWatermark(end));
+        if end <= self.high_watermark {
+            return None;
         }
+        self.high_watermark = end;
+        Some(end)
     }
 
     /// Whether the high watermark waits for it: it is in the ISR or proposed for it.
     fn is_counted(&self, id: NodeId) -> bool {
         let is_committed = self.is_in_sync(id);
-        R::is_counted(is_committed, self.proposals.may_be_in_sync(id, is_committed))
+        R::is_counted(is_committed, self.membership.proposals.may_be_in_sync(id, is_committed))
     }
 
     /// Whether it is caught up enough to join. The high watermark waits for it, else it could never
     /// join under constant load; but not for one that has been silent since it left the ISR.
-    fn is_about_to_join(
-        &self,
-        id: NodeId,
-        progress: &FollowerProgress,
-        now: MonotonicTime,
-    ) -> bool {
-        R::may_be_joining(progress.has_fetched_since)
-            && progress.is_caught_up(self.log_end_offset, now, self.settings.max_lag)
-            && self.is_eligible(id, now)
+    #[cold]
+    fn is_about_to_join(&self, follower: &Follower, now: MonotonicTime) -> bool {
+        R::may_be_joining(follower.progress.has_fetched_since)
+            && !self.lags(follower, now)
+            && self.is_eligible(follower, now)
     }
 
     fn is_in_sync(&self, id: NodeId) -> bool {
-        self.standing.isr.contains(&id)
-    }
-
-    fn has_enough(&self) -> bool {
-        R::is_enough(self.standing.isr.len(), self.min_in_sync())
+        self.membership.standing.isr.contains(&id)
     }
 
     fn peer(&self, id: NodeId) -> Option<&ReplicaBroker> {
-        self.standing.peers.get(&id)
+        self.membership.standing.peers.get(&id)
     }
 
     /// The broker epoch to propose for a replica: for followers the one that they fetched with.
     fn broker_epoch(&self, id: NodeId) -> Option<BrokerEpoch> {
-        match self.followers.get(&id) {
-            Some(progress) => progress.broker_epoch,
+        match self.followers.find(id) {
+            Some(follower) => follower.progress.broker_epoch,
             None => self.peer(id).map(|peer| peer.epoch),
         }
     }
@@ -450,21 +559,21 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             "the high watermark is above the log end"
         );
         assert!(
-            self.epoch_start <= self.log_end_offset,
+            self.membership.epoch_start <= self.log_end_offset,
             "the leader epoch starts above the log end"
         );
-        assert!(self.is_in_sync(self.node), "the leader is not in the ISR");
-        assert!(!self.followers.contains_key(&self.node), "the leader is its own follower");
+        assert!(self.is_in_sync(self.membership.node), "the leader is not in the ISR");
+        assert!(self.followers.find(self.node()).is_none(), "the leader is its own follower");
     }
 }
 
 impl<R: ReplicaRules> PartitionLeader<R> {
     pub fn node(&self) -> NodeId {
-        self.node
+        self.membership.node
     }
 
     pub fn leader_epoch(&self) -> LeaderEpoch {
-        self.standing.leader_epoch
+        self.leader_epoch
     }
 
     pub fn high_watermark(&self) -> Offset {
@@ -475,25 +584,25 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// acknowledged records may be above the high watermark, so requests for the latest offset are
     /// rejected (KIP-207).
     pub fn epoch_start(&self) -> Offset {
-        self.epoch_start
+        self.membership.epoch_start
     }
 
     /// The partition's committed state as far as this leader knows.
     pub fn standing(&self) -> &PartitionEpochState {
-        &self.standing
+        &self.membership.standing
     }
 
     /// The maximal ISR: all replicas that the high watermark waits for, because the controller may
     /// have accepted them.
     pub fn maximal_isr(&self) -> Vec<NodeId> {
-        let counted = |id: &&NodeId| **id == self.node || self.is_counted(**id);
-        self.standing.replicas.iter().filter(counted).copied().collect()
+        let counted = |id: &&NodeId| **id == self.membership.node || self.is_counted(**id);
+        self.membership.standing.replicas.iter().filter(counted).copied().collect()
     }
 
     /// Whether the high watermark waits for a follower, because it is in the ISR or proposed for
     /// it.
     pub fn is_waited_for(&self, follower: NodeId) -> bool {
-        self.is_counted(follower)
+        self.followers.find(follower).map_or_else(|| self.is_counted(follower), |it| it.is_counted)
     }
 
     /// The lowest log start offset of the leader, which is given, and of the followers that are
@@ -501,21 +610,22 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// the ISR may be eligible (KIP-966), so all count.
     pub fn low_watermark(&self, log_start_offset: Offset) -> Offset {
         let counts = |id: NodeId| {
-            !self.has_enough()
-                || self.is_counted(id)
-                || self.peer(id).is_some_and(|it| it.is_active)
+            !self.has_enough || self.is_counted(id) || self.peer(id).is_some_and(|it| it.is_active)
         };
-        let counted = self.followers.iter().filter(|(id, _)| counts(**id));
+        let counted = self.followers().filter(|(id, _)| counts(*id));
         counted.map(|(_, progress)| progress.log_start_offset).fold(log_start_offset, Offset::min)
     }
 
     pub fn followers(&self) -> impl Iterator<Item = (NodeId, &FollowerProgress)> {
-        self.followers.iter().map(|(id, progress)| (*id, progress))
+        self.followers.iter().map(|it| (it.id, &it.progress))
     }
 
     /// The effective `min.insync.replicas`: at most the number of replicas.
     pub fn min_in_sync(&self) -> usize {
-        configs::min_in_sync(self.settings.min_insync_replicas, self.standing.replicas.len())
+        configs::min_in_sync(
+            self.membership.min_insync_replicas,
+            self.membership.standing.replicas.len(),
+        )
     }
 
     /// The in-sync followers from which a consumer could read this offset, for
@@ -524,8 +634,8 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         let has = |progress: &FollowerProgress, end: Offset| {
             end >= fetch_offset && progress.log_start_offset <= fetch_offset
         };
-        let in_sync = self.followers.iter().filter(|(id, _)| self.is_in_sync(**id));
-        let found = in_sync.filter_map(|(id, progress)| {
+        let in_sync = self.followers.iter().filter(|it| it.is_in_sync);
+        let found = in_sync.filter_map(|Follower { id, progress, .. }| {
             let end_offset = progress.end_offset.filter(|end| has(progress, *end))?;
             let rack = self.peer(*id).and_then(|peer| peer.rack.clone());
             Some(ReadReplica { node: *id, rack, end_offset, caught_up_at: progress.caught_up_at })

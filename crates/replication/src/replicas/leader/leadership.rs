@@ -37,25 +37,30 @@ impl Default for Leadership {
 
 impl Leadership {
     /// The leader; −1 where there is none.
+    #[inline]
     pub fn leader(&self) -> NodeId {
         NodeId(self.leader.load(Ordering::Acquire))
     }
 
+    #[inline]
     pub fn epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch.load(Ordering::Acquire))
     }
 
+    #[inline]
     pub fn is_own(&self) -> bool {
         self.is_own.load(Ordering::Acquire)
     }
 
     /// The first leader epoch of this broker's current, unbroken leadership; −1 if it does not
     /// lead. Offsets that it has assigned since then still hold the same records.
+    #[inline]
     pub fn own_since(&self) -> LeaderEpoch {
         LeaderEpoch(self.own_since.load(Ordering::Acquire))
     }
 
     /// Where the log ended when this broker's epoch as the leader began.
+    #[inline]
     pub fn epoch_start(&self) -> Offset {
         Offset(self.epoch_start.load(Ordering::Acquire))
     }
@@ -64,6 +69,7 @@ impl Leadership {
     ///
     /// # Errors
     /// FENCED_LEADER_EPOCH for an older one, UNKNOWN_LEADER_EPOCH for a newer one (KIP-320).
+    #[inline]
     pub fn check_epoch(&self, known: LeaderEpoch) -> Result<(), ErrorCode> {
         let epoch = self.epoch();
         if known == LeaderEpoch::NONE || known == epoch {

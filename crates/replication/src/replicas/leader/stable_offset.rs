@@ -18,6 +18,7 @@ const UNBOUNDED: Offset = Offset(i64::MAX);
 pub(crate) struct UndecidedFrom(Arc<AtomicI64>);
 
 impl UndecidedFrom {
+    #[inline]
     pub(crate) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         Offset(self.0.load(Ordering::Acquire)).min(high_watermark)
     }
@@ -38,6 +39,8 @@ pub(crate) struct StableOffsetTracker {
     open_from: Offset,
     /// Both offsets ascend.
     held: VecDeque<HeldOffset>,
+    /// Whether no offset is held and `open_from` is published, as without transactions.
+    is_settled: bool,
     published: UndecidedFrom,
 }
 
@@ -46,7 +49,7 @@ impl StableOffsetTracker {
     pub(crate) fn new(open_from: Option<Offset>) -> Self {
         let open_from = open_from.unwrap_or(UNBOUNDED);
         let published = UndecidedFrom(Arc::new(AtomicI64::new(open_from.0)));
-        Self { open_from, held: VecDeque::new(), published }
+        Self { open_from, held: VecDeque::new(), is_settled: true, published }
     }
 
     /// Returns the handle for readers.
@@ -56,10 +59,19 @@ impl StableOffsetTracker {
 
     /// Records that the log now ends at `end` and its oldest open transaction starts at
     /// `open_from`. Must be called before the high watermark moves.
+    #[inline]
     pub(crate) fn log_changed(&mut self, open_from: Option<Offset>, end: Offset) {
+        let open_from = open_from.unwrap_or(UNBOUNDED);
+        self.is_settled &= open_from == self.open_from;
+        if !self.is_settled {
+            self.hold(open_from, end);
+        }
+    }
+
+    #[inline(never)]
+    fn hold(&mut self, open_from: Offset, end: Offset) {
         // Truncated markers decide nothing, and the high watermark may never reach them.
         self.held.retain(|held| held.released_at <= end);
-        let open_from = open_from.unwrap_or(UNBOUNDED);
         if self.open_from < open_from {
             let held = HeldOffset { last_stable_offset: self.open_from, released_at: end };
             self.held.push_back(held);
@@ -67,12 +79,21 @@ impl StableOffsetTracker {
         self.open_from = open_from;
     }
 
+    #[inline]
     pub(crate) fn publish(&mut self, high_watermark: Offset) {
+        if !self.is_settled {
+            self.release(high_watermark);
+        }
+    }
+
+    #[inline(never)]
+    fn release(&mut self, high_watermark: Offset) {
         while self.held.front().is_some_and(|held| held.released_at <= high_watermark) {
             self.held.pop_front();
         }
         let bound = self.held.front().map_or(self.open_from, |held| held.last_stable_offset);
         self.published.0.store(bound.0, Ordering::Release);
+        self.is_settled = self.held.is_empty();
     }
 }
 

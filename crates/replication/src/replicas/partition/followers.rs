@@ -28,26 +28,22 @@ pub struct LeadView {
 
 impl Partition {
     /// Records a follower's fetch. The follower's log matches this one up to its fetch offset.
-    /// While the partition lock is stuck the fetch is ignored; the next one counts.
+    /// While the partition lock is stuck the fetch is ignored; the next one counts. Returns
+    /// whether the follower [gates the high watermark](Self::gates_high_watermark).
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the fetch is for
     /// another leader or epoch, or predates the latest registration of the follower's broker.
-    pub fn fetched_by(&self, fetch: FollowerFetch) -> Result<(), ErrorCode> {
+    pub fn fetched_by(&self, fetch: FollowerFetch, now: MonotonicTime) -> Result<bool, ErrorCode> {
         let Some(mut state) = self.lock_unless_stuck(Work::ServeFollower) else {
-            return Ok(());
+            return Ok(false);
         };
-        let leader = state.leader()?;
-        leader.check_fetch(&fetch)?;
-        let starts_later = leader.followers().any(|(id, known)| {
-            id == fetch.follower && known.log_start_offset < fetch.log_start_offset
-        });
-        let has_moved = state.step(&self.context, LeaderInput::Fetched(fetch));
+        let effect = state.fetched(&self.context, &fetch, now)?;
         drop(state);
-        if has_moved || starts_later {
+        if effect.high_watermark.is_some() || effect.starts_later {
             self.progress.wake();
         }
-        Ok(())
+        Ok(effect.is_waited_for)
     }
 
     /// Whether acknowledgements wait for this follower, in which case it is never throttled.

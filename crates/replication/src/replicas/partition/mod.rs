@@ -24,6 +24,7 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
@@ -191,19 +192,28 @@ impl Partition {
         self.context.digest().note(event, self);
     }
 
+    /// Reads the clock of leaders and followers, which all partitions share.
+    pub fn now(&self) -> MonotonicTime {
+        self.context.clock().now()
+    }
+
+    #[inline]
     pub fn topic(&self) -> &Text {
         &self.identity.topic
     }
 
+    #[inline]
     pub fn topic_id(&self) -> Uuid {
         self.identity.topic_id
     }
 
+    #[inline]
     pub fn index(&self) -> PartitionIndex {
         self.identity.index
     }
 
     /// The topic id and index, as a key for maps of partitions.
+    #[inline]
     pub fn key(&self) -> TopicIdPartition {
         TopicIdPartition::new(self.identity.topic_id, self.identity.index)
     }
@@ -225,20 +235,24 @@ impl Partition {
     }
 
     /// The node that leads it; −1 where there is none.
+    #[inline]
     pub fn leader(&self) -> NodeId {
         self.leadership.leader()
     }
 
     /// Whether this broker leads it, in an epoch that the published metadata has not ended.
+    #[inline]
     pub fn is_leading(&self) -> bool {
         self.leadership.is_own() && self.leadership.fence.admits(self.leadership.epoch())
     }
 
     /// The first leader epoch of this broker's unbroken leadership; −1 if it does not lead.
+    #[inline]
     pub fn leading_since(&self) -> LeaderEpoch {
         self.leadership.own_since()
     }
 
+    #[inline]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leadership.epoch()
     }
@@ -247,6 +261,7 @@ impl Partition {
     ///
     /// # Errors
     /// FENCED_LEADER_EPOCH for an older one, UNKNOWN_LEADER_EPOCH for a newer one (KIP-320).
+    #[inline]
     pub fn check_epoch(&self, known: LeaderEpoch) -> Result<(), ErrorCode> {
         self.leadership.check_epoch(known)
     }
@@ -258,14 +273,17 @@ impl Partition {
         self.is_leading() && high_watermark() < self.leadership.epoch_start()
     }
 
+    #[inline]
     pub fn counters(&self, metrics: &Metrics) -> &TopicCounters {
         self.counters.get_or_init(|| metrics.topic(self.topic()))
     }
 
+    #[inline]
     pub fn throttle(&self) -> &PartitionThrottle {
         &self.throttle
     }
 
+    #[inline]
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
     }
@@ -286,11 +304,13 @@ impl Partition {
     }
 
     /// Below this offset every transaction has ended.
+    #[inline]
     pub fn last_stable_offset(&self) -> Offset {
         self.undecided.last_stable_offset(self.reader.offsets().high_watermark)
     }
 
     /// Whether every record must be on stable storage before it is acknowledged.
+    #[inline]
     pub fn is_durable(&self) -> bool {
         self.is_durable.load(Ordering::Acquire)
     }
@@ -302,15 +322,18 @@ impl Partition {
     }
 
     /// Whether it was taken out of service.
+    #[inline]
     pub fn is_retired(&self) -> bool {
         self.is_retired.load(Ordering::Acquire)
     }
 
     /// The requests that wait for the high watermark, the log's start or another leader.
+    #[inline]
     pub fn progress(&self) -> &PartitionWaiters {
         &self.progress
     }
 
+    #[inline]
     pub fn log_end_waiters(&self) -> &PartitionWaiters {
         &self.log_end_waiters
     }
