@@ -17,7 +17,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::batch::crc32c;
 
-use crate::disk::map::lines::{LINE_BYTES, Line};
+use crate::disk::map::lines::{LINE_BYTES, Line, line_checksum};
 
 const CHECKED_BYTES: usize = LINE_BYTES - 4;
 
@@ -67,7 +67,7 @@ impl LogMark {
         line[44..48].copy_from_slice(&saturated(self.end.0.abs_diff(self.epoch_start.0)));
         line[48..56].copy_from_slice(&self.committed.0.to_be_bytes());
         line[56..60].copy_from_slice(&self.followed_epoch.0.to_be_bytes());
-        let checksum = crc32c(&line[..CHECKED_BYTES]) ^ seed;
+        let checksum = line_checksum(&line) ^ seed;
         line[CHECKED_BYTES..].copy_from_slice(&checksum.to_be_bytes());
         line
     }

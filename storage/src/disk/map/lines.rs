@@ -7,6 +7,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use memmap2::{Advice, MmapOptions, MmapRaw};
+use milena_protocol::record::batch::crc32c;
 
 use super::registry::Registration;
 use super::sigbus;
@@ -16,6 +17,29 @@ pub(crate) const LINE_BYTES: usize = 64;
 const WORD_BYTES: usize = 8;
 
 pub(crate) type Line = [u8; LINE_BYTES];
+
+/// Computes the CRC-32C of all but the last four bytes of a line. The general function takes longer
+/// to choose its method than this takes in all.
+#[inline]
+pub(crate) fn line_checksum(line: &Line) -> u32 {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("sse4.2") {
+        // SAFETY: the CPU has the instructions.
+        return unsafe { line_checksum_sse(line) };
+    }
+    crc32c(&line[..LINE_BYTES - 4])
+}
+
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "sse4.2")]
+fn line_checksum_sse(line: &Line) -> u32 {
+    // Wider loads would span fields that were just stored, and wait for those stores.
+    let mut crc = u32::MAX;
+    for word in line[..LINE_BYTES - 4].as_chunks().0 {
+        crc = std::arch::x86_64::_mm_crc32_u32(crc, u32::from_le_bytes(*word));
+    }
+    !crc
+}
 
 #[derive(Debug)]
 pub(crate) struct MappedLines {

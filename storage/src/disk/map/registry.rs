@@ -149,7 +149,8 @@ impl Registration {
     /// The position of the mapping's first fault.
     #[inline]
     pub(super) fn fault_position(&self) -> Option<usize> {
-        self.0.slot.fault.load(SeqCst).checked_sub(1)
+        // The count is in the CPU's cache, and the slot rarely is.
+        has_faulted_mappings().then(|| self.0.slot.fault.load(SeqCst))?.checked_sub(1)
     }
 
     pub(super) fn mark_faulted(&self, position: usize) {
