@@ -110,6 +110,11 @@ impl DirectoryHealth {
         if !self.has_offline_logs.load(Ordering::Acquire) {
             return Ok(());
         }
+        self.ensure_not_listed(log)
+    }
+
+    #[cold]
+    fn ensure_not_listed(&self, log: u64) -> Result<(), StorageError> {
         let reason = self.offline_logs.read().get(&log).map(reason);
         reason.map_or(Ok(()), |reason| Err(StorageError::Offline { reason }))
     }
@@ -211,6 +216,7 @@ impl DirectoryHealth {
     }
 }
 
+#[cold]
 fn reason(failure: &StorageFailure) -> String {
     format!("{}: {}", failure.operation, failure.cause)
 }

@@ -9,6 +9,7 @@
 //! | module | what |
 //! |---|---|
 //! | `config`, `error`, `planted` | settings, errors, and the bugs that a simulation plants |
+//! | `id_map`, `use_time` | a hash map and a time of last use that are cheap enough for appends |
 //! | `disk` | system calls, mapped files (the only unsafe code), small files |
 //! | `failure`, `health`, `space` | the failures and the free space of a data directory |
 //! | `marks` | how far each log is durable |
@@ -37,6 +38,7 @@ mod failure;
 mod fast_writes;
 mod group_commit;
 mod health;
+mod id_map;
 mod index;
 pub mod inspect;
 mod log;
@@ -48,6 +50,7 @@ mod relocation;
 mod repair;
 mod segment;
 mod space;
+mod use_time;
 mod wait_timer;
 
 pub use compaction::{

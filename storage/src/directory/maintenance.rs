@@ -154,6 +154,8 @@ impl LogRegistry {
         for state in &awake {
             state.active().age();
             state.reads.tick();
+            // Appends read no clock, and get their time from this call.
+            state.appended_at();
         }
         let is_dirty = |state: &&Arc<LogState>| state.recovery_point() < state.log_end();
         let (linked, mut dirty): (Vec<&Arc<LogState>>, Vec<_>) =

@@ -4,7 +4,6 @@
 //! is over budget. Ten thousand partitions can be written with a thousand descriptors, because
 //! small appends go through the mapping and need none.
 
-use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -14,6 +13,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::disk::{Disk, OpenMode};
+use crate::id_map::IdMap;
 
 /// The minimum budget. A smaller cache would thrash.
 const MIN_OPEN_FILES: usize = 8;
@@ -39,7 +39,7 @@ pub(crate) struct DescriptorCache {
 
 #[derive(Debug, Default)]
 #[repr(align(64))]
-struct Shard(Mutex<HashMap<FileId, CachedFile>>);
+struct Shard(Mutex<IdMap<FileId, CachedFile>>);
 
 #[derive(Debug)]
 struct CachedFile {
@@ -62,7 +62,7 @@ impl DescriptorCache {
         FileId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn shard(&self, id: FileId) -> &Mutex<HashMap<FileId, CachedFile>> {
+    fn shard(&self, id: FileId) -> &Mutex<IdMap<FileId, CachedFile>> {
         let [first, ..] = &*self.shards;
         &self.shards.get(id.0 as usize % SHARDS).unwrap_or(first).0
     }

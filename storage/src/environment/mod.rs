@@ -20,6 +20,7 @@ use crate::disk::map::SegmentMap;
 use crate::environment::background::AppendActivity;
 use crate::environment::checkpoint_store::CheckpointStore;
 use crate::environment::read_ahead::ReadAheadQueue;
+use crate::environment::shared_configs::SharedConfigs;
 use crate::environment::suspected_logs::SuspectedLogs;
 use crate::error::StorageError;
 use crate::fast_writes::sync_journal::SyncJournal;
@@ -33,6 +34,7 @@ use crate::wait_timer::WaitTimer;
 pub(crate) mod background;
 pub(crate) mod checkpoint_store;
 pub(crate) mod read_ahead;
+mod shared_configs;
 pub(crate) mod suspected_logs;
 
 /// The name of the metadata log's topic.
@@ -65,6 +67,7 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) suspected_logs: SuspectedLogs,
     /// The syncs for which acknowledgements wait.
     pub(crate) awaited_syncs: WaitTimer,
+    pub(crate) configs: SharedConfigs,
     started: Instant,
     next_log: AtomicU64,
 }
@@ -102,6 +105,7 @@ impl DirectoryEnvironment {
             loss_reports: Mutex::default(),
             suspected_logs: SuspectedLogs::default(),
             awaited_syncs: WaitTimer::default(),
+            configs: SharedConfigs::default(),
             started: Instant::now(),
             next_log: AtomicU64::new(0),
         }

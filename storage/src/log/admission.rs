@@ -254,6 +254,7 @@ fn reshape(
     Ok(StoredForm::Rebuilt { batch: bytes, log_append_time: stamps.then_some(now) })
 }
 
+#[inline(never)]
 fn recompress(
     batch: &Batch<'_>,
     config: &LogConfig,
@@ -304,6 +305,7 @@ pub(crate) fn producer_change(batch: &Batch<'_>, base_offset: Offset) -> Produce
 }
 
 /// Parses the transaction marker in a producer's control batch, and returns whether it aborts.
+#[inline(never)]
 fn parse_transaction_marker(
     batch: &Batch<'_>,
     base_offset: Offset,

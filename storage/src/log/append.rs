@@ -11,15 +11,15 @@ use std::{fmt, io};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
 use milena_protocol::record::batch::{Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
 
-use crate::disk::map::{MapError, MapWriter};
+use crate::disk::map::MapError;
 use crate::disk::paths::create_segment_file;
 use crate::environment::LogNumber;
-use crate::error::{AppendError, StorageError};
+use crate::error::StorageError;
 use crate::health;
-use crate::log::admission::{self, AdmittedBatch, AppendOrigin, ContentCheck};
 use crate::log::buffering::AppendTarget;
 use crate::log::evidence::ReachedOffset;
-use crate::log::state::{LogState, LogTail, SegmentList};
+use crate::log::published::PublishedWriter;
+use crate::log::state::{ActiveSegment, LogState, LogTail, SegmentList};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 use crate::space::Purpose;
 
@@ -78,18 +78,6 @@ impl IncomingBatch<'_> {
 }
 
 impl LogState {
-    /// Checks a batch for a leader, without the writer.
-    pub(crate) fn admit<'a>(
-        &self,
-        batch: Batch<'a>,
-        origin: AppendOrigin,
-        now: Timestamp,
-        check: Option<ContentCheck<'_>>,
-    ) -> Result<AdmittedBatch<'a>, AppendError> {
-        self.ensure_available()?;
-        admission::admit(batch, &self.config.load(), origin, now, check)
-    }
-
     /// Appends a batch to the log, first rolling the segment if required.
     pub(crate) fn append(
         &self,
@@ -112,18 +100,21 @@ impl LogState {
         let bytes = incoming.total_bytes();
         let space = &self.environment.space;
         space.admit(incoming.purpose)?;
-        let (segment, position) = space.write_for(incoming.purpose, bytes as u64, || {
-            let mut segment = self.active();
-            if self.must_roll(tail, &segment, incoming, bytes, now)? {
+        let (mut active, position) = space.write_for(incoming.purpose, bytes as u64, || {
+            let mut active = tail.active.take().unwrap_or_else(|| self.find_active());
+            if self.must_roll(tail, &active, incoming, bytes, now)? {
                 self.roll(tail, log_end, now)?;
-                segment = self.active();
+                active = self.find_active();
             }
+            let segment = &active.segment;
             let position = usize::try_from(segment.size()).unwrap_or(usize::MAX);
             segment.observe(incoming.record_count);
             segment.witness_gap(&self.environment, incoming.head, log_end)?;
             self.unpark(tail);
-            self.store(tail, &segment, incoming, position).map(|()| (segment, position))
+            self.store(tail, segment, incoming, position)?;
+            Ok((active, position))
         })?;
+        let segment = &*active.segment;
         debug_assert!(
             reads_back(tail, incoming, position),
             "the data at byte {position} of segment {} does not read back as it was written",
@@ -138,14 +129,14 @@ impl LogState {
                 self.note_reached_offset(ReachedOffset::AtLeast(incoming.last_offset.plus(1)));
             }
         }
-        if tail.bytes_since_index > self.config.load().index_interval_bytes as usize {
-            segment.index(incoming.last_offset, position, tail.largest);
+        if tail.bytes_since_index > tail.config.index_interval_bytes as usize {
+            active.next_index_bytes = segment.index(incoming.last_offset, position, tail.largest);
             tail.bytes_since_index = 0;
         }
         tail.bytes_since_index += bytes;
         tail.pace.note_batch(bytes);
-        if self.epochs.read().latest().is_none_or(|latest| latest < incoming.leader_epoch)
-            && self.epochs.write().assign(incoming.leader_epoch, incoming.base_offset)
+        if self.latest_epoch().is_none_or(|latest| latest < incoming.leader_epoch)
+            && self.change_epochs(|it| it.assign(incoming.leader_epoch, incoming.base_offset))
         {
             tail.epochs_changed = true;
         }
@@ -159,11 +150,19 @@ impl LogState {
             }
             (mark.position, mark.end) = ((position + bytes) as u64, incoming.last_offset.plus(1));
         });
-        self.publish_append(incoming.last_offset, bytes as u64);
+        self.publish_append(tail, incoming.last_offset, bytes as u64);
+        tail.active = Some(active);
         Ok(())
     }
 
+    #[cold]
+    fn find_active(&self) -> ActiveSegment {
+        let segment = self.active();
+        ActiveSegment { next_index_bytes: segment.next_index_bytes(), segment }
+    }
+
     /// Takes the directory offline because an inconsistent write was about to happen.
+    #[cold]
     fn fail_inconsistent_write(
         &self,
         operation: &'static str,
@@ -176,7 +175,7 @@ impl LogState {
     fn must_roll(
         &self,
         tail: &mut LogTail,
-        segment: &Segment,
+        ActiveSegment { segment, next_index_bytes }: &ActiveSegment,
         incoming: IncomingBatch<'_>,
         bytes: usize,
         now: Timestamp,
@@ -185,8 +184,8 @@ impl LogState {
         if size == 0 {
             return Ok(false);
         }
-        let config = self.config.load();
-        if size + bytes as u64 > self.roll_bytes(tail, &config)
+        let config = &*tail.config;
+        if size + bytes as u64 > self.roll_bytes(tail, config)
             || incoming.last_offset.0 - segment.base_offset.0 > i64::from(i32::MAX)
         {
             return Ok(true);
@@ -195,12 +194,11 @@ impl LogState {
         let limit = config.longest_segment_ms().saturating_sub(jitter);
         // Age is based on record timestamps where present, so that a replica of old data rolls
         // where the original did.
-        let first_timestamp = self.first_timestamp(tail, segment);
-        if matches!(first_timestamp, Err(StorageError::Deleted)) && !self.is_deleted() {
-            // Milena never shortens the active segment during an append.
-            segment.check_readable(&self.environment, 0)?;
-        }
-        let age = match first_timestamp? {
+        let first_timestamp = match tail.first_timestamp {
+            Some(timestamp) => timestamp,
+            None => self.read_first_timestamp(tail, segment)?,
+        };
+        let age = match first_timestamp {
             first if first.0 >= 0 => incoming.max_timestamp.0.saturating_sub(first.0),
             _ => {
                 if tail.created_at == Timestamp::NONE {
@@ -209,10 +207,21 @@ impl LogState {
                 now.0.saturating_sub(tail.created_at.0)
             }
         };
-        let index_bytes = config.segment_index_bytes as usize;
-        Ok(age > limit
-            || segment.offset_index.load().file_bytes() + 8 > index_bytes
-            || segment.time_index.lock().file_bytes() + 12 > index_bytes)
+        Ok(age > limit || *next_index_bytes > tail.config.segment_index_bytes as usize)
+    }
+
+    #[cold]
+    fn read_first_timestamp(
+        &self,
+        tail: &mut LogTail,
+        segment: &Segment,
+    ) -> Result<Timestamp, StorageError> {
+        let timestamp = self.first_timestamp(tail, segment);
+        if matches!(timestamp, Err(StorageError::Deleted)) && !self.is_deleted() {
+            // Milena never shortens the active segment during an append.
+            segment.check_readable(&self.environment, 0)?;
+        }
+        timestamp
     }
 
     pub(crate) fn first_timestamp(
@@ -237,6 +246,7 @@ impl LogState {
 
     /// Seals the active segment and starts a new one at `base_offset`, unless the active one is
     /// empty and already starts there.
+    #[cold]
     pub(crate) fn roll(
         &self,
         tail: &mut LogTail,
@@ -266,7 +276,8 @@ impl LogState {
         old.sealed.store(true, Ordering::Release);
         old.integrity.is_end_checked.store(true, Ordering::Release);
         tail.is_trimmed = writer.is_none();
-        tail.writer = writer;
+        (tail.writer, tail.active) = (None, None);
+        tail.writer = writer.map(|writer| PublishedWriter::new(&self.published, &new, writer));
         tail.largest = TimestampOffset::NONE;
         tail.first_timestamp = None;
         tail.created_at = now;
@@ -304,7 +315,7 @@ impl LogState {
     fn store(
         &self,
         tail: &mut LogTail,
-        segment: &Segment,
+        segment: &Arc<Segment>,
         incoming: IncomingBatch<'_>,
         position: usize,
     ) -> Result<(), StorageError> {
@@ -351,7 +362,7 @@ impl LogState {
                 partition: self.partition,
                 topic_id: self.topic_id,
                 reads: &self.reads,
-                is_durable: self.config.load().flush_messages == 1 || self.topic_id.is_reserved(),
+                is_durable: tail.config.flush_messages == 1 || self.topic_id.is_reserved(),
             };
             match tail.buffering.append(&target, writer, parts) {
                 Err(MapError::Io(error)) if health::is_exhaustion(&error) => {
@@ -383,7 +394,7 @@ impl LogState {
 /// Reads the batch back from the active segment and returns whether it matches. Costs as much as
 /// the copy.
 fn reads_back(tail: &LogTail, incoming: IncomingBatch<'_>, position: usize) -> bool {
-    let map = tail.writer.as_ref().map(MapWriter::map);
+    let map = tail.writer.as_ref().map(|writer| writer.map());
     let written = map.and_then(|map| map.bytes(position..position + incoming.total_bytes()));
     let is_equal = written.is_some_and(|written| {
         written.strip_prefix(incoming.head) == Some(incoming.body)

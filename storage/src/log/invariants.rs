@@ -24,6 +24,9 @@ impl Log {
         assert!(active.base_offset <= end, "the active segment begins after {end}");
         let published = tail.writer.as_ref().map(|writer| writer.map().published() as u64);
         assert!(published.is_none_or(|bytes| bytes == active.size()), "the writer's position");
+        let kept = tail.active.as_ref().map(|it| it.segment.file_id);
+        assert!(kept.is_none_or(|id| id == active.file_id), "appends go to another segment");
+        assert_eq!(tail.config, state.config.load_full(), "the writer's configuration");
         let sizes = segments.iter().map(|segment| segment.size());
         assert_eq!(state.size_bytes(), sizes.sum::<u64>(), "the log's size");
         let mut files = HashSet::new();
@@ -47,6 +50,7 @@ impl Log {
         }
 
         let epochs = state.epochs.read();
+        assert_eq!(state.latest_epoch(), epochs.latest(), "the published epoch");
         let entries = epochs.entries();
         assert!(entries.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset < b.start_offset));
         assert!(entries.last().is_none_or(|last| last.start_offset <= end), "an epoch after {end}");

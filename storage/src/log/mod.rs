@@ -3,6 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `state`, `current_location` | what its threads share, and how they follow it when it moves |
+//! | `published`, `epochs` | the part of that which every request reads |
 //! | `writer`, `admission`, `append` | checking and appending batches |
 //! | `buffering` | which appends go to the write buffer |
 //! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
@@ -33,6 +34,7 @@ pub(crate) mod current_location;
 pub(crate) mod cut;
 pub(crate) mod damage;
 pub(crate) mod derived;
+mod epochs;
 pub(crate) mod evidence;
 pub(crate) mod file_view;
 pub(crate) mod flush;
@@ -45,6 +47,7 @@ pub(crate) mod marks;
 pub(crate) mod preallocation;
 pub(crate) mod producer_doubt;
 pub(crate) mod producer_replay;
+mod published;
 pub(crate) mod quarantine;
 mod read_ahead;
 pub(crate) mod reader;

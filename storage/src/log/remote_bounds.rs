@@ -8,6 +8,7 @@ use milena_protocol::ids::Offset;
 const NOT_TIERED: i64 = i64::MAX;
 
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct RemoteBounds {
     start: AtomicI64,
     uploaded_end: AtomicI64,
@@ -53,6 +54,7 @@ impl RemoteBounds {
     }
 
     /// The start of both tiers, given the local start.
+    #[inline]
     pub(crate) fn earliest(&self, local_start: Offset) -> Offset {
         Offset(self.start.load(Ordering::Acquire)).min(local_start)
     }

@@ -38,7 +38,7 @@ impl Log {
         }
         let mut tail = self.state.tail.lock();
         epochs.advance_start(self.state.earliest_offset());
-        *self.state.epochs.write() = epochs;
+        self.state.change_epochs(|it| *it = epochs);
         tail.epochs_changed = true;
     }
 }
@@ -65,7 +65,7 @@ impl LogState {
             // If the file stays, the next removal of a segment tries again.
             let _ = self.forget_tier_start();
         }
-        tail.epochs_changed |= self.epochs.write().advance_start(self.earliest_offset());
+        tail.epochs_changed |= self.change_epochs(|it| it.advance_start(self.earliest_offset()));
     }
 
     /// Raises the start of both tiers, durably. The caller holds `log_start_lock`.
@@ -76,7 +76,7 @@ impl LogState {
         self.persist_tier_start(offset)?;
         let mut tail = self.tail.lock();
         self.remote.raise_start(offset.min(self.log_end()));
-        tail.epochs_changed |= self.epochs.write().advance_start(self.earliest_offset());
+        tail.epochs_changed |= self.change_epochs(|it| it.advance_start(self.earliest_offset()));
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl LogState {
         }
         let mut tail = self.tail.lock();
         self.remote.set_uploaded_end(uploaded.end.min(self.log_end()));
-        tail.epochs_changed |= self.epochs.write().prepend(epochs, self.earliest_offset());
+        tail.epochs_changed |= self.change_epochs(|it| it.prepend(epochs, self.earliest_offset()));
         Ok(())
     }
 }

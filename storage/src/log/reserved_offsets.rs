@@ -33,6 +33,7 @@ impl Log {
     }
 
     /// Returns the end of the [reserved offsets](Self::reserve_offsets), if there are any.
+    #[inline]
     pub fn reserved_end(&self) -> Option<Offset> {
         self.reserved_end
     }
@@ -41,10 +42,15 @@ impl Log {
     #[inline]
     pub fn release_offsets(&mut self) {
         if self.reserved_end.take().is_some() {
-            // A file that stays can only cause a needless skip.
-            let path = self.state.directory.join(RESERVED_OFFSETS);
-            let _ = self.state.environment.disk.remove_if_present(&path);
+            self.remove_reservation();
         }
+    }
+
+    #[cold]
+    fn remove_reservation(&self) {
+        // A file that stays can only cause a needless skip.
+        let path = self.state.directory.join(RESERVED_OFFSETS);
+        let _ = self.state.environment.disk.remove_if_present(&path);
     }
 
     /// Reads the reservation of an earlier process. A damaged one has an unknown length.

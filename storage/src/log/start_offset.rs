@@ -130,7 +130,7 @@ impl LogState {
             return Ok(());
         }
         self.raise_log_start(offset);
-        if self.epochs.write().advance_start(self.earliest_offset()) {
+        if self.change_epochs(|it| it.advance_start(self.earliest_offset())) {
             tail.epochs_changed = true;
         }
         Ok(())

@@ -3,6 +3,7 @@
 //! * The writer (`Log`) holds `tail` while it appends, rolls or truncates.
 //! * Readers take no lock that a writer holds while it works: they load the end offset, then the
 //!   segment list, then a map's published length, each published after the data it covers.
+//!   Those of the newest batches find the writer's map directly (`published`).
 //! * Background threads take `tail` briefly, to capture what to save or to release the resources of
 //!   an idle log.
 //! * A thread that removes segments, replaces them or moves the whole log holds `replacing`.
@@ -14,36 +15,38 @@
 //! never together with the others.
 
 use std::io;
+use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::config::LogConfig;
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
-use crate::disk::map::MapWriter;
 use crate::environment::checkpoint_store::LogCheckpoints;
 use crate::environment::{DirectoryEnvironment, LogNumber, SYNC_INTERVAL};
 use crate::error::{ReadError, StorageError};
 use crate::fast_writes::sync_journal::JournaledSegment;
-use crate::fast_writes::write_buffer::ReadActivity;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
 use crate::log::buffering::Buffering;
 use crate::log::damage::LogDamage;
 use crate::log::derived::epochs_check;
+use crate::log::epochs::SharedEpochs;
 use crate::log::evidence::{ReachedOffset, RecoveryEvidence};
 use crate::log::growth_rate::{GrowthPace, NextSegment};
+use crate::log::published::{PublishedLog, PublishedWriter};
 use crate::log::remote_bounds::RemoteBounds;
 use crate::marks::{LogMark, MarkSlot};
 use crate::segment::manifest::SegmentManifest;
 use crate::segment::{Segment, TimestampOffset};
+use crate::use_time::UseTime;
 
 /// The file that holds a log's topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
@@ -58,21 +61,30 @@ const SYNC_REQUESTED_NOW: u8 = 2;
 /// Segments in the order of their offsets; the last one is active. Never empty.
 pub(crate) type SegmentList = Vec<Arc<Segment>>;
 
+/// Dereferences to the part that readers hold directly.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct LogState {
-    pub(crate) topic: Arc<str>,
-    pub(crate) topic_id: Uuid,
-    pub(crate) partition: PartitionIndex,
-    pub(crate) number: LogNumber,
-    pub(crate) directory: Arc<Path>,
+    pub(crate) tail: TailLock,
+    pub(crate) published: Arc<PublishedLog>,
     pub(crate) environment: Arc<DirectoryEnvironment>,
-    /// The current configuration. Batches are validated against it without the writer's lock.
-    pub(crate) config: ArcSwap<LogConfig>,
+    /// Where its marks are stored; `None` if the disk had no space for them.
+    pub(crate) mark_slot: Option<Arc<MarkSlot>>,
+    pub(crate) topic_id: Uuid,
+    pub(crate) number: LogNumber,
+    /// The bytes that recovery has scanned and that were appended since. Changes under `tail`.
+    appended_bytes: AtomicU64,
+    /// How many of them a save has covered.
+    saved_bytes: AtomicU64,
+    appended_at: UseTime,
+    pub(crate) partition: PartitionIndex,
+    // Most appends use only the fields above.
+    pub(crate) topic: Arc<str>,
+    pub(crate) directory: Arc<Path>,
     pub(crate) segments: ArcSwap<SegmentList>,
     pub(crate) manifest: SegmentManifest,
-    pub(crate) epochs: RwLock<LeaderEpochHistory>,
+    pub(crate) epochs: SharedEpochs,
     epochs_file: Mutex<()>,
-    pub(crate) tail: Mutex<LogTail>,
     /// Held by a background thread that extends or trims the active segment's file. It takes this
     /// under `tail`, and then releases `tail`.
     pub(crate) resizing: Mutex<()>,
@@ -88,23 +100,11 @@ pub(crate) struct LogState {
     pub(crate) journaling: RwLock<()>,
     /// A segment before which all is durable, and its durable bytes; `None` until the first sync.
     pub(crate) durable_bytes: Mutex<Option<(Arc<JournaledSegment>, u64)>>,
-    /// Where its marks are stored; `None` if the disk had no space for them.
-    pub(crate) mark_slot: Option<Arc<MarkSlot>>,
     pub(crate) durable_mark: Mutex<Option<LogMark>>,
-    pub(crate) remote: RemoteBounds,
-    pub(crate) reads: Arc<ReadActivity>,
-    /// The first offset on the disk.
-    log_start: AtomicI64,
-    log_end: AtomicI64,
-    high_watermark: AtomicI64,
     recovery_point: AtomicI64,
-    journaled_end: AtomicI64,
     sealed_bytes: AtomicU64,
-    unsaved_bytes: AtomicU64,
-    appended_at: AtomicU32,
     names_dirty: AtomicBool,
     identity_synced: AtomicBool,
-    deleted: AtomicBool,
     truncation_count: AtomicU64,
     /// Whether the log is being copied to another directory.
     is_copied: AtomicBool,
@@ -119,10 +119,69 @@ pub(crate) struct LogState {
     pub(crate) repairs: Vec<String>,
 }
 
+impl Deref for LogState {
+    type Target = PublishedLog;
+
+    #[inline]
+    fn deref(&self) -> &PublishedLog {
+        &self.published
+    }
+}
+
+/// The lock of a [`LogTail`], which remembers that no transaction is open until it is taken again.
+#[derive(Debug)]
+pub(crate) struct TailLock {
+    tail: Mutex<LogTail>,
+    /// Changes only under the lock.
+    is_decided: AtomicBool,
+}
+
+impl TailLock {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, LogTail> {
+        let tail = self.tail.lock();
+        self.is_decided.store(false, Ordering::Release);
+        tail
+    }
+
+    pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, LogTail>> {
+        self.tail.try_lock().inspect(|_| self.is_decided.store(false, Ordering::Release))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_locked(&self) -> bool {
+        self.tail.is_locked()
+    }
+
+    /// Releases the lock, and returns [`Self::first_undecided_offset`].
+    pub(super) fn unlock(&self, tail: MutexGuard<'_, LogTail>) -> Option<Offset> {
+        let undecided = tail.producers.first_undecided_offset();
+        self.is_decided.store(undecided.is_none(), Ordering::Release);
+        undecided
+    }
+
+    /// Returns the offset from which transactions are open, or may be.
+    #[inline]
+    pub(super) fn first_undecided_offset(&self) -> Option<Offset> {
+        if self.is_decided.load(Ordering::Acquire) { None } else { self.unlock(self.lock()) }
+    }
+}
+
+/// What an append keeps of the active segment for the next one.
+#[derive(Debug)]
+pub(crate) struct ActiveSegment {
+    pub(super) segment: Arc<Segment>,
+    /// The size of its larger index with one more entry.
+    pub(super) next_index_bytes: usize,
+}
+
 /// State that only the writer changes and that background threads read briefly.
 #[derive(Debug)]
 pub(crate) struct LogTail {
-    pub(crate) writer: Option<MapWriter>,
+    pub(crate) writer: Option<PublishedWriter>,
+    /// `None` from a roll or a truncation until the next append.
+    pub(crate) active: Option<ActiveSegment>,
+    /// The same as the published configuration.
+    pub(crate) config: Arc<LogConfig>,
     /// The written mark.
     pub(crate) mark: LogMark,
     pub(crate) buffering: Buffering,
@@ -180,7 +239,6 @@ pub(crate) struct InheritedSegment {
 
 /// The initial state of a recovered or new log.
 pub(crate) struct InitialLogState {
-    pub(crate) config: LogConfig,
     pub(crate) topic: Arc<str>,
     pub(crate) topic_id: Uuid,
     pub(crate) partition: PartitionIndex,
@@ -206,6 +264,12 @@ pub(crate) struct InitialLogState {
 impl LogState {
     pub(crate) fn new(environment: Arc<DirectoryEnvironment>, beginning: InitialLogState) -> Self {
         let sealed = beginning.segments.iter().rev().skip(1).map(|segment| segment.size()).sum();
+        let config = Arc::clone(&beginning.tail.config);
+        let published = PublishedLog::new(Arc::clone(&environment), config, beginning.remote);
+        published.raise_log_start(beginning.log_start);
+        published.set_log_end(beginning.log_end);
+        published.set_high_watermark(beginning.high_watermark);
+        published.raise_journaled_end(beginning.recovery_point);
         let state = Self {
             topic: beginning.topic,
             topic_id: beginning.topic_id,
@@ -215,12 +279,12 @@ impl LogState {
             damage: beginning.damage,
             evidence: beginning.evidence,
             repairs: beginning.repairs,
-            config: ArcSwap::from_pointee(beginning.config),
             segments: ArcSwap::from_pointee(beginning.segments),
-            epochs: RwLock::new(beginning.epochs),
+            epochs: SharedEpochs::new(&published, beginning.epochs),
+            published: Arc::new(published),
             manifest: beginning.manifest,
             epochs_file: Mutex::new(()),
-            tail: Mutex::new(beginning.tail),
+            tail: TailLock { tail: Mutex::new(beginning.tail), is_decided: AtomicBool::new(false) },
             resizing: Mutex::default(),
             replacing: Mutex::default(),
             compacting: Mutex::default(),
@@ -231,21 +295,15 @@ impl LogState {
             durable_bytes: Mutex::default(),
             mark_slot: beginning.mark_slot,
             durable_mark: Mutex::default(),
-            remote: beginning.remote,
-            reads: Arc::default(),
-            log_start: AtomicI64::new(beginning.log_start.0),
-            log_end: AtomicI64::new(beginning.log_end.0),
-            high_watermark: AtomicI64::new(beginning.high_watermark.0),
             recovery_point: AtomicI64::new(beginning.recovery_point.0),
-            journaled_end: AtomicI64::new(beginning.recovery_point.0),
             sealed_bytes: AtomicU64::new(sealed),
-            unsaved_bytes: AtomicU64::new(beginning.unsaved_bytes),
-            appended_at: AtomicU32::new(environment.seconds()),
+            appended_bytes: AtomicU64::new(beginning.unsaved_bytes),
+            saved_bytes: AtomicU64::new(0),
+            appended_at: UseTime::new(environment.seconds()),
             // The process that created the files may have been killed before it synced the
             // directory.
             names_dirty: AtomicBool::new(true),
             identity_synced: AtomicBool::new(false),
-            deleted: AtomicBool::new(false),
             truncation_count: AtomicU64::new(0),
             is_copied: AtomicBool::new(false),
             copy_count: AtomicU64::new(0),
@@ -260,35 +318,18 @@ impl LogState {
         state
     }
 
-    pub(crate) fn log_start(&self) -> Offset {
-        Offset(self.log_start.load(Ordering::Acquire))
+    pub(crate) fn set_config(&self, tail: &mut LogTail, config: Arc<LogConfig>) {
+        tail.config = Arc::clone(&config);
+        self.config.store(config);
     }
 
-    /// The first offset of either tier.
-    pub(crate) fn earliest_offset(&self) -> Offset {
-        self.remote.earliest(self.log_start())
-    }
-
-    pub(crate) fn log_end(&self) -> Offset {
-        Offset(self.log_end.load(Ordering::Acquire))
-    }
-
-    pub(crate) fn high_watermark(&self) -> Offset {
-        Offset(self.high_watermark.load(Ordering::Acquire))
-    }
-
-    /// Returns the offset below which everything is durable, in its segment or in the sync journal.
-    pub(crate) fn durable_end(&self) -> Offset {
-        Offset(self.journaled_end.load(Ordering::Acquire)).max(self.recovery_point())
+    pub(crate) fn change_epochs<T>(&self, change: impl FnOnce(&mut LeaderEpochHistory) -> T) -> T {
+        self.epochs.change(self, change)
     }
 
     /// Whether appends are acknowledged only once they are durable.
     pub(crate) fn is_awaited(&self) -> bool {
         self.config.load().flush_messages == 1 || self.topic_id.is_reserved()
-    }
-
-    pub(crate) fn raise_journaled_end(&self, offset: Offset) {
-        self.journaled_end.fetch_max(offset.0, Ordering::AcqRel);
     }
 
     pub(crate) fn id(&self) -> TopicIdPartition {
@@ -305,16 +346,10 @@ impl LogState {
         Offset(self.recovery_point.load(Ordering::Acquire))
     }
 
-    pub(crate) fn raise_log_start(&self, offset: Offset) {
-        self.log_start.fetch_max(offset.0, Ordering::AcqRel);
-    }
-
-    pub(crate) fn raise_high_watermark(&self, offset: Offset) {
-        self.high_watermark.fetch_max(offset.0, Ordering::AcqRel);
-    }
-
     pub(crate) fn raise_recovery_point(&self, offset: Offset) {
         assert!(offset <= self.log_end(), "records up to {offset} cannot be synced");
+        // First, so that the durable end is never seen below the recovery point.
+        self.raise_journaled_end(offset);
         self.recovery_point.fetch_max(offset.0, Ordering::AcqRel);
     }
 
@@ -322,13 +357,9 @@ impl LogState {
     pub(crate) fn reset_offsets(&self, start: Offset, end: Offset) {
         assert!(start <= end, "a log cannot start at {start} and end at {end}");
         self.truncation_count.fetch_add(1, Ordering::AcqRel);
-        self.log_end.store(end.0, Ordering::Release);
-        self.log_start.store(start.0, Ordering::Release);
-        self.remote.truncate(start, end);
-        for mark in [&self.high_watermark, &self.recovery_point, &self.journaled_end] {
-            mark.fetch_min(end.0, Ordering::AcqRel);
-            mark.fetch_max(start.0.min(end.0), Ordering::AcqRel);
-        }
+        self.set_bounds(start, end);
+        self.recovery_point.fetch_min(end.0, Ordering::AcqRel);
+        self.recovery_point.fetch_max(start.0, Ordering::AcqRel);
     }
 
     /// How often the log was truncated since it was opened.
@@ -371,17 +402,19 @@ impl LogState {
     }
 
     pub(crate) fn unsaved_bytes(&self) -> u64 {
-        self.unsaved_bytes.load(Ordering::Relaxed)
+        // In this order, because bytes are appended before they are saved.
+        let saved = self.saved_bytes.load(Ordering::Acquire);
+        self.appended_bytes.load(Ordering::Relaxed) - saved
     }
 
     pub(crate) fn saved(&self, bytes: u64) {
-        let unsaved = self.unsaved_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        assert!(bytes <= unsaved, "more bytes are saved than were appended");
+        assert!(bytes <= self.unsaved_bytes(), "more bytes are saved than were appended");
+        self.saved_bytes.fetch_add(bytes, Ordering::Release);
     }
 
-    /// Seconds of the environment's clock at the last append.
+    /// Seconds of the environment's clock at the first call after the last append.
     pub(crate) fn appended_at(&self) -> u32 {
-        self.appended_at.load(Ordering::Relaxed)
+        self.appended_at.last(|| self.environment.seconds())
     }
 
     /// Returns whether the log's directory has unsynced entries, and clears the flag.
@@ -420,10 +453,6 @@ impl LogState {
         self.names_dirty.store(true, Ordering::Release);
     }
 
-    pub(crate) fn is_deleted(&self) -> bool {
-        self.deleted.load(Ordering::Acquire)
-    }
-
     /// Updates the log's checkpoints, unless it is deleted: they may then belong to a new log of
     /// the same name.
     pub(crate) fn update_checkpoints(&self, change: impl FnOnce(&mut LogCheckpoints)) {
@@ -460,7 +489,7 @@ impl LogState {
     }
 
     pub(crate) fn set_deleted(&self) {
-        self.deleted.store(true, Ordering::Release);
+        self.mark_deleted();
         self.environment.health.forget_log(self.number.0);
         for segment in self.segments.load().iter() {
             segment.close(&self.environment);
@@ -482,6 +511,7 @@ impl LogState {
     }
 
     /// Rejects work on a log that is deleted or offline.
+    #[inline]
     pub(crate) fn ensure_available(&self) -> Result<(), StorageError> {
         if self.is_deleted() {
             return Err(StorageError::Deleted);
@@ -491,12 +521,13 @@ impl LogState {
     }
 
     /// Makes an appended batch visible to readers, and schedules its sync and save.
-    pub(crate) fn publish_append(&self, last_offset: Offset, bytes: u64) {
+    pub(crate) fn publish_append(&self, tail: &LogTail, last_offset: Offset, bytes: u64) {
         assert!(last_offset.0 + 1 >= self.log_end().0, "an append lowers the log end");
-        self.log_end.store(last_offset.0 + 1, Ordering::Release);
-        self.appended_at.store(self.environment.seconds(), Ordering::Relaxed);
-        let unsaved = self.unsaved_bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.request_sync(&self.config.load());
+        self.set_log_end(last_offset.plus(1));
+        self.appended_at.note_use();
+        let (unsaved, appended) = (self.unsaved_bytes(), &self.appended_bytes);
+        appended.store(appended.load(Ordering::Relaxed) + bytes, Ordering::Relaxed);
+        self.request_sync(&tail.config);
         if unsaved / URGENT_BYTES < (unsaved + bytes) / URGENT_BYTES {
             self.environment.maintenance.request_save(self.number);
         }
@@ -510,12 +541,12 @@ impl LogState {
     /// Requests a sync if `flush.messages` or `flush.ms` requires one before the next tick.
     /// `flush.messages=1` needs no request, because the append waits for its sync.
     fn request_sync(&self, config: &LogConfig) {
-        let unsynced = self.log_end().0.saturating_sub(self.recovery_point().0).unsigned_abs();
-        let flush_after = Duration::from_millis(config.flush_ms);
-        let (urgency, after) = if config.flush_messages > 1 && unsynced >= config.flush_messages {
+        let unsynced = || self.log_end().0.abs_diff(self.recovery_point().0);
+        let is_counted = (2..i64::MAX as u64).contains(&config.flush_messages);
+        let (urgency, after) = if is_counted && unsynced() >= config.flush_messages {
             (SYNC_REQUESTED_NOW, Duration::ZERO)
-        } else if flush_after < SYNC_INTERVAL {
-            (SYNC_SCHEDULED, flush_after)
+        } else if u128::from(config.flush_ms) < SYNC_INTERVAL.as_millis() {
+            (SYNC_SCHEDULED, Duration::from_millis(config.flush_ms))
         } else {
             return;
         };

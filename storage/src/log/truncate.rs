@@ -69,7 +69,7 @@ impl LogState {
         self.raise_log_start(start);
         self.segments.store(Arc::new(segments.iter().skip(count).cloned().collect()));
         self.recompute_sealed_bytes();
-        if self.epochs.write().advance_start(self.earliest_offset()) {
+        if self.change_epochs(|it| it.advance_start(self.earliest_offset())) {
             tail.epochs_changed = true;
         }
         self.environment.maintenance.mark_active(self.number);
@@ -291,7 +291,7 @@ impl LogState {
                 self.retry_on_exhaustion(|| self.discard(segment))?;
             }
             // No record is left that would show that epochs in the file are outdated.
-            self.epochs.write().clear();
+            self.change_epochs(|it| it.clear());
             if !is_unused {
                 self.retry_on_exhaustion(|| {
                     let written = self.write_epochs(DurabilityLevel::PowerLoss);
@@ -351,7 +351,7 @@ impl LogState {
                 checkpoint::replace_atomically(&*environment.disk, &path, &bytes, durability);
             environment.check_io("write a producer snapshot", written)?;
         }
-        *self.epochs.write() = seed.epochs.clone();
+        self.change_epochs(|it| *it = seed.epochs.clone());
         environment.check_io("write leader epochs", self.write_epochs(DurabilityLevel::PowerLoss))
     }
 
@@ -396,7 +396,7 @@ impl LogState {
         self.reset_offsets(start, end);
         self.note_reached_offset(ReachedOffset::Exactly(end));
         self.recompute_sealed_bytes();
-        tail.epochs_changed |= self.epochs.write().truncate_to(end);
+        tail.epochs_changed |= self.change_epochs(|it| it.truncate_to(end));
         tail.is_trimmed = true;
         tail.first_timestamp = None;
         tail.created_at = now;

@@ -23,6 +23,7 @@ use crate::log::current_location::LogPlace;
 use crate::log::damage::LogDamage;
 use crate::log::evidence::IncompleteLog;
 use crate::log::flush::FlushHandle;
+use crate::log::published::PublishedLog;
 use crate::log::reader::LogReader;
 use crate::log::retention::RemovedSegment;
 use crate::log::start_offset::StartHandle;
@@ -64,15 +65,19 @@ pub(crate) enum PlacedBy {
 
 /// The writer of one log.
 #[derive(Debug)]
+#[repr(C)]
 pub struct Log {
+    /// That of `state`, one load closer.
+    published: Arc<PublishedLog>,
     pub(crate) state: Arc<LogState>,
-    /// The same state, for handles that follow the log when it moves to another directory.
-    pub(crate) place: Arc<LogPlace>,
-    /// The share of the reserve that its batches may use.
-    pub(crate) purpose: Purpose,
-    pub(crate) incomplete: Option<IncompleteLog>,
     /// See [`Log::reserve_offsets`].
     pub(crate) reserved_end: Option<Offset>,
+    /// The share of the reserve that its batches may use.
+    pub(crate) purpose: Purpose,
+    // Appends use only the fields above.
+    /// The same state, for handles that follow the log when it moves to another directory.
+    pub(crate) place: Arc<LogPlace>,
+    pub(crate) incomplete: Option<IncompleteLog>,
     /// The log start offset when the log was opened.
     pub(crate) opened_start: Offset,
     /// Records below this offset are from before the log was opened. They may be committed although
@@ -93,6 +98,7 @@ impl Log {
         let opened_start = state.log_start();
         Self {
             purpose: Purpose::of_log(&state.topic, state.topic_id),
+            published: Arc::clone(&state.published),
             state,
             place,
             incomplete: None,
@@ -103,6 +109,14 @@ impl Log {
             before_reboot: None,
             rejected_files: Vec::new(),
         }
+    }
+
+    /// Makes a copy in another directory the log, for this writer and for all readers and handles.
+    pub(crate) fn move_to(&mut self, state: Arc<LogState>) {
+        self.place.move_to(Arc::clone(&state));
+        self.published.set_successor(Arc::clone(&state.published));
+        self.published = Arc::clone(&state.published);
+        self.state = state;
     }
 
     pub fn topic(&self) -> &str {
@@ -136,8 +150,9 @@ impl Log {
     }
 
     /// Returns the offset below which everything is durable.
+    #[inline]
     pub fn flushed_offset(&self) -> Offset {
-        self.state.durable_end()
+        self.published.durable_end()
     }
 
     /// Makes sure that the metadata log can take `bytes` more, and still leaves the space for
@@ -152,41 +167,47 @@ impl Log {
     }
 
     /// Returns the first readable offset, in the remote tier if the log has one.
+    #[inline]
     pub fn log_start_offset(&self) -> Offset {
-        self.state.earliest_offset()
+        self.published.earliest_offset()
     }
 
     /// Returns the first offset on the disk.
+    #[inline]
     pub fn local_start_offset(&self) -> Offset {
-        self.state.log_start()
+        self.published.log_start()
     }
 
     /// Returns the offset after the last record.
+    #[inline]
     pub fn log_end_offset(&self) -> Offset {
-        self.state.log_end()
+        self.published.log_end()
     }
 
     /// Returns the offset after the last committed record, as set by the caller.
+    #[inline]
     pub fn high_watermark(&self) -> Offset {
-        self.state.high_watermark()
+        self.published.high_watermark()
     }
 
+    #[inline]
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
-        self.state.epochs.read().latest()
+        self.published.latest_epoch()
     }
 
     /// Starts a leader epoch at the log end before anything is written in it, so that the previous
     /// epoch ends here (KIP-101). This does not survive a restart.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
         let mut tail = self.state.tail.lock();
-        tail.epochs_changed |= self.state.epochs.write().assign(epoch, self.state.log_end());
+        tail.epochs_changed |=
+            self.state.change_epochs(|it| it.assign(epoch, self.state.log_end()));
     }
 
     /// Forgets epochs that have no records. A former leader calls this when it becomes a follower:
     /// the new leader may send records of an older epoch for the same offsets.
     pub fn forget_unwritten_epochs(&mut self) {
         let mut tail = self.state.tail.lock();
-        tail.epochs_changed |= self.state.epochs.write().truncate_to(self.state.log_end());
+        tail.epochs_changed |= self.state.change_epochs(|it| it.truncate_to(self.state.log_end()));
     }
 
     /// Returns the records lost when the log was opened, or `None` if all were readable.
@@ -206,7 +227,8 @@ impl Log {
     /// Changes the settings, from the next append on.
     pub fn set_config(&mut self, config: LogConfig) {
         self.state.set_tiered(config.local_retention.is_some());
-        self.state.config.store(Arc::new(config));
+        let config = self.state.environment.configs.share(config);
+        self.state.set_config(&mut self.state.tail.lock(), config);
     }
 
     /// Returns the log's active producers, ordered by id.
@@ -242,8 +264,9 @@ impl Log {
 
     /// Returns the first offset of the oldest transaction that is open, or whose marker may be
     /// among damaged batches. The last stable offset is the minimum of this and the high watermark.
+    #[inline]
     pub fn first_open_transaction_offset(&self) -> Option<Offset> {
-        self.state.tail.lock().producers.first_undecided_offset()
+        self.state.tail.first_undecided_offset()
     }
 
     /// Appends one batch as the partition's leader: validates it, detects duplicates, assigns
@@ -257,7 +280,9 @@ impl Log {
         context: AppendContext,
     ) -> Result<AppendInfo, AppendError> {
         let batch = admission::single_batch(batch)?;
-        let admitted = self.state.admit(batch, context.origin, context.now, None)?;
+        self.state.ensure_available()?;
+        let admitted =
+            admission::admit(batch, &self.state.config.load(), context.origin, context.now, None)?;
         self.append_admitted(admitted, context)
     }
 
@@ -272,7 +297,7 @@ impl Log {
         state.ensure_available()?;
         let mut tail = state.tail.lock();
         let base_offset = state.log_end();
-        let latest = state.epochs.read().latest().unwrap_or(LeaderEpoch::NONE);
+        let latest = state.latest_epoch().unwrap_or(LeaderEpoch::NONE);
         if context.leader_epoch < latest {
             return Err(AppendError::StaleLeaderEpoch { latest, found: context.leader_epoch });
         }
@@ -317,6 +342,7 @@ impl Log {
         };
         state.append(&mut tail, incoming, context.now)?;
         update_producer_state(state, &mut tail, change, log_append_time);
+        state.tail.unlock(tail);
         let log_start_offset = state.earliest_offset();
         Ok(AppendInfo {
             base_offset,
@@ -333,6 +359,7 @@ impl Log {
     ///
     /// # Errors
     /// On failure, the batches before the invalid one have been appended.
+    #[inline]
     pub fn append_as_follower(
         &mut self,
         records: &[u8],
@@ -360,7 +387,7 @@ impl Log {
             if found < log_end_offset || last_offset < found || last_offset.0 == i64::MAX {
                 return Err(AppendError::UnexpectedOffset { log_end_offset, found });
             }
-            let latest = state.epochs.read().latest().unwrap_or(LeaderEpoch::NONE);
+            let latest = state.latest_epoch().unwrap_or(LeaderEpoch::NONE);
             if batch.leader_epoch() < latest {
                 return Err(AppendError::StaleLeaderEpoch { latest, found: batch.leader_epoch() });
             }
@@ -384,6 +411,7 @@ impl Log {
             let change = admission::producer_change(&batch, batch.base_offset());
             update_producer_state(state, &mut tail, change, None);
         }
+        state.tail.unlock(tail);
         Ok(state.log_end())
     }
 
@@ -397,12 +425,19 @@ impl Log {
     }
 
     /// Advances the high watermark. It never decreases and never exceeds the log end.
+    #[inline]
     pub fn update_high_watermark(&mut self, offset: Offset) {
-        let (state, offset) = (&*self.state, offset.min(self.state.log_end()));
-        if offset > state.high_watermark() {
-            state.update_written_mark(&mut state.tail.lock(), |mark| mark.committed = offset);
-            state.raise_high_watermark(offset);
+        let offset = offset.min(self.log_end_offset());
+        if offset > self.high_watermark() {
+            self.commit(offset);
         }
+    }
+
+    fn commit(&mut self, offset: Offset) {
+        let mut tail = self.state.tail.lock();
+        self.state.update_written_mark(&mut tail, |mark| mark.committed = offset);
+        self.published.set_high_watermark(offset);
+        self.state.tail.unlock(tail);
     }
 
     /// Returns the epoch that [`Self::set_followed_epoch`] stored, or −1.
@@ -505,8 +540,7 @@ fn check_producer(
             Ok(retried.map(|first| AppendInfo {
                 base_offset: first.first_offset(),
                 last_offset: first.last_offset,
-                log_append_time: (state.config.load().timestamp_type
-                    == LogTimestamps::LogAppendTime)
+                log_append_time: (tail.config.timestamp_type == LogTimestamps::LogAppendTime)
                     .then_some(first.timestamp),
                 log_start_offset: Offset::NONE,
                 duplicate: true,

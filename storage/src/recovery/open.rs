@@ -236,6 +236,8 @@ pub(crate) fn recover<R: RecoveryRules>(
     };
     let tail = LogTail {
         writer: None,
+        active: None,
+        config: environment.configs.share(target.config),
         mark,
         buffering: Buffering::default(),
         is_trimmed: recovery.is_trimmed,
@@ -260,7 +262,6 @@ pub(crate) fn recover<R: RecoveryRules>(
     let (kept, foreign_tail) = (recovery.kept, target.marks.foreign_tail);
     let epochs = recovery.epochs;
     let beginning = InitialLogState {
-        config: target.config,
         topic: target.topic,
         topic_id: target.topic_id,
         partition: target.partition,

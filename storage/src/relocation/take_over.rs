@@ -81,8 +81,7 @@ impl LogRelocation {
         // The copy is now the log, irrevocably.
         new.mark_names_dirty();
         self.target.adopt(&new);
-        log.place.move_to(Arc::clone(&new));
-        log.state = Arc::clone(&new);
+        log.move_to(Arc::clone(&new));
         source.set_deleted();
         if log.loss_report_path().exists() {
             log.register_loss_report();
@@ -137,11 +136,11 @@ fn inherit(source: &LogState, copy: &mut Log) -> Result<(), StorageError> {
     }
     let old = source.tail.lock();
     let mut new = copy.state.tail.lock();
-    *copy.state.epochs.write() = source.epochs.read().clone();
+    copy.state.change_epochs(|it| *it = source.epochs.read().clone());
     new.epochs_changed = true;
     new.producers = old.producers.clone();
     new.producers_changed = true;
     copy.state.suspect_doubted(&new);
-    copy.state.config.store(source.config.load_full());
+    copy.state.set_config(&mut new, source.config.load_full());
     Ok(())
 }

@@ -9,11 +9,12 @@ use crate::disk::descriptors::FileId;
 
 /// What is in memory of a segment's `.gaps` file.
 #[derive(Debug, Default)]
+#[repr(C)]
 pub(crate) struct GapFile {
-    pub(super) state: Mutex<GapFileState>,
     /// The log may end after its last batch, so that the next batch follows a gap.
     pub(super) may_end_in_gap: AtomicBool,
     pub(super) is_unsynced: AtomicBool,
+    pub(super) state: Mutex<GapFileState>,
 }
 
 #[derive(Debug, Default)]

@@ -28,6 +28,10 @@ impl SegmentIntegrity {
         self.is_suspect.load(Ordering::Acquire) || !self.damage.lock().is_empty()
     }
 
+    pub(super) fn was_damaged(&self) -> bool {
+        self.was_damaged.load(Ordering::Acquire)
+    }
+
     /// Lets reads go around the ranges that are in `damage` now.
     pub(super) fn publish_damage(&self) {
         self.was_damaged.fetch_or(!self.damage.lock().is_empty(), Ordering::AcqRel);
@@ -35,7 +39,7 @@ impl SegmentIntegrity {
 
     /// The position of the unconfirmed batches at which a search for `offset` starts, if it does.
     pub(crate) fn unconfirmed_position(&self, offset: Offset) -> Option<usize> {
-        let damage = self.was_damaged.load(Ordering::Acquire).then(|| self.damage.lock())?;
+        let damage = self.was_damaged().then(|| self.damage.lock())?;
         let range = damage.iter().find(|it| (it.offsets.end..it.unconfirmed.end).contains(&offset));
         range.map(|range| range.bytes.end as usize)
     }
@@ -43,7 +47,7 @@ impl SegmentIntegrity {
     /// The position of the intact batch after the last known damage below `offset`, or 0. A search
     /// starts there, so that other replicas can get every intact batch.
     pub(super) fn position_after_damage(&self, offset: Offset, limit: usize) -> usize {
-        if !self.was_damaged.load(Ordering::Acquire) {
+        if !self.was_damaged() {
             return 0;
         }
         let damage = self.damage.lock();

@@ -9,7 +9,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -30,6 +30,7 @@ use crate::segment::gap_state::GapFile;
 use crate::segment::integrity::SegmentIntegrity;
 use crate::segment::recent_ends::RecentEnds;
 use crate::segment::verified::VerifiedRanges;
+use crate::use_time::UseTime;
 
 pub(crate) mod batch_check;
 pub(crate) mod batch_walk;
@@ -119,25 +120,32 @@ impl TimestampOffset {
 }
 
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct Segment {
     pub(crate) base_offset: Offset,
+    size: AtomicU64,
+    /// Bytes from here on were checked a moment ago, when this process appended them.
+    checked_from: AtomicU64,
+    used_at: UseTime,
+    /// Rolled: nothing is appended any more.
+    pub(crate) sealed: AtomicBool,
+    /// Whether an empty batch was seen in it. This process has appended, recovered or verified
+    /// every byte that a reader gets, so none is missed.
+    has_empty_batches: AtomicBool,
+    recent_ends: RecentEnds,
+    pub(crate) integrity: SegmentIntegrity,
+    pub(crate) gaps: GapFile,
+    // Most appends, and reads of recent batches, use only the fields above.
     pub(crate) directory: Arc<Path>,
     pub(crate) log: LogNumber,
     pub(crate) file_id: FileId,
-    size: AtomicU64,
-    recent_ends: RecentEnds,
-    /// Bytes from here on were checked a moment ago, when this process appended them.
-    checked_from: AtomicU64,
     /// Bytes before that whose checksums were verified since they came from the disk.
     verified: Mutex<VerifiedRanges>,
-    pub(crate) integrity: SegmentIntegrity,
-    pub(crate) gaps: GapFile,
     map: ArcSwapOption<SegmentMap>,
     /// Every map that readers may have views of, including replaced ones.
     maps: Arc<Mutex<Vec<Weak<SegmentMap>>>>,
     /// Pages below this position may be queued in sockets: see [`crate::FileView`].
     pub(crate) sent_end: Arc<AtomicU64>,
-    used_at: AtomicU32,
     pub(crate) offset_index: ArcSwap<OffsetIndex>,
     pub(crate) time_index: Mutex<TimeIndex>,
     pub(crate) transactions: Mutex<Option<TransactionIndex>>,
@@ -146,17 +154,12 @@ pub(crate) struct Segment {
     pub(crate) earliest_delete_horizon: OnceLock<Timestamp>,
     /// `None` until it is needed and the time index is read.
     pub(crate) largest: Mutex<Option<TimestampOffset>>,
-    /// Rolled: nothing is appended any more.
-    pub(crate) sealed: AtomicBool,
     /// Sealed, trimmed, indexes written.
     pub(crate) finished: AtomicBool,
     /// Compaction has replaced it by another segment, whose files may have the same names.
     replaced: AtomicBool,
     /// Its file is about to be removed, and an open descriptor would keep its space.
     is_closed: AtomicBool,
-    /// Whether an empty batch was seen in it. This process has appended, recovered or verified
-    /// every byte that a reader gets, so none is missed.
-    has_empty_batches: AtomicBool,
     /// A write failed for lack of space, or faulted.
     has_failed_write: AtomicBool,
     /// Part of that write may still be in the file.
@@ -193,7 +196,7 @@ impl Segment {
             map: ArcSwapOption::empty(),
             maps: Arc::default(),
             sent_end: Arc::default(),
-            used_at: AtomicU32::new(environment.seconds()),
+            used_at: UseTime::new(environment.seconds()),
             offset_index: ArcSwap::default(),
             time_index: Mutex::default(),
             transactions: Mutex::new(None),
@@ -263,6 +266,20 @@ impl Segment {
     fn fresh_position(&self, offset: Offset, limit: usize) -> Option<usize> {
         let position = self.recent_ends.position_of(self.relative(offset))?;
         (position <= limit && self.is_trusted(position)).then_some(position)
+    }
+
+    /// Returns the bytes between two recent batch boundaries, if they are in memory and any reader
+    /// may have them unchecked.
+    pub(crate) fn fresh_range(
+        &self,
+        map: &SegmentMap,
+        offsets: Range<Offset>,
+    ) -> Option<Range<usize>> {
+        self.used_at.note_use();
+        let end = self.recent_ends.position_of(self.relative(offsets.end))?;
+        let start = self.fresh_position(offsets.start, end)?;
+        let is_plain = !self.has_empty_batches() && !self.integrity.was_damaged();
+        (is_plain && self.is_hot(map, start)).then_some(start..end)
     }
 
     /// The offset relative to the base, saturated: an index key.
@@ -361,7 +378,7 @@ impl Segment {
         if self.map.load().is_none() {
             return true;
         }
-        let is_idle = now.saturating_sub(self.used_at.load(Ordering::Relaxed)) >= idle_seconds;
+        let is_idle = now.saturating_sub(self.used_at.last(|| now)) >= idle_seconds;
         if is_idle {
             self.map.store(None);
             self.verified.lock().suspend(now);
@@ -377,7 +394,7 @@ impl Segment {
         &self,
         environment: &DirectoryEnvironment,
     ) -> Result<Option<Arc<SegmentMap>>, StorageError> {
-        self.used_at.store(environment.seconds(), Ordering::Relaxed);
+        self.used_at.note_use_at(environment.seconds());
         let size = usize::try_from(self.size()).unwrap_or(usize::MAX);
         if let Some(map) = self.map.load_full() {
             self.forget_evicted_end(&map);
@@ -579,21 +596,39 @@ impl Segment {
         Ok(())
     }
 
-    /// Adds index entries for a batch that was appended at `position`.
-    pub(crate) fn index(&self, last_offset: Offset, position: usize, largest: TimestampOffset) {
-        let Ok(position) = u32::try_from(position) else { return };
-        let relative_offset = self.relative(last_offset);
-        self.offset_index.load().push(OffsetEntry { relative_offset, position });
-        self.note_time(largest);
+    /// Adds index entries for a batch that was appended at `position`. Returns
+    /// [`Self::next_index_bytes`].
+    pub(crate) fn index(
+        &self,
+        last_offset: Offset,
+        position: usize,
+        largest: TimestampOffset,
+    ) -> usize {
+        let (offsets, mut times) = (self.offset_index.load(), self.time_index.lock());
+        if let Ok(position) = u32::try_from(position) {
+            offsets.push(OffsetEntry { relative_offset: self.relative(last_offset), position });
+            self.push_time(&mut times, largest);
+        }
+        next_index_bytes(&offsets, &times)
+    }
+
+    /// Returns the size of the larger index with one more entry.
+    pub(crate) fn next_index_bytes(&self) -> usize {
+        next_index_bytes(&self.offset_index.load(), &self.time_index.lock())
     }
 
     /// Adds a time index entry for the largest timestamp so far.
     pub(crate) fn note_time(&self, largest: TimestampOffset) {
-        if largest.offset.0 >= 0 {
-            self.time_index.lock().push(TimeEntry {
-                timestamp: largest.timestamp,
-                relative_offset: self.relative(largest.offset),
-            });
+        self.push_time(&mut self.time_index.lock(), largest);
+    }
+
+    fn push_time(
+        &self,
+        times: &mut TimeIndex,
+        TimestampOffset { timestamp, offset }: TimestampOffset,
+    ) {
+        if offset.0 >= 0 {
+            times.push(TimeEntry { timestamp, relative_offset: self.relative(offset) });
         }
     }
 
@@ -728,6 +763,10 @@ impl Segment {
         });
         work(index)
     }
+}
+
+fn next_index_bytes(offsets: &OffsetIndex, times: &TimeIndex) -> usize {
+    (offsets.file_bytes() + 8).max(times.file_bytes() + 12)
 }
 
 fn open_or_create(environment: &DirectoryEnvironment, path: &Path) -> io::Result<File> {

@@ -26,6 +26,7 @@ mod mapping_faults;
 mod mirrored;
 mod model;
 mod producers;
+mod recent_reads;
 mod recovery;
 mod relocation;
 mod relocation_model;

@@ -28,6 +28,7 @@ use milena_protocol::record::batch::{Batch, crc32c};
 
 use self::spent_sequences::SpentSequences;
 use crate::error::AppendError;
+use crate::id_map::IdMap;
 use crate::index::AbortedTransaction;
 
 const RETAINED_BATCHES: usize = 5;
@@ -181,7 +182,7 @@ impl ProducerStateEntry {
 
     fn remember(&mut self, batch: ProducerBatch) {
         if usize::from(self.batch_count) == RETAINED_BATCHES {
-            self.batches.rotate_left(1);
+            self.batches.copy_within(1.., 0);
         } else {
             self.batch_count += 1;
         }
@@ -202,7 +203,7 @@ impl ProducerStateEntry {
 /// The producers of one log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProducerStateManager {
-    by_id: HashMap<ProducerId, ProducerStateEntry>,
+    by_id: IdMap<ProducerId, ProducerStateEntry>,
     /// Open transactions by first offset: the first of them bounds the last stable offset.
     open: OrdMap<Offset, ProducerId>,
     doubt: Option<ProducerDoubt>,
@@ -490,6 +491,9 @@ impl ProducerStateManager {
 
     /// Returns the offset from which transactions are open, or may be.
     pub(crate) fn first_undecided_offset(&self) -> Option<Offset> {
+        if self.doubt.is_none() && self.open.is_empty() {
+            return None;
+        }
         let doubt = self.doubt.filter(|it| !it.is_accepted || self.has_transactional_producers());
         self.first_open_offset().into_iter().chain(doubt.map(|it| it.stable_end)).min()
     }

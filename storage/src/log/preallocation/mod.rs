@@ -24,6 +24,7 @@ use crate::environment::{PageRequest, PopulateRequest};
 use crate::error::StorageError;
 use crate::log::append::WRITE_FROM_BYTES;
 use crate::log::growth_rate::{AHEAD, GrowthPace, NextSegment, PreparedSegment};
+use crate::log::published::PublishedWriter;
 use crate::log::state::{LogState, LogTail};
 use crate::segment::{Segment, SegmentFileKind};
 use crate::space::Purpose;
@@ -89,27 +90,51 @@ impl LogState {
     }
 
     /// Ensures that `bytes` can be written at `position`.
+    #[inline]
     pub(crate) fn make_room(
         &self,
         tail: &mut LogTail,
-        segment: &Segment,
+        segment: &Arc<Segment>,
         position: usize,
         bytes: usize,
         purpose: Purpose,
     ) -> Result<(), StorageError> {
-        match self.try_allocate_for_write(tail, segment, position, bytes, purpose) {
-            // The space of the next segment is of more use here.
-            Err(StorageError::Full) if self.drop_prepared(tail) => {
-                self.try_allocate_for_write(tail, segment, position, bytes, purpose)
+        let (environment, end) = (&self.environment, position + bytes);
+        if !tail.writer.as_ref().is_some_and(|it| end <= it.allocated() && it.is_intact()) {
+            match self.try_allocate_for_write(tail, segment, position, bytes, purpose) {
+                // The space of the next segment is of more use here.
+                Err(StorageError::Full) if self.drop_prepared(tail) => {
+                    self.try_allocate_for_write(tail, segment, position, bytes, purpose)?;
+                }
+                made => made?,
             }
-            made => made,
         }
+        let writer = tail.writer.as_mut().expect("an allocation attaches a writer");
+        let capacity = (self.segment_limit(&tail.config) as usize).max(end);
+        let allocated = writer.allocated();
+        if allocated - end < tail.pace.low_bytes && allocated < capacity {
+            tail.pace.low_bytes = 0;
+            environment.maintenance.request_pages(PageRequest::Space(self.number));
+        }
+        let soon_filled = (tail.pace.ahead_bytes / AHEAD.as_secs() as usize).min(LARGEST_CHUNK);
+        if bytes < WRITE_FROM_BYTES
+            && writer.takes_mapped_writes()
+            && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, soon_filled)
+        {
+            let map = Arc::downgrade(writer.map());
+            environment
+                .maintenance
+                .request_pages(PageRequest::Populate(PopulateRequest { map, range }));
+        }
+        self.look_ahead(tail, capacity, end);
+        Ok(())
     }
 
+    #[cold]
     fn try_allocate_for_write(
         &self,
         tail: &mut LogTail,
-        segment: &Segment,
+        segment: &Arc<Segment>,
         position: usize,
         bytes: usize,
         purpose: Purpose,
@@ -130,7 +155,7 @@ impl LogState {
                 let writer = segment.open_writer(environment, &self.key(), mapped_bytes)?;
                 tail.is_trimmed = false;
                 environment.maintenance.mark_active(self.number);
-                empty.insert(writer)
+                empty.insert(PublishedWriter::new(&self.published, segment, writer))
             }
         };
         let allocated = writer.allocated();
@@ -155,21 +180,7 @@ impl LogState {
             }
             tail.pace.note_allocation(writer.allocated() - end);
             self.report_size((writer.allocated() - position) as u64);
-        } else if allocated - end < tail.pace.low_bytes && allocated < capacity {
-            tail.pace.low_bytes = 0;
-            environment.maintenance.request_pages(PageRequest::Space(self.number));
         }
-        let soon_filled = (tail.pace.ahead_bytes / AHEAD.as_secs() as usize).min(LARGEST_CHUNK);
-        if bytes < WRITE_FROM_BYTES
-            && writer.takes_mapped_writes()
-            && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, soon_filled)
-        {
-            let map = Arc::downgrade(writer.map());
-            environment
-                .maintenance
-                .request_pages(PageRequest::Populate(PopulateRequest { map, range }));
-        }
-        self.look_ahead(tail, capacity, end);
         Ok(())
     }
 
@@ -234,7 +245,7 @@ impl LogState {
 
     /// Drops the writer, and waits until no other thread changes the length of its file.
     pub(crate) fn close_writer(&self, tail: &mut LogTail) {
-        tail.writer = None;
+        (tail.writer, tail.active) = (None, None);
         drop(self.resizing.lock());
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::Compression;
 use milena_protocol::record::batch::{Batch, TimestampType};
@@ -20,10 +20,12 @@ use crate::log::admission::{self, AdmittedBatch, AppendOrigin, ContentCheck};
 use crate::log::current_location::LogPlace;
 use crate::log::derived::aborted::AbortedSearch;
 use crate::log::derived::lookup_indexes;
+use crate::log::published::PublishedLog;
 use crate::log::state::LogState;
 use crate::segment::{BatchPosition, Segment, TimestampOffset};
 use records::SearchOutcome;
 
+mod recent;
 pub(super) mod records;
 
 /// The number of attempts of a read while segments are being removed.
@@ -140,12 +142,14 @@ pub struct FoundOffset {
 /// Shared, lock-free reading of one log, also after it has moved to another directory.
 #[derive(Clone, Debug)]
 pub struct LogReader {
+    published: Arc<PublishedLog>,
     place: Arc<LogPlace>,
 }
 
 impl LogReader {
     pub(crate) fn new(place: Arc<LogPlace>) -> Self {
-        Self { place }
+        let published = Arc::clone(&place.load().published);
+        Self { published, place }
     }
 
     pub(crate) fn state(&self) -> Arc<LogState> {
@@ -154,13 +158,13 @@ impl LogReader {
 
     /// Whether [`Self::admit`] converts batches of this codec to another one.
     pub fn recompresses(&self, codec: Compression) -> bool {
-        let compression = self.place.load().config.load().compression;
+        let compression = self.published.current().config.load().compression;
         matches!(compression, LogCompression::Fixed(target, _) if target != codec)
     }
 
     /// Returns what the topic requires of the schemas of its records.
     pub fn schema_validation(&self) -> Option<Arc<SchemaValidation>> {
-        self.place.load().config.load().schema_validation.clone()
+        self.published.current().config.load().schema_validation.clone()
     }
 
     /// Validates a client's batch for a leader append: size, checksum and every record. This is
@@ -173,11 +177,12 @@ impl LogReader {
         now: Timestamp,
         check: Option<ContentCheck<'_>>,
     ) -> Result<AdmittedBatch<'a>, AppendError> {
-        self.place.load().admit(batch, origin, now, check)
+        admission::admit(batch, &self.published.current().config.load(), origin, now, check)
     }
 
+    #[inline]
     pub fn offsets(&self) -> LogOffsets {
-        let state = self.place.load();
+        let state = self.published.current();
         let local_start_offset = state.log_start();
         LogOffsets {
             log_start_offset: state.remote.earliest(local_start_offset),
@@ -191,14 +196,14 @@ impl LogReader {
     /// Returns the offset below which the remote tier is known to have this log's records, or
     /// `None` if the log is not tiered.
     pub fn uploaded_end(&self) -> Option<Offset> {
-        let remote = &self.place.load().remote;
+        let remote = &self.published.current().remote;
         remote.is_tiered().then(|| remote.uploaded_end())
     }
 
     /// Returns whether a tiered log lacks the stored start of both tiers. The remote tier may then
     /// have records below its log start offset that were never deleted.
     pub fn is_start_assumed(&self) -> bool {
-        self.place.load().remote.assumes_start()
+        self.published.current().remote.assumes_start()
     }
 
     /// Returns whether this log is individually offline, because another program truncated one of
@@ -208,17 +213,17 @@ impl LogReader {
     }
 
     /// Returns whether its data directory is [full](crate::SpaceState::Full).
+    #[inline]
     pub fn is_directory_full(&self) -> bool {
-        self.place.load().environment.space.is_full()
+        self.published.current().environment.space.is_full()
     }
 
     /// Returns how long a producer should wait after appending `bytes`: zero, unless the disk has
     /// fallen behind. Waiting keeps the log from overflowing into the page cache. Call it once per
     /// append; `now` is only called if the disk is behind.
     pub fn pace(&self, bytes: usize, now: impl FnOnce() -> Instant) -> Duration {
-        let state = self.place.load();
-        let buffer = &state.environment.write_buffer;
-        let is_paced = buffer.is_paced() && state.active().is_buffered();
+        let buffer = &self.published.current().environment.write_buffer;
+        let is_paced = buffer.is_paced() && self.state().active().is_buffered();
         if is_paced { buffer.take_turn(bytes, now()) } else { Duration::ZERO }
     }
 
@@ -233,19 +238,59 @@ impl LogReader {
     /// # Errors
     /// `OutOfRange` below the log's start or above its end; at the end the slice is empty.
     pub fn read(&self, from: Offset, limit: ReadLimit) -> Result<ReadSlice, ReadError> {
+        if let Some(slice) = self.read_recent(from, limit, None) {
+            return Ok(slice);
+        }
         let slice = self.read_as(from, limit, BlockingMode::AtFaults)?;
         Ok(slice.unwrap_or_else(|| ReadSlice::empty(from)))
     }
 
     /// Like [`read`](Self::read), for a thread that must not block: returns `None` if the batches
-    /// may not be in memory, or are not verified yet. Call [`may_block`](Self::may_block) first,
-    /// which covers the search for them.
+    /// may not be in memory, or are not verified yet.
     pub fn read_in_memory(
         &self,
         from: Offset,
         limit: ReadLimit,
     ) -> Result<Option<ReadSlice>, ReadError> {
+        self.read_without_blocking(from, limit, None)
+    }
+
+    /// Like [`read_in_memory`](Self::read_in_memory), for the many reads of one response: small
+    /// results may be copies that share the allocation of `copies`, which starts empty.
+    #[inline]
+    pub fn read_in_memory_with(
+        &self,
+        from: Offset,
+        limit: ReadLimit,
+        copies: &mut BytesMut,
+    ) -> Result<Option<ReadSlice>, ReadError> {
+        self.read_without_blocking(from, limit, Some(copies))
+    }
+
+    fn read_without_blocking(
+        &self,
+        from: Offset,
+        limit: ReadLimit,
+        copies: Option<&mut BytesMut>,
+    ) -> Result<Option<ReadSlice>, ReadError> {
+        if let Some(slice) = self.read_recent(from, limit, copies) {
+            return Ok(Some(slice));
+        }
+        if self.may_block(from, limit) && from >= self.published.current().log_start() {
+            return Ok(None);
+        }
         self.read_as(from, limit, BlockingMode::Never)
+    }
+
+    fn read_recent(
+        &self,
+        from: Offset,
+        limit: ReadLimit,
+        copies: Option<&mut BytesMut>,
+    ) -> Option<ReadSlice> {
+        let log = self.published.current();
+        let records = recent::read(log, (from, limit.upper), limit.max_bytes, copies)?;
+        Some(ReadSlice { records, first_offset: from })
     }
 
     /// Like [`read`](Self::read), but also loads the result into memory, so that touching it does
@@ -317,7 +362,7 @@ impl LogReader {
         let mut next = from;
         let mut passed_at = Timestamp::NONE;
         for _ in 0..MAX_SKIPPED_BATCHES {
-            next = next.max(self.place.load().log_start());
+            next = next.max(self.published.current().log_start());
             if next >= upper {
                 return Ok(None);
             }
@@ -349,16 +394,24 @@ impl LogReader {
     /// - the largest epoch of this log that is not above `epoch`, and its end;
     /// - if all epochs of this log are newer, `epoch` and the start of the first of them;
     /// - `None` if all are older, or if there are none.
+    #[inline]
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        match self.published.current().end_of_latest(epoch) {
+            Some(end) => Some((epoch, end)),
+            None => self.search_epoch_end(epoch),
+        }
+    }
+
+    fn search_epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let state = self.place.load();
         let epochs = state.epochs.read();
         epochs.end_offset(epoch, state.log_end())
     }
 
     /// The newest leader epoch that wrote to the log.
+    #[inline]
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
-        let state = self.place.load();
-        state.epochs.read().latest()
+        self.published.current().latest_epoch()
     }
 
     /// Returns all leader epochs still in the log.
