@@ -90,8 +90,8 @@ pub struct Feature {
 /// A connection to a broker.
 #[derive(Debug)]
 pub struct Connection {
-    wire: Arc<FramedTransport>,
-    options: ConnectionOptions,
+    pub(crate) wire: Arc<FramedTransport>,
+    pub(crate) options: ConnectionOptions,
     throttle: Arc<Throttle>,
     versions: BTreeMap<i16, Versions>,
     features: Vec<Feature>,
@@ -551,7 +551,7 @@ impl PendingResponse {
     }
 }
 
-fn garbled(wire: &FramedTransport, api: ApiKey, why: &DecodeError) -> ClientError {
+pub(crate) fn garbled(wire: &FramedTransport, api: ApiKey, why: &DecodeError) -> ClientError {
     let address = wire.address().to_owned();
     ClientError::Garbled { address, why: format!("response to {api:?}: {why}") }
 }
@@ -562,7 +562,10 @@ fn highest_common_version(ours: Versions, theirs: Versions) -> Option<i16> {
     (highest >= ours.min.max(theirs.min)).then_some(highest)
 }
 
-fn read_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, DecodeError> {
+pub(crate) fn read_response<R: Request>(
+    bytes: Bytes,
+    version: i16,
+) -> Result<R::Response, DecodeError> {
     let mut reader = skip_header(bytes, response_header_version::<R>(version))?;
     R::Response::read(&mut reader, version)
 }

@@ -62,6 +62,8 @@ pub mod consumer;
 pub mod dead_letters;
 mod entropy;
 pub mod error;
+#[doc(hidden)]
+pub mod exclusive;
 pub mod group;
 pub mod http_client;
 pub mod https;

@@ -13,12 +13,12 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::IoSlice;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -45,12 +45,16 @@ pub type ResponseReceiver = oneshot::Receiver<Result<Bytes, ClientError>>;
 pub struct FramedTransport {
     shared: Arc<TransportShared>,
     frames: mpsc::UnboundedSender<RequestFrame>,
+    /// The reader and the writer come first.
     tasks: Vec<AbortHandle>,
+    /// Each of the two keeps its half locked until it ends.
+    halves: (Weak<AsyncMutex<ReadHalf>>, Weak<AsyncMutex<WriteHalf>>),
 }
 
 #[derive(Debug)]
 struct TransportShared {
     address: String,
+    max_answer_bytes: usize,
     state: Mutex<PipelineState>,
 }
 
@@ -82,18 +86,22 @@ struct RequestFrame {
 impl FramedTransport {
     /// Takes ownership of a socket and starts its reader and writer tasks.
     pub fn new(address: String, read: ReadHalf, write: WriteHalf, max_answer_bytes: usize) -> Self {
-        let shared = Arc::new(TransportShared { address, state: Mutex::default() });
+        let shared =
+            Arc::new(TransportShared { address, max_answer_bytes, state: Mutex::default() });
         let (frames, queue) = mpsc::unbounded_channel();
-        let reader =
-            crate::tasks::spawn(read_responses(Arc::clone(&shared), read, max_answer_bytes));
+        let (read, write) = (Arc::new(AsyncMutex::new(read)), Arc::new(AsyncMutex::new(write)));
+        let halves = (Arc::downgrade(&read), Arc::downgrade(&write));
+        let reader = crate::tasks::spawn(read_responses(Arc::clone(&shared), read));
         let writer = crate::tasks::spawn(write_frames(Arc::clone(&shared), write, queue));
-        Self { shared, frames, tasks: vec![reader.abort_handle(), writer.abort_handle()] }
+        Self { shared, frames, tasks: vec![reader.abort_handle(), writer.abort_handle()], halves }
     }
 
     /// Creates a transport that has only a name. Every frame submitted to it fails.
     pub fn without_socket(address: String) -> Self {
-        let shared = Arc::new(TransportShared { address, state: Mutex::default() });
-        Self { shared, frames: mpsc::unbounded_channel().0, tasks: Vec::new() }
+        let shared =
+            Arc::new(TransportShared { address, max_answer_bytes: 0, state: Mutex::default() });
+        let (tasks, halves) = Default::default();
+        Self { shared, frames: mpsc::unbounded_channel().0, tasks, halves }
     }
 
     /// Returns the address that was dialled.
@@ -138,7 +146,7 @@ impl FramedTransport {
         }
         let id = state.next_correlation_id;
         let chunks = encode(id)?;
-        state.next_correlation_id = id.checked_add(1).unwrap_or(0);
+        state.next_correlation_id = id_after(id);
         let written = if responded {
             state.waiting.push_back((id, sender));
             None
@@ -151,6 +159,28 @@ impl FramedTransport {
         drop(state);
         sent.map_err(|_| self.shared.disconnected("it was closed"))?;
         Ok(outcome)
+    }
+
+    /// Ends the reader and writer tasks, and returns their socket. It fails once this is closed.
+    ///
+    /// # Errors
+    /// When the connection is lost, or has requests in flight.
+    pub async fn take_socket(&self) -> Result<DirectSocket, ClientError> {
+        let shared = Arc::clone(&self.shared);
+        let halves = self.halves.0.upgrade().zip(self.halves.1.upgrade());
+        let (read, write) = halves.ok_or_else(|| shared.loss())?;
+        self.tasks.iter().take(2).for_each(AbortHandle::abort);
+        let (read, write) = (read.lock_owned().await, write.lock_owned().await);
+        let (sender, closed) = oneshot::channel();
+        let mut state = self.shared.state();
+        if state.lost.is_some() || !state.waiting.is_empty() {
+            drop(state);
+            return Err(shared.loss());
+        }
+        let next_id = state.next_correlation_id;
+        state.waiting.push_back((next_id, sender));
+        let (unwritten, frames, expected_id) = (VecDeque::new(), FrameReader::new(read), next_id);
+        Ok(DirectSocket { shared, closed, write, unwritten, frames, next_id, expected_id })
     }
 
     /// Closes the connection once `reason` resolves.
@@ -177,6 +207,65 @@ impl Drop for FramedTransport {
     }
 }
 
+/// A socket without tasks, whose owner writes and reads it while waiting for a response.
+#[derive(Debug)]
+pub struct DirectSocket {
+    shared: Arc<TransportShared>,
+    /// Fails like a pending request when the transport is closed.
+    closed: ResponseReceiver,
+    write: OwnedMutexGuard<WriteHalf>,
+    unwritten: VecDeque<Bytes>,
+    frames: FrameReader,
+    /// The correlation ids of the next request and of the next response.
+    next_id: i32,
+    expected_id: i32,
+}
+
+impl DirectSocket {
+    /// The correlation id that the next queued frame must have.
+    pub fn next_correlation_id(&self) -> i32 {
+        self.next_id
+    }
+
+    pub fn queue(&mut self, frame: Bytes) {
+        self.next_id = id_after(self.next_id);
+        self.unwritten.push_back(frame);
+    }
+
+    /// Writes the queued frames, and reads up to the response with this correlation id.
+    /// Cancel-safe.
+    pub async fn response_to(&mut self, awaited: i32) -> Result<Bytes, ClientError> {
+        let Self { shared, closed, write, unwritten, frames, expected_id, .. } = self;
+        if closed.is_terminated() {
+            return Err(shared.loss());
+        }
+        let exchange = async {
+            while let Some(frame) = unwritten.front_mut() {
+                write.write_all_buf(frame).await.map_err(|error| shared.disconnected(error))?;
+                unwritten.pop_front();
+            }
+            write.flush().await.map_err(|error| shared.disconnected(error))?;
+            loop {
+                let frame = frames.next(shared).await?;
+                let id = std::mem::replace(expected_id, id_after(*expected_id));
+                shared.check_correlation_id(&frame, id)?;
+                if id == awaited {
+                    return Ok(frame);
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = closed => Err(shared.loss()),
+            response = exchange => response,
+        }
+    }
+}
+
+fn id_after(correlation_id: i32) -> i32 {
+    correlation_id.checked_add(1).unwrap_or(0)
+}
+
 impl TransportShared {
     fn state(&self) -> std::sync::MutexGuard<'_, PipelineState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -188,6 +277,19 @@ impl TransportShared {
 
     fn garbled(&self, why: impl ToString) -> ClientError {
         ClientError::Garbled { address: self.address.clone(), why: why.to_string() }
+    }
+
+    /// Why the connection can no longer be used.
+    fn loss(&self) -> ClientError {
+        self.state().lost.clone().unwrap_or_else(|| self.disconnected("it was closed"))
+    }
+
+    fn check_correlation_id(&self, mut frame: &[u8], id: i32) -> Result<(), ClientError> {
+        match frame.try_get_i32() {
+            Ok(got) if got == id => Ok(()),
+            Ok(got) => Err(self.garbled(format!("a response to request {got} instead of {id}"))),
+            Err(_) => Err(self.garbled("a response without a correlation id")),
+        }
     }
 
     /// Marks the connection as lost and fails all pending requests. Only the first reason is kept.
@@ -203,11 +305,11 @@ impl TransportShared {
     }
 }
 
-async fn read_responses(shared: Arc<TransportShared>, mut read: ReadHalf, max_bytes: usize) {
-    let mut buffer = ResponseBuffer::default();
+async fn read_responses(shared: Arc<TransportShared>, read: Arc<AsyncMutex<ReadHalf>>) {
+    let mut frames = FrameReader::new(read.lock_owned().await);
     let mut responses = 0u64;
     loop {
-        match read_response(&shared, &mut read, &mut buffer, max_bytes).await {
+        match frames.next(&shared).await {
             Ok(frame) => {
                 responses += 1;
                 if let Err(why) = deliver(&shared, frame) {
@@ -227,27 +329,43 @@ async fn read_responses(shared: Arc<TransportShared>, mut read: ReadHalf, max_by
     }
 }
 
-/// Reads one whole response, without its length prefix.
-async fn read_response(
-    shared: &TransportShared,
-    read: &mut ReadHalf,
-    buffer: &mut ResponseBuffer,
-    max_bytes: usize,
-) -> Result<Bytes, ClientError> {
-    fill(shared, read, buffer, 4).await?;
-    let announced = buffer.take_length();
-    let length = usize::try_from(announced)
+/// Divides what a socket receives into frames.
+#[derive(Debug)]
+struct FrameReader {
+    read: OwnedMutexGuard<ReadHalf>,
+    buffer: ResponseBuffer,
+    /// The length of the next frame, once its prefix has been taken.
+    length: Option<usize>,
+}
+
+impl FrameReader {
+    fn new(read: OwnedMutexGuard<ReadHalf>) -> Self {
+        Self { read, buffer: ResponseBuffer::default(), length: None }
+    }
+
+    /// Reads one whole response, without its length prefix. Cancel-safe.
+    async fn next(&mut self, shared: &TransportShared) -> Result<Bytes, ClientError> {
+        loop {
+            fill(shared, &mut self.read, &mut self.buffer, self.length.unwrap_or(4)).await?;
+            if let Some(length) = self.length.take() {
+                return Ok(self.buffer.take_frame(length));
+            }
+            self.length = Some(check_length(shared, self.buffer.take_length())?);
+        }
+    }
+}
+
+fn check_length(shared: &TransportShared, announced: i32) -> Result<usize, ClientError> {
+    usize::try_from(announced)
         .ok()
-        .filter(|length| (4..=max_bytes).contains(length))
+        .filter(|length| (4..=shared.max_answer_bytes).contains(length))
         .ok_or_else(|| match announced {
             HTTP => shared.garbled("this is an HTTP port; use the Kafka port, 9092 by default"),
             _ if announced >> 16 == TLS_ALERT => shared.garbled(
                 "this port uses TLS; set security.protocol to SSL, or to SASL_SSL with credentials",
             ),
             _ => shared.garbled(format!("a response of {announced} bytes")),
-        })?;
-    fill(shared, read, buffer, length).await?;
-    Ok(buffer.take_frame(length))
+        })
 }
 
 /// Reads until the buffer holds `needed` bytes.
@@ -275,9 +393,6 @@ async fn fill(
 
 /// Passes a response to the oldest pending request, whose correlation id it must have.
 fn deliver(shared: &TransportShared, frame: Bytes) -> Result<(), ClientError> {
-    let mut peek = frame.clone();
-    let got =
-        peek.try_get_i32().map_err(|_| shared.garbled("a response without a correlation id"))?;
     let waiting = {
         let mut state = shared.state();
         state.abandoned_deadline = None;
@@ -286,8 +401,7 @@ fn deliver(shared: &TransportShared, frame: Bytes) -> Result<(), ClientError> {
     let Some((id, sender)) = waiting else {
         return Err(shared.garbled("a response without a request"));
     };
-    if id != got {
-        let why = shared.garbled(format!("a response to request {got} instead of {id}"));
+    if let Err(why) = shared.check_correlation_id(&frame, id) {
         let _ = sender.send(Err(why.clone()));
         return Err(why);
     }
@@ -298,9 +412,10 @@ fn deliver(shared: &TransportShared, frame: Bytes) -> Result<(), ClientError> {
 
 async fn write_frames(
     shared: Arc<TransportShared>,
-    mut write: WriteHalf,
+    write: Arc<AsyncMutex<WriteHalf>>,
     mut queue: mpsc::UnboundedReceiver<RequestFrame>,
 ) {
+    let mut write = write.lock_owned().await;
     let mut frames = Vec::new();
     let mut chunks = VecDeque::new();
     let mut written = Vec::new();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_base::collections::{OrdMap, OrdSet};
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::controller::{self, Controller};
@@ -88,6 +89,11 @@ pub struct ReplicationCluster {
 }
 
 pub struct InProcessChannel {
+    link: Arc<InProcessLink>,
+    in_flight: Option<BoxFuture<'static, Result<FetchResponse, LeaderUnreachable>>>,
+}
+
+struct InProcessLink {
     world: Arc<SimulatedNetwork>,
     from: NodeId,
     to: NodeId,
@@ -166,17 +172,17 @@ impl LeaderConnector for CallNetwork {
 
     async fn connect(&self, leader: NodeId) -> Result<InProcessChannel, LeaderUnreachable> {
         *self.world.connections.lock().entry(self.from).or_default() += 1;
-        let call = InProcessChannel {
+        let call = InProcessLink {
             world: Arc::clone(&self.world),
             from: self.from,
             to: leader,
             interrupted: Notify::new(),
         };
-        call.broker().map(|_| call)
+        call.broker().map(|_| InProcessChannel { link: Arc::new(call), in_flight: None })
     }
 }
 
-impl InProcessChannel {
+impl InProcessLink {
     fn broker(&self) -> Result<Arc<Broker>, LeaderUnreachable> {
         if self.world.is_apart([self.from, self.to]) {
             return Err(LeaderUnreachable("cut off".to_owned()));
@@ -184,9 +190,7 @@ impl InProcessChannel {
         let broker = self.world.brokers.lock().get(&self.to).cloned();
         broker.ok_or_else(|| LeaderUnreachable("not there".to_owned()))
     }
-}
 
-impl LeaderChannel for InProcessChannel {
     async fn fetch(&self, request: &FetchRequest) -> Result<FetchResponse, LeaderUnreachable> {
         *self.world.fetches.lock().entry(self.from).or_default() += 1;
         *self.world.sessions.lock().entry(self.from).or_default() +=
@@ -219,11 +223,23 @@ impl LeaderChannel for InProcessChannel {
         }
         self.broker().map(|_| response)
     }
+}
 
-    fn interrupt(&self, _: &FetchRequest) -> bool {
-        let is_supported = !self.world.has_foreign_leaders.load(Ordering::Relaxed);
+impl LeaderChannel for InProcessChannel {
+    fn send(&mut self, request: &FetchRequest) -> Result<(), LeaderUnreachable> {
+        let (link, request) = (Arc::clone(&self.link), request.clone());
+        self.in_flight = Some(Box::pin(async move { link.fetch(&request).await }));
+        Ok(())
+    }
+
+    async fn receive(&mut self) -> Result<FetchResponse, LeaderUnreachable> {
+        self.in_flight.as_mut().unwrap().await
+    }
+
+    fn interrupt(&mut self, _: &FetchRequest) -> bool {
+        let is_supported = !self.link.world.has_foreign_leaders.load(Ordering::Relaxed);
         if is_supported {
-            self.interrupted.notify_waiters();
+            self.link.interrupted.notify_waiters();
         }
         is_supported
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::BrokerEpoch;
 use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord, TopicRecord};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
-use milena_replication::replicas::fetcher::network::LeaderChannel;
+use milena_replication::replicas::fetcher::network::{LeaderChannel, LeaderConnector};
 use milena_storage::disk::{DiskCalls, FaultDisk};
 use tokio::time::{Instant, timeout};
 
@@ -121,21 +121,24 @@ async fn a_fetch_is_interrupted_over_the_wire() {
     let leader = cluster.broker(1);
     let connector =
         BrokerConnector::new(PeerPurpose::Replication, &leader.config, leader.metadata.clone());
-    let connection = connector.dial(NodeId(1)).await.unwrap();
+    let mut connection = connector.connect(NodeId(1)).await.unwrap();
     let mut request = consume("", 0);
     request.replica_state.replica_id = NodeId(2);
     request.replica_state.replica_epoch = BrokerEpoch(102);
     (request.max_wait_ms, request.min_bytes, request.session_epoch) = (i32::MAX, 1, 0);
     // The interruption arrives together with the fetch, or while that waits.
     for is_waiting in [false, true] {
-        let sessions = leader.fetch_sessions.count();
-        let interrupt = async {
-            if is_waiting {
-                eventually("the fetch waits", || leader.fetch_sessions.count() > sessions).await;
+        let sessions = leader.replicas.fetch_sessions().count();
+        connection.send(&request).unwrap();
+        if is_waiting {
+            let has_session = || leader.replicas.fetch_sessions().count() > sessions;
+            tokio::select! {
+                early = connection.receive() => panic!("the fetch did not wait: {early:?}"),
+                () = eventually("the fetch waits", has_session) => {}
             }
-            assert!(connection.interrupt(&request));
-        };
-        let (response, ()) = tokio::join!(biased; connection.fetch(&request), interrupt);
+        }
+        assert!(connection.interrupt(&request));
+        let response = connection.receive().await;
         assert_eq!(response.unwrap().responses[0].partitions[0].error_code, ErrorCode::NONE);
     }
 }

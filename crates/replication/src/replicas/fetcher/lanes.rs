@@ -8,9 +8,12 @@
 //!
 //! A change is only queued for the lane's task, so it waits for neither a task nor a partition.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::task::Poll;
 
+use futures_util::task::AtomicWaker;
 use milena_base::collections::OrdMap;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -39,8 +42,8 @@ pub struct LaneKey {
 pub struct FetcherLane {
     key: LaneKey,
     changes: Mutex<LaneChanges>,
-    /// Signals that changes have been announced.
-    pub(super) changed: Notify,
+    /// Woken after `is_announced` is set.
+    task: AtomicWaker,
     /// Signals that a throttle has changed, so that withheld partitions may be fetched sooner. This
     /// wakes a waiting task, but never cancels a fetch in flight.
     pub(super) throttle_changed: Notify,
@@ -79,7 +82,7 @@ impl FetcherLane {
         Self {
             key,
             changes: Mutex::default(),
-            changed: Notify::new(),
+            task: AtomicWaker::new(),
             throttle_changed: Notify::new(),
             is_stale: AtomicBool::new(true),
             is_announced: AtomicBool::new(false),
@@ -89,6 +92,14 @@ impl FetcherLane {
 
     pub fn key(&self) -> LaneKey {
         self.key
+    }
+
+    /// Waits until there are changes to take. Only the lane's task may call it.
+    pub(super) fn changed(&self) -> impl Future<Output = ()> {
+        poll_fn(|context| {
+            self.task.register(context.waker());
+            if self.is_announced.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        })
     }
 
     /// Takes the changes, if any have been announced.
@@ -199,7 +210,7 @@ impl FetcherManager {
         for lane in places.lanes.values() {
             if lane.is_stale.swap(false, Ordering::AcqRel) {
                 lane.is_announced.store(true, Ordering::Release);
-                lane.changed.notify_one();
+                lane.task.wake();
                 has_opened |= !lane.has_task.load(Ordering::Acquire);
             }
         }

@@ -2,7 +2,8 @@
 
 use std::future::Future;
 
-use milena_client::connection::Connection;
+use milena_client::error::ClientError;
+use milena_client::exclusive::ExclusiveConnection;
 use milena_protocol::api::fetch::FetchResponse;
 use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::ids::NodeId;
@@ -18,6 +19,12 @@ pub const FETCH_INTERRUPTION: &str = "milena.fetch.interruption";
 #[error("{0}")]
 pub struct LeaderUnreachable(pub String);
 
+impl From<ClientError> for LeaderUnreachable {
+    fn from(error: ClientError) -> Self {
+        Self(error.to_string())
+    }
+}
+
 /// Opens channels to leaders.
 pub trait LeaderConnector: Send + Sync + 'static {
     type Channel: LeaderChannel;
@@ -28,16 +35,16 @@ pub trait LeaderConnector: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Self::Channel, LeaderUnreachable>> + Send;
 }
 
-pub trait LeaderChannel: Send + Sync + 'static {
-    /// Sends a fetch. If the future is dropped before it completes, the channel must be dropped
-    /// too.
-    fn fetch(
-        &self,
-        request: &FetchRequest,
-    ) -> impl Future<Output = Result<FetchResponse, LeaderUnreachable>> + Send;
+/// Carries one fetch at a time. After an error, or to give up a fetch, it must be dropped.
+pub trait LeaderChannel: Send + 'static {
+    /// Starts a fetch, which makes progress in [`Self::receive`].
+    fn send(&mut self, request: &FetchRequest) -> Result<(), LeaderUnreachable>;
+
+    /// Waits for the response to the fetch in flight. Cancel-safe.
+    fn receive(&mut self) -> impl Future<Output = Result<FetchResponse, LeaderUnreachable>> + Send;
 
     /// Makes the leader respond to the fetch in flight at once. Returns false if it cannot.
-    fn interrupt(&self, in_flight: &FetchRequest) -> bool;
+    fn interrupt(&mut self, in_flight: &FetchRequest) -> bool;
 
     /// Whether the next fetch needs a new channel, because this node has a new key.
     fn is_retired(&self) -> bool {
@@ -46,19 +53,24 @@ pub trait LeaderChannel: Send + Sync + 'static {
 }
 
 impl LeaderConnector for BrokerConnector {
-    type Channel = Connection;
+    type Channel = ExclusiveConnection<FetchRequest>;
 
-    async fn connect(&self, leader: NodeId) -> Result<Connection, LeaderUnreachable> {
-        self.dial(leader).await.map_err(|error| LeaderUnreachable(error.to_string()))
+    async fn connect(&self, leader: NodeId) -> Result<Self::Channel, LeaderUnreachable> {
+        let dialed = self.dial(leader).await.map_err(|it| LeaderUnreachable(it.to_string()))?;
+        Ok(ExclusiveConnection::new(dialed).await?)
     }
 }
 
-impl LeaderChannel for Connection {
-    async fn fetch(&self, request: &FetchRequest) -> Result<FetchResponse, LeaderUnreachable> {
-        self.ask(request).await.map_err(|error| LeaderUnreachable(error.to_string()))
+impl LeaderChannel for ExclusiveConnection<FetchRequest> {
+    fn send(&mut self, request: &FetchRequest) -> Result<(), LeaderUnreachable> {
+        Ok(Self::send(self, request)?)
     }
 
-    fn interrupt(&self, in_flight: &FetchRequest) -> bool {
+    async fn receive(&mut self) -> Result<FetchResponse, LeaderUnreachable> {
+        Ok(Self::receive(self).await?)
+    }
+
+    fn interrupt(&mut self, in_flight: &FetchRequest) -> bool {
         let empty = FetchRequest {
             replica_id: in_flight.replica_id,
             replica_state: in_flight.replica_state.clone(),
@@ -66,10 +78,10 @@ impl LeaderChannel for Connection {
             ..Default::default()
         };
         self.features().iter().any(|feature| feature.name == FETCH_INTERRUPTION)
-            && self.version_of::<FetchRequest>().and_then(|it| self.submit(&empty, it)).is_ok()
+            && self.send_unawaited(&empty).is_ok()
     }
 
     fn is_retired(&self) -> bool {
-        Connection::is_retired(self)
+        Self::is_retired(self)
     }
 }

@@ -4,6 +4,7 @@
 //! Partitions come and go within its connection and fetch session. A new one interrupts the fetch
 //! in flight, which the leader would otherwise hold until it has records.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -151,19 +152,20 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                     self.disconnect();
                 }
                 tokio::select! {
-                    () = lane.changed.notified() => {}
+                    () = lane.changed() => {}
                     () = loosened => {}
                     () = reached(due.next_at().map(|at| self.clock.at(at))) => {}
                 }
                 continue;
             }
             let span = self.span();
-            match stages::drive(span.clone(), self.fetch(&mut due)).await {
+            let fetched = stages::drive(span.clone(), pin!(self.fetch(&mut due))).await;
+            match fetched {
                 Ok(responded) if self.accept(&responded) => {
                     // Another lane may have taken over some of its partitions.
                     self.update(&mut due);
-                    let applied = response::apply(&mut due, responded, gate, self.rules.backoff);
-                    stages::drive(span, applied).await;
+                    let applied = response::apply(&mut due, &responded, gate, self.rules.backoff);
+                    stages::drive(span, pin!(applied)).await;
                 }
                 Ok(_) => {}
                 Err(FetchFailure::Abandoned) => self.disconnect(),
@@ -196,13 +198,14 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
 
     async fn connect(&mut self, due: &mut FetchPlan) -> Result<(), FetchFailure> {
         self.disconnect();
+        let leader = self.leader();
         let opening = async {
             self.shared.broker_epoch().await;
-            self.network.connect(self.leader()).await
+            self.network.connect(leader).await
         };
         let opened = tokio::select! {
             biased;
-            () = abandoned(&self.lane, due, &|| None) => Err(FetchFailure::Abandoned),
+            () = abandoned(&self.lane, due) => Err(FetchFailure::Abandoned),
             opened = opening => opened.map_err(FetchFailure::Lost),
         };
         self.channel = Some(opened?);
@@ -212,9 +215,10 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
 
     async fn fetch(&mut self, due: &mut FetchPlan) -> Result<FetchResponse, FetchFailure> {
         if self.channel.as_ref().is_none_or(LeaderChannel::is_retired) {
-            self.connect(due).await?;
+            // Its large future would otherwise be a part of every fetch.
+            Box::pin(self.connect(due)).await?;
         }
-        let (shared, channel) = (&self.shared, self.channel.as_ref().expect("it has connected"));
+        let (shared, channel) = (&self.shared, self.channel.as_mut().expect("it has connected"));
         let replica_epoch = shared.broker_epoch().await;
         let rules = &self.rules;
         let mut request = FetchRequest {
@@ -228,14 +232,24 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         };
         self.session.fill(due, rules.partition_max_bytes, &mut request);
         let _stage = stages::begin("wait for the leader");
-        let interrupt = || {
-            Some(if channel.interrupt(&request) { INTERRUPTED_WAIT } else { UNINTERRUPTED_WAIT })
-        };
-        tokio::select! {
-            // The fetch must be sent before its interruption.
-            biased;
-            responded = channel.fetch(&request) => responded.map_err(FetchFailure::Lost),
-            () = abandoned(&self.lane, due, &interrupt) => Err(FetchFailure::Abandoned),
+        channel.send(&request).map_err(FetchFailure::Lost)?;
+        let mut deadline = None;
+        loop {
+            tokio::select! {
+                biased;
+                responded = channel.receive() => return responded.map_err(FetchFailure::Lost),
+                () = reached(deadline) => return Err(FetchFailure::Abandoned),
+                () = self.lane.changed() => {}
+            }
+            match apply_changes(&self.lane, due) {
+                ChangeEffect::Disconnect => return Err(FetchFailure::Abandoned),
+                ChangeEffect::Interrupt if deadline.is_none() => {
+                    let is_interrupted = channel.interrupt(&request);
+                    let wait = if is_interrupted { INTERRUPTED_WAIT } else { UNINTERRUPTED_WAIT };
+                    deadline = Some(Instant::now() + wait);
+                }
+                ChangeEffect::Interrupt | ChangeEffect::None => {}
+            }
         }
     }
 
@@ -282,27 +296,10 @@ fn apply_changes(lane: &FetcherLane, due: &mut FetchPlan) -> ChangeEffect {
     if has_new { ChangeEffect::Interrupt } else { ChangeEffect::None }
 }
 
-/// Applies a lane's changes while its task waits for the leader, and returns when it must give up.
-/// `interrupt` is called for a new partition, and returns how much longer to wait at most.
-async fn abandoned(
-    lane: &FetcherLane,
-    due: &mut FetchPlan,
-    interrupt: &(dyn Fn() -> Option<Duration> + Sync),
-) {
-    let mut deadline = None;
-    loop {
-        tokio::select! {
-            biased;
-            () = reached(deadline) => return,
-            () = lane.changed.notified() => {}
-        }
-        match apply_changes(lane, due) {
-            ChangeEffect::Disconnect => return,
-            ChangeEffect::Interrupt if deadline.is_none() => {
-                deadline = interrupt().map(|wait| Instant::now() + wait);
-            }
-            ChangeEffect::Interrupt | ChangeEffect::None => {}
-        }
+/// Applies a lane's changes while its task connects, and returns when it must give up.
+async fn abandoned(lane: &FetcherLane, due: &mut FetchPlan) {
+    while apply_changes(lane, due) != ChangeEffect::Disconnect {
+        lane.changed().await;
     }
 }
 
