@@ -29,7 +29,7 @@ pub struct LaneKey {
     pub leader: NodeId,
     /// The data directory that is appended to.
     pub directory: Uuid,
-    /// The number of the lane, below `num.replica.fetchers`.
+    /// The number of the lane among those that are otherwise alike.
     pub index: u32,
     /// Whether records are synced before they are acknowledged.
     pub is_durable: bool,
@@ -125,11 +125,9 @@ impl FetcherManager {
         }
     }
 
-    /// Sets the number of lanes per leader. Returns whether it changed, in which case the
-    /// partitions must be assigned to lanes again.
-    pub fn resize(&self, count: u32) -> bool {
-        let count = count.max(1);
-        self.count.swap(count, Ordering::AcqRel) != count
+    /// Sets the number of lanes per leader. It applies to a partition when that is next assigned.
+    pub fn resize(&self, count: u32) {
+        self.count.store(count.max(1), Ordering::Release);
     }
 
     /// Assigns a partition to a lane of its leader, or removes it if there is no leader. Tasks are
@@ -251,10 +249,16 @@ impl FetcherManager {
 
     fn index_of(&self, TopicIdPartition { topic_id, partition: index }: TopicIdPartition) -> u32 {
         let topic = u128::from_be_bytes(topic_id.0);
-        let mixed = (topic ^ (topic >> 64)).wrapping_add(u128::from(index.0.unsigned_abs()));
-        let count = self.count.load(Ordering::Acquire);
-        u32::try_from(mixed % u128::from(count)).unwrap_or(0)
+        let seed = (topic ^ (topic >> 64)) as u32;
+        lane_index(seed, index, self.count.load(Ordering::Acquire))
     }
+}
+
+/// Spreads partitions by the golden ratio. A leader often has every n-th partition, and a remainder
+/// would put all of those into one of n lanes.
+fn lane_index(seed: u32, index: PartitionIndex, count: u32) -> u32 {
+    let fraction = seed.wrapping_add(index.0.unsigned_abs()).wrapping_mul(0x9e37_79b9);
+    ((u64::from(fraction) * u64::from(count)) >> 32) as u32
 }
 
 impl LaneAssignments {
@@ -274,5 +278,21 @@ impl LaneAssignments {
         let lane = self.lanes.get(&key).expect("a lane with partitions stays open");
         lane.changes.lock().partitions.insert(id, None);
         lane.mark();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_partitions_of_one_leader_use_all_its_lanes() {
+        for brokers in 1..=6 {
+            let mut loads = [0; 4];
+            for nth in 0..40 {
+                loads[lane_index(7, PartitionIndex(nth * brokers), 4) as usize] += 1;
+            }
+            assert!(loads.iter().all(|load| *load >= 7), "{brokers} brokers: {loads:?}");
+        }
     }
 }

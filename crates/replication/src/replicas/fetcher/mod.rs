@@ -1,5 +1,6 @@
 //! Fetching the partitions that this broker follows.
 
+mod lane_count;
 mod lanes;
 pub mod network;
 mod plan;
@@ -7,6 +8,7 @@ mod response;
 mod session;
 mod task;
 
+pub(crate) use lane_count::LaneSizing;
 pub use lanes::FetcherManager;
 pub use session::{FetchSessionHandler, forget_partition};
 pub use task::{FetchRules, run};

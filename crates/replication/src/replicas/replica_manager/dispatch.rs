@@ -169,12 +169,13 @@ impl ReplicaManager {
             let is_wanted = resolver.broker(broker_keys::MILENA_LOG_FAST_WRITES_ENABLE);
             self.directories().iter().for_each(|it| it.set_fast_writes(is_wanted && level > 0));
         }
-        if !changes.configs.is_empty() || changes.features {
-            // Each follower changes its lane when it is configured.
-            self.lanes.resize(resolver.broker(broker_keys::NUM_REPLICA_FETCHERS));
-            if self.shared.throttles().set_limits(throttled_rates(&resolver)) {
-                self.lanes.wake_all_throttled();
-            }
+        let is_reconfigured = !changes.configs.is_empty() || changes.features;
+        if is_reconfigured || !changes.brokers.is_empty() {
+            // Each follower changes its lane when it is configured, or its partition changes.
+            self.lanes.resize(self.lane_sizing.count(&resolver, image.brokers().count()));
+        }
+        if is_reconfigured && self.shared.throttles().set_limits(throttled_rates(&resolver)) {
+            self.lanes.wake_all_throttled();
         }
         changes.removed_topics.values().for_each(|name| self.configs.forget_topic(name));
         changes.brokers.iter().for_each(|id| self.lanes.retry_leader(*id));

@@ -19,7 +19,7 @@ use milena_storage::{LogDirectory, RecordValidation, StorageError};
 use parking_lot::{Mutex, RwLock};
 
 use super::context::ReplicaContext;
-use super::fetcher::FetcherManager;
+use super::fetcher::{FetcherManager, LaneSizing};
 use super::incomplete_replicas::IncompleteReplicas;
 use super::log_config::TopicConfigs;
 use super::partition::Partition;
@@ -55,6 +55,7 @@ pub struct ReplicaManager {
     registry: PartitionRegistry,
     shared: Arc<ReplicaContext>,
     lanes: Arc<FetcherManager>,
+    lane_sizing: LaneSizing,
     max_lag: Duration,
     /// The latest metadata. It changes under the lock of `pending`.
     image: ArcSwap<MetadataImage>,
@@ -109,7 +110,8 @@ impl ReplicaManager {
         let image = MetadataImage::default();
         let resolver = configs.resolver(&image);
         let max_lag = resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS);
-        let fetchers = resolver.broker(broker_keys::NUM_REPLICA_FETCHERS);
+        let lane_sizing = LaneSizing::new(directories.len());
+        let fetchers = lane_sizing.count(&resolver, 0);
         let ids = directories.iter().map(|directory| directory.id()).collect();
         let shared = ReplicaContext::new(node, quota_windows(&resolver), ids);
         shared.throttles().set_limits(throttled_rates(&resolver));
@@ -130,6 +132,7 @@ impl ReplicaManager {
             registry: PartitionRegistry::default(),
             shared: Arc::new(shared),
             lanes: Arc::new(FetcherManager::new(fetchers)),
+            lane_sizing,
             max_lag,
             image: ArcSwap::default(),
             assigned_count: AtomicUsize::new(0),
