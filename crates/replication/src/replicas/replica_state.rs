@@ -18,7 +18,7 @@ use milena_storage::Log;
 
 use super::context::{PartitionProposal, ReplicaContext};
 use super::event_digest::PartitionEvent;
-use super::role::{FollowerState, LeaderState, ReplicaRole};
+use super::role::{FollowerState, LeaderState, NextFetch, ReplicaFetch, ReplicaRole};
 use crate::replicas::leader::pending_acks::PendingAcks;
 use crate::replicas::leader::stable_offset::StableOffsetTracker;
 use crate::replicas::leader::transaction_gate::TransactionGate;
@@ -111,6 +111,20 @@ impl ReplicaState {
         match &mut self.role {
             ReplicaRole::Following(following) => Some(following),
             ReplicaRole::Leading(_) | ReplicaRole::Retired => None,
+        }
+    }
+
+    /// Returns what a follower fetches next, once its syncs and its throttle allow it.
+    #[inline]
+    pub(super) fn next_fetch(&self, now: MonotonicTime) -> NextFetch {
+        match self.following().map_or(NextFetch::Never, |following| following.next(now)) {
+            // These two change outside the state machine.
+            NextFetch::Now(ask) => NextFetch::Now(ReplicaFetch {
+                log_start_offset: self.log.log_start_offset(),
+                reserved_end: self.log.reserved_end().unwrap_or(Offset::NONE),
+                ..ask
+            }),
+            other => other,
         }
     }
 

@@ -129,6 +129,7 @@ impl FollowerState {
     }
 
     /// Records the next fetch, if the state machine's output is one.
+    #[inline]
     pub(super) fn record_next_fetch(&mut self, output: &follower::FollowerOutput, log: &Log) {
         if let follower::FollowerOutput::Fetch { from, fetch_offset, last_epoch } = output
             && let Some(followed_epoch) = self.machine.as_ref().map(|it| it.followed_epoch())
@@ -167,6 +168,7 @@ impl FollowerState {
     }
 
     /// Returns when to fetch next.
+    #[inline]
     pub(super) fn next(&self, now: MonotonicTime) -> NextFetch {
         match (self.failed, self.ask, self.paused_until) {
             (Some(_), ..) | (_, None, _) => NextFetch::Never,

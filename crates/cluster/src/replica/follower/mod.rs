@@ -208,6 +208,7 @@ impl PartitionFollower {
         }
     }
 
+    #[inline]
     fn fetch(&self, outputs: &mut Vec<FollowerOutput>) {
         assert!(!self.is_truncating, "a fetch from an offset that a truncation will change");
         outputs.push(FollowerOutput::Fetch {
@@ -304,6 +305,7 @@ impl PartitionFollower {
     }
 
     /// Adopts the leader's high watermark and log start offset, as far as this log reaches.
+    #[inline]
     fn adopt_offsets(
         &mut self,
         high_watermark: Offset,
@@ -325,6 +327,7 @@ impl PartitionFollower {
     /// Truncates to the offset where both logs agree, using epochs alone. If this log's epoch is
     /// lower than the one that the leader named, everything after it is truncated and fetched
     /// again; the next response shows whether more must be truncated.
+    #[cold]
     fn truncate_to_common_epoch(
         &mut self,
         leader: EpochEnd,
@@ -360,6 +363,7 @@ impl PartitionFollower {
     /// there, this log is reset. If this log is longer, the follower waits, because truncation is
     /// driven by epochs and not by this error; only an empty log without an epoch is reset in that
     /// case.
+    #[cold]
     fn out_of_range(&mut self, log_start_offset: Offset, outputs: &mut Vec<FollowerOutput>) {
         let end = self.position.end_offset;
         if log_start_offset > end || (self.is_blank() && log_start_offset < end) {
@@ -375,6 +379,7 @@ impl PartitionFollower {
         start_offset == end_offset && last_epoch == LeaderEpoch::NONE
     }
 
+    #[cold]
     fn start_at(&mut self, start: Offset, outputs: &mut Vec<FollowerOutput>) {
         assert!(!self.is_truncating, "two truncations are in progress");
         self.is_truncating = true;

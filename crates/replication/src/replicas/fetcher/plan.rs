@@ -25,11 +25,13 @@ const ADDED_TOGETHER: usize = 256;
 const MAX_SYNC_PAUSE_MS: u8 = 100;
 
 struct PlannedPartition {
+    key: TopicIdPartition,
     partition: Arc<Partition>,
     /// `None` while the partition is omitted.
     next: Option<ReplicaFetch>,
-    /// What the leader's session has.
-    sent: Option<ReplicaFetch>,
+    /// Whether `next` has changed since the last request.
+    is_unsent: bool,
+    is_in_session: bool,
     /// Its time in the queue, while it is there.
     queued_until: Option<MonotonicTime>,
     sync_pause_ms: u8,
@@ -51,8 +53,8 @@ pub(super) struct FetchPlan {
     unsent: Vec<usize>,
     /// The removed partitions that the leader's session still has.
     forgotten: OrdSet<TopicIdPartition>,
-    /// The partitions to plan again before the next fetch: those in the last response, and those
-    /// that are stopped or throttled.
+    /// The partitions to plan again before the next fetch: those that the last response left
+    /// waiting, and those that are stopped or throttled.
     stale: Vec<usize>,
     /// The queued partitions, by the time from which they may be planned.
     queue: OrdSet<(MonotonicTime, usize)>,
@@ -113,8 +115,15 @@ impl FetchPlan {
         let index = self.free_indexes.pop_first().unwrap_or(self.partitions.len());
         let known = self.indexes.insert(partition.key(), index);
         assert!(known.is_none(), "a lane has a partition twice");
-        let (next, sent, queued_until) = (None, None, Some(self.now));
-        let planned = PlannedPartition { partition, next, sent, queued_until, sync_pause_ms: 0 };
+        let planned = PlannedPartition {
+            key: partition.key(),
+            partition,
+            next: None,
+            is_unsent: false,
+            is_in_session: false,
+            queued_until: Some(self.now),
+            sync_pause_ms: 0,
+        };
         match self.partitions.get_mut(index) {
             Some(free) => *free = Some(planned),
             None => self.partitions.push(Some(planned)),
@@ -130,7 +139,7 @@ impl FetchPlan {
         if let Some(at) = planned.queued_until {
             self.queue.remove(&(at, index));
         }
-        if planned.sent.is_some() {
+        if planned.is_in_session {
             self.forgotten.insert(key);
         }
         Some(planned.partition)
@@ -179,7 +188,7 @@ impl FetchPlan {
             let planned = self.partitions.get_mut(index).and_then(Option::as_mut);
             let planned = planned.expect("a removed partition leaves the queue");
             // One request cannot both remove and add a partition.
-            if self.forgotten.contains(&planned.partition.key()) {
+            if self.forgotten.contains(&planned.key) {
                 break;
             }
             planned.queued_until = None;
@@ -197,7 +206,7 @@ impl FetchPlan {
         let is_throttled = planned.partition.throttle().is_follower_throttled();
         let (before, last_pause_ms) = (planned.next.take(), planned.sync_pause_ms);
         planned.sync_pause_ms = 0;
-        match planned.partition.plan_next_fetch() {
+        match planned.partition.plan_next_fetch(self.now) {
             NextFetch::Now(fetch) if fetch.leadership.leader == self.leader => {
                 planned.next = Some(fetch);
             }
@@ -215,6 +224,7 @@ impl FetchPlan {
         if before != planned.next {
             self.fetch_count += usize::from(planned.next.is_some());
             self.fetch_count -= usize::from(before.is_some());
+            planned.is_unsent = true;
             self.unsent.push(index);
         }
         if let Some(at) = planned.queued_until {
@@ -251,6 +261,11 @@ impl FetchPlan {
         self.fetch_count > 0
     }
 
+    /// About how many partitions the next request of the session names.
+    pub(super) fn unsent_count(&self) -> usize {
+        self.unsent.len()
+    }
+
     /// Passes what the next request must name to `name`. `None` removes a partition from the
     /// session.
     pub(super) fn send(
@@ -259,19 +274,22 @@ impl FetchPlan {
         mut name: impl FnMut(TopicIdPartition, Option<(&Partition, &ReplicaFetch)>),
     ) {
         if is_new_session {
-            self.partitions.iter_mut().flatten().for_each(|planned| planned.sent = None);
+            for planned in self.partitions.iter_mut().flatten() {
+                (planned.is_unsent, planned.is_in_session) = (true, false);
+            }
             self.unsent = (0..self.partitions.len()).collect();
-        } else {
-            self.forgotten.iter().for_each(|key| name(*key, None));
+            self.forgotten.clear();
+        } else if !self.forgotten.is_empty() {
+            std::mem::take(&mut self.forgotten).iter().for_each(|key| name(*key, None));
         }
-        self.forgotten.clear();
         self.unsent.sort_unstable();
         for index in self.unsent.drain(..) {
             if let Some(Some(planned)) = self.partitions.get_mut(index)
-                && std::mem::replace(&mut planned.sent, planned.next) != planned.next
+                && std::mem::take(&mut planned.is_unsent)
+                && (planned.is_in_session || planned.next.is_some())
             {
-                let partition = &*planned.partition;
-                name(partition.key(), planned.next.as_ref().map(|fetch| (partition, fetch)));
+                planned.is_in_session = planned.next.is_some();
+                name(planned.key, planned.next.as_ref().map(|fetch| (&*planned.partition, fetch)));
             }
         }
     }
@@ -281,11 +299,30 @@ impl FetchPlan {
         self.indexes.get(key).copied()
     }
 
-    /// Notes that a response has a partition, and returns it with what was requested for it.
-    pub(super) fn receive(&mut self, index: usize) -> Option<(&Arc<Partition>, &ReplicaFetch)> {
+    /// Returns a partition with what the leader's session has for it.
+    pub(super) fn requested(&self, index: usize) -> Option<(&Arc<Partition>, &ReplicaFetch)> {
+        let planned = self.partitions.get(index)?.as_ref().filter(|it| !it.is_unsent)?;
+        Some((&planned.partition, planned.next.as_ref()?))
+    }
+
+    /// Sets the fetch with which a [requested](Self::requested) partition continues.
+    pub(super) fn advance(&mut self, index: usize, fetch: ReplicaFetch) {
+        if let Some(Some(PlannedPartition { next: Some(next), is_unsent, .. })) =
+            self.partitions.get_mut(index)
+            && *next != fetch
+        {
+            (*next, *is_unsent) = (fetch, true);
+            self.unsent.push(index);
+        }
+    }
+
+    /// Makes the next refresh visit a partition.
+    pub(super) fn mark_stale(&mut self, index: usize) {
         self.stale.push(index);
-        let planned = self.partitions.get(index)?.as_ref()?;
-        Some((&planned.partition, planned.sent.as_ref()?))
+    }
+
+    pub(super) fn clock(&self) -> SteadyClock {
+        self.clock
     }
 }
 
@@ -293,10 +330,15 @@ impl FetchPlan {
 mod tests {
     use milena_cluster::replica::follower::LeaderAndEpoch;
     use milena_protocol::api::fetch::FetchPartitionResponse;
+    use milena_protocol::codec::Records;
     use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
+    use milena_protocol::record::batch::patch;
+    use milena_protocol::record::{BatchBuilder, BatchOptions};
     use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
 
     use super::*;
+    use crate::replicas::follower::follower_step::{FetchFollowUp, FetchResponseTiming};
+    use crate::replicas::partition::follow::AfterResponse;
 
     const LEADER: NodeId = NodeId(2);
     const SECOND: Duration = Duration::from_secs(1);
@@ -333,7 +375,49 @@ mod tests {
     }
 
     fn receives(plan: &mut FetchPlan, partition: &Partition) -> bool {
-        plan.index_of(&partition.key()).is_some_and(|index| plan.receive(index).is_some())
+        let index = plan.index_of(&partition.key()).unwrap();
+        plan.mark_stale(index);
+        plan.requested(index).is_some()
+    }
+
+    /// Applies a response with `count` records to the partition's next fetch.
+    fn respond(partition: &Partition, count: usize) -> AfterResponse {
+        let now = partition.now();
+        let NextFetch::Now(fetch) = partition.plan_next_fetch(now) else { panic!("no fetch") };
+        let mut response =
+            FetchPartitionResponse { log_start_offset: Offset(0), ..Default::default() };
+        if count > 0 {
+            let mut batch = BatchBuilder::new(BatchOptions::default());
+            for _ in 0..count {
+                batch.append(Timestamp(1), None, Some(b"v"), &[]);
+            }
+            let mut batch = batch.build().unwrap().to_vec();
+            patch::place(&mut batch, fetch.fetch_offset, LeaderEpoch(1));
+            response.records = Some(Records(batch.into()));
+        }
+        let time = FetchResponseTiming { appended_at: Timestamp(1), now, longest_rest: SECOND };
+        partition.take(&fetch, &response, &time).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_yields_the_fetch_that_another_visit_would_plan() {
+        let (_directory, partitions, mut plan) = followers(1);
+        let AfterResponse::Fetch(next) = respond(&partitions[0], 3) else { panic!("it waits") };
+        assert_eq!(next.fetch_offset, Offset(3));
+        assert_eq!(partitions[0].plan_next_fetch(plan.now), NextFetch::Now(next));
+        plan.advance(0, next);
+        assert!(plan.requested(0).is_none(), "a response would apply to a fetch that was not sent");
+        assert_eq!(next_request(&mut plan, false), [true]);
+        assert_eq!(plan.requested(0).map(|it| *it.1), Some(next));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_yields_no_fetch_that_would_acknowledge_unsynced_records() {
+        let (_directory, partitions, _) = followers(1);
+        respond(&partitions[0], 0);
+        partitions[0].set_replacement(true);
+        let sync = FetchFollowUp { sync_to: Some(Offset(3)), ..Default::default() };
+        assert_eq!(respond(&partitions[0], 3), AfterResponse::Settle(sync));
     }
 
     #[tokio::test(start_paused = true)]
@@ -359,9 +443,7 @@ mod tests {
         let (_directory, partitions, _) = followers(1);
         let partition = &partitions[0];
         partition.set_replacement(true);
-        let NextFetch::Now(fetch) = partition.plan_next_fetch() else { panic!("no fetch") };
-        let empty = FetchPartitionResponse { log_start_offset: Offset(0), ..Default::default() };
-        let follow_up = partition.take(&fetch, &empty, Timestamp(1), SECOND).unwrap();
+        let AfterResponse::Settle(follow_up) = respond(partition, 0) else { panic!("no sync") };
 
         let mut plan = FetchPlan::new(LEADER, SteadyClock::default());
         assign(&mut plan, &partitions);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::api::fetch::{FetchPartitionResponse, FetchResponse};
-use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::blocking::run_in_place_if;
 use milena_runtime::system::clock::WallClock;
@@ -16,8 +16,11 @@ use milena_runtime::telemetry::stages;
 use tokio::time::Instant;
 
 use super::super::partition::Partition;
+use super::super::partition::follow::AfterResponse;
 use super::plan::FetchPlan;
-use crate::replicas::follower::follower_step::{FetchFollowUp, is_costly, records_of};
+use crate::replicas::follower::follower_step::{
+    FetchFollowUp, FetchResponseTiming, is_costly, records_of,
+};
 
 /// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
 /// the thread's other tasks to another one.
@@ -30,12 +33,15 @@ const COSTLY_BACKLOG_BYTES: usize = 128 << 10;
 const TRUNCATED_TOGETHER: usize = 128;
 /// How long a response with many partitions may delay the thread's other tasks.
 const LONGEST_TURN: Duration = Duration::from_millis(1);
+/// A turn reads the clock after this many bytes, and counts [`PART_BYTES`] more for each partition.
+const UNTIMED_BYTES: usize = 64 << 10;
+const PART_BYTES: usize = 8 << 10;
 
 /// Applies a response, and waits until the next fetch may acknowledge it. After an error, a
 /// partition backs off for at most `backoff`.
 pub(super) async fn apply(
     plan: &mut FetchPlan,
-    response: FetchResponse,
+    response: &FetchResponse,
     gate: &DiskGate,
     backoff: Duration,
 ) {
@@ -51,7 +57,8 @@ pub(super) async fn apply(
         simulated_waits::wait(DiskWork::Append).await;
     }
     let (settling, next, announced_end) = Default::default();
-    let mut walk = ResponseWalk { plan, parts: &parts, backoff, next, announced_end, settling };
+    let mut walk =
+        ResponseWalk { plan, gate, parts: &parts, backoff, next, announced_end, settling };
     while !parts.is_empty() && gate.run(|| walk.take_turn()) {
         tasks::yield_now().await;
     }
@@ -80,6 +87,7 @@ impl ResponsePart<'_> {
 /// The progress through a response.
 struct ResponseWalk<'a> {
     plan: &'a mut FetchPlan,
+    gate: &'a DiskGate,
     parts: &'a [ResponsePart<'a>],
     backoff: Duration,
     next: usize,
@@ -92,19 +100,28 @@ impl ResponseWalk<'_> {
     /// Applies parts for about [`LONGEST_TURN`]. Returns whether any are left.
     fn take_turn(&mut self) -> bool {
         let (parts, began_at, appended_at) = (self.parts, Instant::now(), WallClock.now());
+        let now = self.plan.clock().now();
+        let time = FetchResponseTiming { appended_at, now, longest_rest: self.backoff };
+        let mut untimed_bytes = 0;
         while let Some(part) = parts.get(self.next) {
             if self.next >= self.announced_end && part.truncation().is_some() {
                 self.announce_truncations();
             }
-            self.take(part, appended_at);
+            self.take(part, &time);
             self.next += 1;
-            if self.next < parts.len() && began_at.elapsed() >= LONGEST_TURN {
-                return true;
+            untimed_bytes += PART_BYTES + records_of(part.responded).len();
+            let is_timed = untimed_bytes >= UNTIMED_BYTES || is_costly(part.responded);
+            if is_timed && self.next < parts.len() {
+                if began_at.elapsed() >= LONGEST_TURN {
+                    return true;
+                }
+                untimed_bytes = 0;
             }
         }
         false
     }
 
+    #[cold]
     fn announce_truncations(&mut self) {
         let ahead = self.parts.iter().enumerate().skip(self.next);
         let truncations =
@@ -112,27 +129,28 @@ impl ResponseWalk<'_> {
         self.announced_end = self.parts.len();
         for (at, index, end) in truncations.take(TRUNCATED_TOGETHER) {
             self.announced_end = at + 1;
-            if let Some((partition, _)) = self.plan.receive(index) {
+            if let Some((partition, _)) = self.plan.requested(index) {
                 partition.expect_truncation(end);
             }
         }
     }
 
-    fn take(&mut self, part: &ResponsePart<'_>, appended_at: Timestamp) {
-        let Some((partition, requested)) = part.index.and_then(|it| self.plan.receive(it)) else {
-            return;
-        };
-        let take = || partition.take(requested, part.responded, appended_at, self.backoff);
+    fn take(&mut self, part: &ResponsePart<'_>, time: &FetchResponseTiming) {
+        let Some(index) = part.index else { return };
+        let Some((partition, requested)) = self.plan.requested(index) else { return };
         // The nested section releases the tasks that the previous part has woken.
-        let take = || partition.gate().run(take);
-        let Some(after) = run_in_place_if(may_block(requested.fetch_offset, part.responded), take)
-        else {
-            return self.plan.restart(part.key);
-        };
-        if after != FetchFollowUp::default() {
-            // All syncs run at the same time.
-            partition.begin_to_settle(after);
-            self.settling.push((Arc::clone(partition), after));
+        let take = || self.gate.run(|| partition.take(requested, part.responded, time));
+        match run_in_place_if(may_block(requested.fetch_offset, part.responded), take) {
+            Some(AfterResponse::Fetch(next)) => self.plan.advance(index, next),
+            Some(AfterResponse::Settle(after)) => {
+                if after != FetchFollowUp::default() {
+                    // All syncs run at the same time.
+                    partition.begin_to_settle(after);
+                    self.settling.push((Arc::clone(partition), after));
+                }
+                self.plan.mark_stale(index);
+            }
+            None => self.plan.restart(part.key),
         }
     }
 }

@@ -31,9 +31,19 @@ impl FetchSessionHandler {
     /// Fills in a follower's request.
     pub(super) fn fill(&self, plan: &mut FetchPlan, max_bytes: i32, request: &mut FetchRequest) {
         (request.session_id, request.session_epoch) = self.id_and_epoch();
-        let removed = &mut request.forgotten_topics_data;
+        let FetchRequest { topics, forgotten_topics_data: removed, .. } = request;
+        // Only the first topic reserves space, or many topics would take quadratic memory.
+        let mut capacity = plan.unsent_count();
         plan.send(self.is_new(), |key, fetch| match fetch {
-            Some((hosted, fetch)) => add(&mut request.topics, hosted, fetch, max_bytes),
+            Some((hosted, fetch)) => {
+                let topic_id = key.topic_id;
+                if topics.last().is_none_or(|last| last.topic_id != topic_id) {
+                    let partitions = Vec::with_capacity(std::mem::take(&mut capacity));
+                    topics.push(FetchTopic { topic_id, partitions, ..Default::default() });
+                }
+                let topic = topics.last_mut().expect("it has been added");
+                topic.partitions.push(describe(key.partition, hosted, fetch, max_bytes));
+            }
             None => forget_partition(removed, &Text::default(), key.topic_id, key.partition),
         });
     }
@@ -86,8 +96,12 @@ pub fn forget_partition(
     }
 }
 
-fn add(topics: &mut Vec<FetchTopic>, hosted: &Partition, ask: &ReplicaFetch, max_bytes: i32) {
-    let topic_id = hosted.topic_id();
+fn describe(
+    index: PartitionIndex,
+    hosted: &Partition,
+    ask: &ReplicaFetch,
+    max_bytes: i32,
+) -> FetchPartition {
     let ReplicaFetch { followed_epoch, reserved_end, .. } = *ask;
     // A full directory still takes markers and internal records, so only a failed attempt counts.
     let is_full = ask.retries > 0
@@ -101,8 +115,8 @@ fn add(topics: &mut Vec<FetchTopic>, hosted: &Partition, ask: &ReplicaFetch, max
             |it: EpochStart| FetchEpochStart { epoch: it.epoch, start_offset: it.start_offset };
         replica_log.epochs = hosted.last_epochs().into_iter().map(start).collect();
     }
-    let partition = FetchPartition {
-        partition: hosted.index(),
+    FetchPartition {
+        partition: index,
         current_leader_epoch: ask.leadership.epoch,
         fetch_offset: ask.fetch_offset,
         last_fetched_epoch: ask.last_epoch,
@@ -110,13 +124,7 @@ fn add(topics: &mut Vec<FetchTopic>, hosted: &Partition, ask: &ReplicaFetch, max
         partition_max_bytes: max_bytes,
         high_watermark: ask.high_watermark,
         replica_log,
-        ..Default::default()
-    };
-    match topics.last_mut() {
-        Some(last) if last.topic_id == topic_id => last.partitions.push(partition),
-        _ => {
-            topics.push(FetchTopic { topic_id, partitions: vec![partition], ..Default::default() })
-        }
+        replica_directory_id: Uuid::ZERO,
     }
 }
 

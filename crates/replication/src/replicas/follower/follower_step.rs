@@ -1,7 +1,7 @@
 //! Applies a leader's fetch response to a follower's log by executing the outputs of the follower's
 //! state machine.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::time::Duration;
 
 use milena_cluster::mirror::role::MirrorRole;
@@ -11,7 +11,7 @@ use milena_cluster::replica::follower::{
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_runtime::system::blocking::run_blocking_in_place;
 use milena_runtime::telemetry::names::PartitionName;
@@ -21,8 +21,8 @@ use crate::replicas::event_digest::PartitionEvent;
 use crate::replicas::role::{FollowerState, ReplicaFetch, position};
 
 thread_local! {
-    /// An empty list for the outputs of a step, which all partitions reuse.
-    static OUTPUTS: Cell<Vec<FollowerOutput>> = const { Cell::new(Vec::new()) };
+    /// The list for the outputs of a step, which all partitions reuse.
+    static OUTPUTS: RefCell<Vec<FollowerOutput>> = const { RefCell::new(Vec::new()) };
 }
 
 /// The work that remains after a response is applied, to be done without the partition lock.
@@ -61,10 +61,13 @@ pub(crate) fn records_of(responded: &FetchPartitionResponse) -> &[u8] {
     responded.records.as_ref().map(|records| &records.0[..]).unwrap_or_default()
 }
 
-/// Converts a response to the input of the follower's state machine.
-fn fetch_result(
+/// Converts a response to the input of the follower's state machine, and passes its batches to
+/// `inspect`.
+#[inline]
+pub(crate) fn fetch_result(
     responded: &FetchPartitionResponse,
     requested: &ReplicaFetch,
+    mut inspect: impl FnMut(&Batch<'_>),
 ) -> ReplicaFetchResult {
     if !responded.error_code.is_none() {
         let (code, log_start_offset) = (responded.error_code, responded.log_start_offset);
@@ -78,7 +81,10 @@ fn fetch_result(
     // The checksum covers neither offsets nor epochs. A partial batch at the end is ignored.
     let (mut base_offset, mut end_offset) = (None, requested.fetch_offset);
     let (mut last_epoch, mut records) = (requested.last_epoch, records_of(responded));
-    while let Ok((batch, rest)) = Batch::parse(records) {
+    while !records.is_empty()
+        && let Ok((batch, rest)) = Batch::parse(records)
+    {
+        inspect(&batch);
         let overlaps = base_offset.is_some() && batch.base_offset() < end_offset;
         if overlaps || batch.leader_epoch() < last_epoch {
             return ReplicaFetchResult::Disordered;
@@ -119,7 +125,7 @@ pub(crate) struct FollowerStep<'a> {
     log: &'a mut Log,
     following: &'a mut FollowerState,
     records: &'a [u8],
-    time: FetchResponseTiming,
+    time: &'a FetchResponseTiming,
     /// A cut may have removed committed records of a partition that is or was a mirror.
     mirror: &'a MirrorRole,
     follow_up: FetchFollowUp,
@@ -133,25 +139,24 @@ impl<'a> FollowerStep<'a> {
     pub(in crate::replicas) fn take(
         log: &'a mut Log,
         following: &'a mut FollowerState,
-        (fetch, responded): (&ReplicaFetch, &'a FetchPartitionResponse),
-        time: FetchResponseTiming,
+        fetch: &ReplicaFetch,
+        (response, records): (ReplicaFetchResult, &'a [u8]),
+        time: &'a FetchResponseTiming,
         mirror: &'a MirrorRole,
     ) -> Option<(FetchFollowUp, Option<PartitionEvent>)> {
-        let requested = following.ask.filter(|_| following.machine.is_some())?;
+        let requested = following.ask.as_ref().filter(|_| following.machine.is_some())?;
         let question = |ask: &ReplicaFetch| (ask.leadership, ask.fetch_offset, ask.last_epoch);
-        if question(&requested) != question(fetch) {
+        if question(requested) != question(fetch) {
             return None;
         }
-        let response = fetch_result(responded, &requested);
         if let ReplicaFetchResult::Records { high_watermark, log_start_offset, .. } = response {
             following.leader_log_start = Some(log_start_offset);
             following.leader_high_watermark = Some(high_watermark);
         }
-        let (records, follow_up) = (records_of(responded), FetchFollowUp::default());
+        let follow_up = FetchFollowUp::default();
         let mut step = Self { log, following, records, time, mirror, follow_up, event: None };
-        let mut outputs = OUTPUTS.take();
-        step.run(FollowerInput::Fetched { epoch: fetch.leadership.epoch, response }, &mut outputs);
-        OUTPUTS.set(outputs);
+        let input = FollowerInput::Fetched { epoch: fetch.leadership.epoch, response };
+        OUTPUTS.with_borrow_mut(|outputs| step.run(input, outputs));
         let Self { following, follow_up, event, .. } = step;
         following.failed = follow_up.failed.or(following.failed);
         Some((follow_up, event))
@@ -162,10 +167,11 @@ impl<'a> FollowerStep<'a> {
         let mut next = Some(input);
         while let Some(input) = next.take() {
             let Some(machine) = &mut self.following.machine else { return };
+            outputs.clear();
             machine.step(input, outputs);
-            for output in outputs.drain(..) {
-                match self.execute(&output) {
-                    Ok(input) => next = input.or(next),
+            for output in &*outputs {
+                match self.execute(output, &mut next) {
+                    Ok(()) => {}
                     Err(StepEnd::Retry) => return,
                     Err(StepEnd::Failed(code)) => {
                         self.follow_up.failed = Some(code);
@@ -176,8 +182,12 @@ impl<'a> FollowerStep<'a> {
         }
     }
 
-    /// Executes an output, and returns the input that reports its result.
-    fn execute(&mut self, output: &FollowerOutput) -> Result<Option<FollowerInput>, StepEnd> {
+    /// Executes an output, and sets `report` to the input with its result, if it has one.
+    fn execute(
+        &mut self,
+        output: &FollowerOutput,
+        report: &mut Option<FollowerInput>,
+    ) -> Result<(), StepEnd> {
         match output {
             FollowerOutput::RecordFollowedEpoch(epoch) => {
                 self.log.set_followed_epoch(*epoch);
@@ -186,19 +196,19 @@ impl<'a> FollowerStep<'a> {
             FollowerOutput::Append => self.append()?,
             FollowerOutput::FindEpoch(leader) => {
                 let own = self.end_of(leader.epoch);
-                return Ok(Some(FollowerInput::FoundEpoch { leader: *leader, own }));
+                *report = Some(FollowerInput::FoundEpoch { leader: *leader, own });
             }
             FollowerOutput::Truncate(end) => {
                 self.event = Some(PartitionEvent::Truncated);
                 self.quarantine_from(*end)?;
                 self.truncate_to(*end)?;
-                return Ok(Some(FollowerInput::Truncated(position(self.log))));
+                *report = Some(FollowerInput::Truncated(position(self.log)));
             }
             FollowerOutput::StartAt(start) => {
                 self.event = Some(PartitionEvent::Reset);
                 self.quarantine_from(*start)?;
                 self.restart_log_at(*start)?;
-                return Ok(Some(FollowerInput::Truncated(position(self.log))));
+                *report = Some(FollowerInput::Truncated(position(self.log)));
             }
             FollowerOutput::AdvanceHighWatermark(offset) => {
                 self.log.update_high_watermark(*offset);
@@ -212,10 +222,11 @@ impl<'a> FollowerStep<'a> {
             }
             FollowerOutput::Fetch { .. } => self.following.record_next_fetch(output, self.log),
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Leaves the log as it is, and fetches again: the leader may repair itself, or be replaced.
+    #[cold]
     fn reject(&mut self, damage: LeaderDamage) {
         if self.following.rejected.replace(damage) != Some(damage) {
             let why = match damage {
@@ -234,6 +245,7 @@ impl<'a> FollowerStep<'a> {
     }
 
     /// The highest epoch of this log that is not above `epoch`, and where it ends.
+    #[cold]
     fn end_of(&self, epoch: LeaderEpoch) -> EpochEnd {
         let known = self.log.reader().end_offset_for_epoch(epoch);
         let newest = || {
@@ -247,7 +259,7 @@ impl<'a> FollowerStep<'a> {
     /// Empties a compacted log that cannot continue with this leader's records, and fetches again.
     fn check_initial_copy(&mut self) -> Result<(), StepEnd> {
         let FollowerState { ask, leader_high_watermark, initial_copy, .. } = &mut *self.following;
-        let (Some(ask), Some(high_watermark)) = (*ask, *leader_high_watermark) else {
+        let (Some(ask), Some(high_watermark)) = (&*ask, *leader_high_watermark) else {
             return Ok(());
         };
         let leader = ask.leadership.leader;
@@ -255,6 +267,11 @@ impl<'a> FollowerStep<'a> {
         if admitted.map_err(|error| self.storage_failed(&error))? {
             return Ok(());
         }
+        self.copy_again(leader)
+    }
+
+    #[cold]
+    fn copy_again(&mut self, leader: NodeId) -> Result<(), StepEnd> {
         warn!(
             partition = %self.partition(),
             leader = leader.0,
@@ -269,29 +286,37 @@ impl<'a> FollowerStep<'a> {
     fn append(&mut self) -> Result<(), StepEnd> {
         self.check_initial_copy()?;
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
-        let first = Batch::parse(self.records).map_or(end, |(batch, _)| batch.base_offset());
-        if start == end && first < end {
+        if start == end
+            && let Ok((first, _)) = Batch::parse(self.records)
+            && first.base_offset() < end
+        {
             // The leader's log starts within this batch.
-            self.restart_log_at(first)?;
+            self.restart_log_at(first.base_offset())?;
         }
-        match self.log.append_as_follower(self.records, self.time.appended_at) {
-            Ok(_) => Ok(()),
+        let appended = self.log.append_as_follower(self.records, self.time.appended_at);
+        appended.map(drop).map_err(|error| self.append_failed(error))
+    }
+
+    #[cold]
+    fn append_failed(&mut self, error: AppendError) -> StepEnd {
+        match error {
             // The bytes were damaged in transit; the batches before them are in the log.
-            Err(AppendError::Corrupt { reason }) => {
+            AppendError::Corrupt { reason } => {
                 let partition = self.partition();
                 warn!(
                     %partition, reason,
                     "a leader's fetch response is corrupt; retrying"
                 );
                 self.schedule_refetch();
-                Err(StepEnd::Retry)
+                StepEnd::Retry
             }
-            Err(AppendError::Storage(error)) => Err(self.storage_failed(&error)),
-            Err(error) => Err(self.failed(&error)),
+            AppendError::Storage(error) => self.storage_failed(&error),
+            error => self.failed(&error),
         }
     }
 
     /// Keeps the records that are about to be truncated, unless they are known to be uncommitted.
+    #[cold]
     fn quarantine_from(&mut self, offset: Offset) -> Result<(), StepEnd> {
         let high_watermark = self.log.high_watermark();
         let kept = self.log.quarantine_from(offset, self.time.appended_at);
@@ -334,6 +359,7 @@ impl<'a> FollowerStep<'a> {
     }
 
     /// A replica that has missed a cut may have compacted earlier records away, and copies all.
+    #[cold]
     fn truncate_to(&mut self, end: Offset) -> Result<(), StepEnd> {
         if self.mirror.is_linked && end < self.log.high_watermark() && self.log.depends_on_tail(end)
         {
@@ -343,6 +369,7 @@ impl<'a> FollowerStep<'a> {
         cut.map_err(|error| self.storage_failed(&error))
     }
 
+    #[cold]
     fn restart_log_at(&mut self, start: Offset) -> Result<(), StepEnd> {
         let begun = self.log.reset_as_follower(start, self.time.appended_at);
         begun.map_err(|error| self.storage_failed(&error))
@@ -356,12 +383,14 @@ impl<'a> FollowerStep<'a> {
         self.rest();
     }
 
+    #[cold]
     fn rest(&mut self) {
         self.following.rest(self.time.now, self.time.longest_rest);
     }
 
     /// Handles a disk error. A full disk is retried, since space may be freed and nothing was
     /// changed.
+    #[cold]
     fn storage_failed(&mut self, error: &StorageError) -> StepEnd {
         if error.is_offline() || *error == StorageError::Stopping {
             return StepEnd::Failed(ErrorCode::KAFKA_STORAGE_ERROR);
@@ -382,6 +411,7 @@ impl<'a> FollowerStep<'a> {
         StepEnd::Failed(ErrorCode::KAFKA_STORAGE_ERROR)
     }
 
+    #[cold]
     fn log_failure(&self, why: &dyn std::fmt::Display) {
         error!(
             partition = %self.partition(), %why,

@@ -29,6 +29,17 @@ impl InitialCopyState {
         if self.is_loaded && self.copy.is_none() && !is_log_empty {
             return Ok(true);
         }
+        let append = PendingAppend { leader, high_watermark, log_end_offset, is_log_empty };
+        self.plan(log, append, records)
+    }
+
+    #[cold]
+    fn plan(
+        &mut self,
+        log: &mut Log,
+        append: PendingAppend,
+        records: &[u8],
+    ) -> Result<bool, StorageError> {
         let is_first = !std::mem::replace(&mut self.is_loaded, true);
         if !log.config().cleanup.compact {
             return Ok(true);
@@ -37,8 +48,7 @@ impl InitialCopyState {
             let stored = log.copy_source();
             self.copy = stored.map(|it| InitialCopy { source: it.node, end_offset: it.end_offset });
         }
-        let append = PendingAppend { leader, high_watermark, log_end_offset, is_log_empty };
-        let has_gaps = || has_gaps(records, log_end_offset);
+        let has_gaps = || has_gaps(records, append.log_end_offset);
         let AppendPlan::Append(copy) =
             plan_append::<SafeTombstoneRules>(self.copy, append, has_gaps)
         else {

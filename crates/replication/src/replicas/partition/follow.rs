@@ -3,22 +3,32 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, Timestamp};
-use milena_protocol::record::Batch;
+use milena_protocol::ids::Offset;
 use milena_runtime::system::blocking;
 use milena_runtime::system::thread_work::Work;
 use milena_runtime::system::watched_lock::WatchedGuard;
-use milena_storage::{Log, NotSynced, StorageError};
+use milena_storage::{NotSynced, StorageError};
 
+use super::super::partition_waiters::PartitionWaiters;
 use super::super::planted::DurabilityBug;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{NextFetch, ReplicaFetch, ReplicaRole};
 use super::Partition;
 use crate::replicas::follower::follower_step::{
-    FetchFollowUp, FetchResponseTiming, FollowerStep, records_of,
+    FetchFollowUp, FetchResponseTiming, FollowerStep, fetch_result, records_of,
 };
+
+/// How a follower continues after a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AfterResponse {
+    /// With this fetch, which waits for nothing.
+    Fetch(ReplicaFetch),
+    /// With this work, if any, and then [`Partition::plan_next_fetch`].
+    Settle(FetchFollowUp),
+}
 
 impl Partition {
     /// Waits for the lock in the gate, so that the directory counts as stalled if its lane does.
@@ -28,34 +38,24 @@ impl Partition {
     }
 
     /// Returns what to fetch from the leader next, and when.
-    pub fn plan_next_fetch(&self) -> NextFetch {
-        let now = self.context.clock().now();
+    pub fn plan_next_fetch(&self, now: MonotonicTime) -> NextFetch {
         let state = self.lock_to_follow();
         // The partition's previous lane may still be applying its last response.
         if state.pending_mark_syncs > 0 {
             return NextFetch::AfterSync;
         }
-        let offsets = self.reader.offsets();
-        let reserved_end = state.log.reserved_end().unwrap_or(Offset::NONE);
-        let (next, lag) = match state.following() {
-            Some(following) => (following.next(now), following.lag(offsets.log_end_offset)),
-            None => (NextFetch::Never, None),
-        };
-        let sync_end = self.sync_end(&state, offsets.log_end_offset);
+        let (next, end) = (state.next_fetch(now), state.log.log_end_offset());
+        let lag = state.following().and_then(|following| following.lag(end));
+        let is_unsynced = state.log.flushed_offset() < self.sync_end(&state, end);
         drop(state);
         match next {
-            NextFetch::Now(_) if offsets.flushed_offset < sync_end => {
+            NextFetch::Now(_) if is_unsynced => {
                 // A sync could not start, or another lane or an earlier process has not ended it.
-                self.syncs.request(offsets.log_end_offset, None);
+                self.syncs.request(end, None);
                 NextFetch::AfterSync
             }
             NextFetch::Now(_) if let Some(at) = self.throttle.withheld_until(now, lag) => {
                 NextFetch::Withheld { at }
-            }
-            // These two change outside the state machine.
-            NextFetch::Now(ask) => {
-                let log_start_offset = offsets.log_start_offset;
-                NextFetch::Now(ReplicaFetch { log_start_offset, reserved_end, ..ask })
             }
             other => other,
         }
@@ -69,20 +69,6 @@ impl Partition {
                 && state.following().and_then(|it| it.lag(end)).is_some_and(|lag| lag > 0)
         };
         if self.is_durable() && !is_copying() { end } else { state.follower_sync.end(end) }
-    }
-
-    /// Whether the leader acknowledges one of these batches only once it is synced. They are not in
-    /// the log yet.
-    fn has_batch_to_sync(&self, log: &Log, mut records: &[u8]) -> bool {
-        while let Ok((batch, rest)) = Batch::parse(records) {
-            let keeps_epoch =
-                || log.has_open_transaction(batch.producer_id(), batch.producer_epoch());
-            if self.must_sync(&batch, keeps_epoch) {
-                return true;
-            }
-            records = rest;
-        }
-        false
     }
 
     /// Backs off for at most `longest`, because the leader is unreachable.
@@ -108,41 +94,41 @@ impl Partition {
         }
     }
 
-    /// Applies the leader's fetch response to the log. After an error the next fetch backs off for
-    /// at most `longest_rest`. Returns `None`, and changes nothing, if the fetch is outdated.
-    /// Call it in the directory's gate; it takes long if `is_costly` returns true.
-    pub fn take(
+    /// Applies the leader's fetch response to the log. Returns `None`, and changes nothing, if the
+    /// fetch is outdated. Call it in the directory's gate; it takes long if `is_costly` returns true.
+    pub(crate) fn take(
         &self,
         fetch: &ReplicaFetch,
         responded: &FetchPartitionResponse,
-        appended_at: Timestamp,
-        longest_rest: Duration,
-    ) -> Option<FetchFollowUp> {
-        let now = self.context.clock().now();
-        let time = FetchResponseTiming { appended_at, now, longest_rest };
+        time: &FetchResponseTiming,
+    ) -> Option<AfterResponse> {
         let mut state = self.lock_to_follow();
         let end_before = state.log.log_end_offset();
         let high_watermark_before = state.log.high_watermark();
-        let has_batch_to_sync = self.has_batch_to_sync(&state.log, records_of(responded));
+        // The leader acknowledges some batches only once they are synced.
+        let mut has_batch_to_sync = false;
+        let response = fetch_result(responded, fetch, |batch| {
+            let keeps_epoch =
+                || state.log.has_open_transaction(batch.producer_id(), batch.producer_epoch());
+            has_batch_to_sync |= self.must_sync(batch, keeps_epoch);
+        });
+        let records = records_of(responded);
         let ReplicaState { log, mirror, role: ReplicaRole::Following(following), .. } = &mut *state
         else {
             return None;
         };
         let (mut follow_up, event) =
-            FollowerStep::take(log, following, (fetch, responded), time, mirror)?;
+            FollowerStep::take(log, following, fetch, (response, records), time, mirror)?;
         if responded.error_code.is_none() {
             state.log.release_offsets();
         } else if responded.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
             && responded.high_watermark > end_before
-            && let Err(error) = state.log.reserve_offsets(responded.high_watermark)
         {
-            error!(partition = %self, %error, "a restart may reuse lost offsets");
+            self.reserve_lost_offsets(&mut state, responded.high_watermark);
         }
         state.log_changed();
-        state.high_watermark_moved();
         let end = state.log.log_end_offset();
         let has_moved = state.log.high_watermark() != high_watermark_before;
-        let bytes = records_of(responded).len();
         if has_batch_to_sync {
             state.follower_sync.require(end);
         }
@@ -151,33 +137,47 @@ impl Partition {
         if responded.error_code.is_none() && !skips_sync {
             state.follower_sync.note_fetched((end_before, end), responded.high_watermark);
         }
-        let sync_end = self.sync_end(&state, end);
+        if state.log.flushed_offset() < self.sync_end(&state, end) {
+            follow_up.sync_to = Some(end);
+        }
         follow_up.syncs_marks &= self.is_durable();
         state.pending_mark_syncs += u16::from(follow_up.syncs_marks);
+        let (next, syncs_marks) = (state.next_fetch(time.now), state.pending_mark_syncs > 0);
         drop(state);
         if let Some(event) = event {
             self.notify(event);
         }
-        self.throttle.record_received(bytes);
-        let copied =
-            self.throttle.record_copied(bytes, end.0 - end_before.0, responded.high_watermark);
-        follow_up.copied_bytes = if end < responded.high_watermark { copied } else { 0 };
+        let is_throttled = self.throttle.is_follower_throttled();
+        if is_throttled {
+            let (bytes, high_watermark) = (records.len(), responded.high_watermark);
+            self.throttle.record_received(bytes);
+            let copied = self.throttle.record_copied(bytes, end.0 - end_before.0, high_watermark);
+            follow_up.copied_bytes = if end < high_watermark { copied } else { 0 };
+        }
         if responded.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE {
             self.tier.request_cut(responded.last_stable_offset);
             self.notify_tiering();
         } else if responded.error_code.is_none() {
             self.tier.note_followed();
         }
-        if self.syncs.flushed_offset() < sync_end {
-            follow_up.sync_to = Some(end);
+        match (end != end_before, has_moved) {
+            (true, true) => PartitionWaiters::wake_all([&self.log_end_waiters, &self.progress]),
+            (true, false) => self.log_end_waiters.wake(),
+            (false, true) => self.progress.wake(),
+            (false, false) => {}
         }
-        if end != end_before {
-            self.log_end_waiters.wake();
+        let must_wait = syncs_marks || is_throttled || follow_up != FetchFollowUp::default();
+        Some(match next {
+            NextFetch::Now(fetch) if !must_wait => AfterResponse::Fetch(fetch),
+            _ => AfterResponse::Settle(follow_up),
+        })
+    }
+
+    #[cold]
+    fn reserve_lost_offsets(&self, state: &mut ReplicaState, end: Offset) {
+        if let Err(error) = state.log.reserve_offsets(end) {
+            error!(partition = %self, %error, "a restart may reuse lost offsets");
         }
-        if has_moved {
-            self.progress.wake();
-        }
-        Some(follow_up)
     }
 
     /// Starts syncing the records that the next fetch will acknowledge.

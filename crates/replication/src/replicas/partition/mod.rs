@@ -54,7 +54,7 @@ mod append;
 mod completeness;
 pub mod deletion;
 mod disk_waits;
-mod follow;
+pub(super) mod follow;
 pub mod followers;
 pub mod inherited;
 mod log_sync;
