@@ -22,6 +22,9 @@
 //! `nullable` (a range too), `tag` and `default` follow in this order. A tagged field is encoded
 //! only if it differs from its default.
 //!
+//! All structs share one table-driven codec. Those of Produce and Fetch also get faster code of
+//! their own, with `, codec specialized` before their fields.
+//!
 //! Unknown tagged fields are skipped. Each declaration is also available as data, [`Schema`]:
 //! differential tests generate random messages from it, and documentation is built from it.
 
@@ -64,10 +67,10 @@ pub trait Message: Wire + Default {
             return;
         }
         let flexible = Self::is_flexible(version);
-        self.encode(
-            writer,
-            Context { version, flexible, nullable: false, tagged: false, field: "" },
-        );
+        let context = Context { version, flexible, nullable: false, tagged: false, field: "" };
+        if self.write_specialized(writer, context).is_none() {
+            self.encode(writer, context);
+        }
     }
 
     /// Decodes the message in a version. Bytes may be left over.
@@ -79,10 +82,23 @@ pub trait Message: Wire + Default {
             return Err(DecodeError::UnsupportedVersion);
         }
         let flexible = Self::is_flexible(version);
-        Self::decode(
-            reader,
-            Context { version, flexible, nullable: false, tagged: false, field: "" },
-        )
+        let context = Context { version, flexible, nullable: false, tagged: false, field: "" };
+        match Self::read_specialized(reader, context) {
+            Some(message) => Ok(message),
+            None => Self::decode(reader, context),
+        }
+    }
+
+    /// Appends the message with a specialized codec, or changes nothing and returns `None`.
+    #[doc(hidden)]
+    fn write_specialized(&self, _: &mut Writer, _: Context) -> Option<()> {
+        None
+    }
+
+    /// Decodes the message with a specialized codec, or changes nothing and returns `None`.
+    #[doc(hidden)]
+    fn read_specialized(_: &mut Reader, _: Context) -> Option<Self> {
+        None
     }
 
     /// Encodes the message without a header.
@@ -198,6 +214,14 @@ macro_rules! field_to_encode {
     }};
 }
 
+/// Passes a struct to the macro that it names as its codec, if it names one.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! further_codec {
+    ([] $($declaration:tt)*) => {};
+    ([$codec:ident] $($declaration:tt)*) => { $codec! { $($declaration)* } };
+}
+
 /// Reads the field `error_code` of a message, if it is among the fields.
 #[doc(hidden)]
 #[macro_export]
@@ -226,19 +250,22 @@ macro_rules! message {
     () => {};
     (
         $(#[$doc:meta])*
-        pub struct $name:ident : $min:literal ..= $max:literal, flexible $flexible:literal {
+        pub struct $name:ident : $min:literal ..= $max:literal, flexible $flexible:literal
+        $(, codec $codec:ident)? {
             $($(#[$field_doc:meta])* $field:ident : $type:ty [$($spec:tt)*]),* $(,)?
         }
         $($rest:tt)*
     ) => {
         $crate::message_struct! {
-            $(#[$doc])* $name { $($(#[$field_doc])* $field : $type [$($spec)*]),* }
+            $(#[$doc])* $name [$($codec)?] { $($(#[$field_doc])* $field : $type [$($spec)*]),* }
         }
         impl $crate::message::Message for $name {
             const VERSIONS: $crate::message::Versions =
                 $crate::message::Versions { min: $min, max: $max };
             const FLEXIBLE_FROM: i16 = $flexible;
             const SCHEMA: &'static $crate::message::Schema = &$name::STRUCT_SCHEMA;
+
+            $($codec! { entry points })?
 
             fn error_code(&self) -> Option<$crate::error_code::ErrorCode> {
                 $crate::error_code_field!(self $($field)*)
@@ -265,13 +292,13 @@ macro_rules! message {
     };
     (
         $(#[$doc:meta])*
-        pub struct $name:ident {
+        pub struct $name:ident $(, codec $codec:ident)? {
             $($(#[$field_doc:meta])* $field:ident : $type:ty [$($spec:tt)*]),* $(,)?
         }
         $($rest:tt)*
     ) => {
         $crate::message_struct! {
-            $(#[$doc])* $name { $($(#[$field_doc])* $field : $type [$($spec)*]),* }
+            $(#[$doc])* $name [$($codec)?] { $($(#[$field_doc])* $field : $type [$($spec)*]),* }
         }
         $crate::message! { $($rest)* }
     };
@@ -283,7 +310,7 @@ macro_rules! message {
 macro_rules! message_struct {
     (
         $(#[$doc:meta])*
-        $name:ident {
+        $name:ident $codec:tt {
             $(
                 $(#[$field_doc:meta])*
                 $field:ident : $type:ty [
@@ -302,6 +329,7 @@ macro_rules! message_struct {
         }
 
         impl Default for $name {
+            #[inline]
             fn default() -> Self {
                 Self { $($field: $crate::first_of!($($default,)? Default::default()),)* }
             }
@@ -367,6 +395,12 @@ macro_rules! message_struct {
                     Err(error) => Err(error),
                 }
             }
+        }
+
+        $crate::further_codec! {
+            $codec $name $({
+                $field: $type, [$($tag)?], $crate::first_of!($($default,)? Default::default())
+            })*
         }
 
         // Inline, so that code is generated only for the few structs that are ever nullable.

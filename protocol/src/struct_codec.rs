@@ -1,7 +1,7 @@
 //! Encodes and decodes any struct of a message, driven by its schema.
 //!
-//! All structs share these two functions. Generating them per struct would save a few nanoseconds
-//! per field, at several times the compile time of this crate.
+//! All structs share these two functions. Generating them for each, as `codec::specialized` does
+//! for a few, would multiply the compile time of this crate.
 
 use crate::codec::{Context, DecodeError, Reader, Wire, Writer};
 use crate::schema::Field;

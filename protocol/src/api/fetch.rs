@@ -5,6 +5,7 @@
 //! the replica's state as a tagged field, 17 directory ids, 18 the replica's high watermark.
 
 use super::request;
+use crate::codec::specialized::specialized;
 use crate::codec::{Records, Text};
 use crate::error_code::ErrorCode;
 use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Uuid};
@@ -13,7 +14,7 @@ use crate::message;
 /// Declares the request, with further fields for each partition.
 macro_rules! fetch_request { ($($fields:tt)*) => { message! {
     /// Fetches records from given offsets on.
-    pub struct FetchRequest: 4..=18, flexible 12 {
+    pub struct FetchRequest: 4..=18, flexible 12, codec specialized {
         /// The cluster id, validated between controllers. Null skips the validation.
         cluster_id: Option<Text> [12.., nullable 12.., tag 0],
         /// The broker id of the follower; −1 for a consumer, −2 for a tool that reads up to the log
@@ -41,14 +42,14 @@ macro_rules! fetch_request { ($($fields:tt)*) => { message! {
     }
 
     /// A topic to read.
-    pub struct FetchTopic {
+    pub struct FetchTopic, codec specialized {
         topic: Text [0..=12],
         topic_id: Uuid [13..],
         partitions: Vec<FetchPartition> [0..],
     }
 
     /// A partition to read.
-    pub struct FetchPartition {
+    pub struct FetchPartition, codec specialized {
         partition: PartitionIndex [0..],
         /// The leader epoch that the client knows; −1 to skip the check.
         current_leader_epoch: LeaderEpoch [9.., default LeaderEpoch::NONE],
@@ -71,7 +72,7 @@ pub(super) use fetch_request;
 fetch_request! {}
 
 message! {
-    pub struct FetchReplicaState {
+    pub struct FetchReplicaState, codec specialized {
         /// The broker id of the follower; −1 for a consumer, −2 for a tool that reads up to the log
         /// end.
         replica_id: NodeId [15.., default NodeId::NONE],
@@ -80,14 +81,14 @@ message! {
     }
 
     /// A topic that leaves the session.
-    pub struct FetchForgottenTopic {
+    pub struct FetchForgottenTopic, codec specialized {
         topic: Text [7..=12],
         topic_id: Uuid [13..],
         partitions: Vec<PartitionIndex> [7..],
     }
 
     /// Record batches, or why there are none.
-    pub struct FetchResponse: 4..=18, flexible 12 {
+    pub struct FetchResponse: 4..=18, flexible 12, codec specialized {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
         error_code: ErrorCode [7..],
@@ -98,7 +99,7 @@ message! {
         node_endpoints: Vec<FetchNodeEndpoint> [16.., tag 0],
     }
 
-    pub struct FetchTopicResponse {
+    pub struct FetchTopicResponse, codec specialized {
         topic: Text [0..=12],
         topic_id: Uuid [13..],
         partitions: Vec<FetchPartitionResponse> [0..],
@@ -112,7 +113,7 @@ message! {
         rack: Option<Text> [16.., nullable 16..],
     }
 
-    pub struct FetchPartitionResponse {
+    pub struct FetchPartitionResponse, codec specialized {
         partition_index: PartitionIndex [0..],
         error_code: ErrorCode [0..],
         /// The offset up to which records are committed, exclusive.
@@ -159,10 +160,12 @@ message! {
     }
 
     /// An aborted transaction.
-    pub struct FetchAbortedTransaction {
+    pub struct FetchAbortedTransaction, codec specialized {
         producer_id: ProducerId [4..],
         first_offset: Offset [4..],
     }
 }
+
+specialized! { except FetchNodeEndpoint, FetchEpochEndOffset, FetchCurrentLeader, FetchSnapshotId }
 
 request!(Fetch, FetchRequest => FetchResponse);

@@ -5,6 +5,7 @@
 use super::fetch::{FetchForgottenTopic, FetchReplicaState, FetchResponse, fetch_request};
 use super::request;
 use crate::codec::Text;
+use crate::codec::specialized::specialized;
 use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use crate::message;
 
@@ -15,7 +16,7 @@ fetch_request! {
 
 message! {
     /// What a leader needs to know about a follower's log.
-    pub struct FetchReplicaLog {
+    pub struct FetchReplicaLog, codec specialized {
         /// The newest epoch whose leader's log the follower's was a prefix of; −1 if unknown, and
         /// the largest integer if the fetcher sends none.
         followed_epoch: LeaderEpoch [12.., default LeaderEpoch(i32::MAX)],
@@ -40,5 +41,7 @@ impl FetchReplicaLog {
         Some(self.followed_epoch).filter(|epoch| epoch.0 != i32::MAX)
     }
 }
+
+specialized! { except FetchEpochStart }
 
 request!(Fetch, FetchRequest => FetchResponse);

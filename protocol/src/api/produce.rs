@@ -5,6 +5,7 @@
 //! id.
 
 use super::request;
+use crate::codec::specialized::specialized;
 use crate::codec::{Records, Text};
 use crate::error_code::ErrorCode;
 use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
@@ -12,7 +13,7 @@ use crate::message;
 
 message! {
     /// Record batches to append.
-    pub struct ProduceRequest: 3..=13, flexible 9 {
+    pub struct ProduceRequest: 3..=13, flexible 9, codec specialized {
         /// The transactional id; null outside transactions.
         transactional_id: Option<Text> [3.., nullable 3..],
         /// The required acknowledgements: 0 none, 1 the leader, −1 all in-sync replicas.
@@ -23,21 +24,21 @@ message! {
     }
 
     /// A topic to append to.
-    pub struct ProduceTopicData {
+    pub struct ProduceTopicData, codec specialized {
         name: Text [0..=12],
         topic_id: Uuid [13..],
         partition_data: Vec<ProducePartitionData> [0..],
     }
 
     /// A partition to append to.
-    pub struct ProducePartitionData {
+    pub struct ProducePartitionData, codec specialized {
         index: PartitionIndex [0..],
         /// The record batches.
         records: Option<Records> [0.., nullable 0..],
     }
 
     /// The offsets of the appended batches, or the errors.
-    pub struct ProduceResponse: 3..=13, flexible 9 {
+    pub struct ProduceResponse: 3..=13, flexible 9, codec specialized {
         responses: Vec<ProduceTopicResponse> [0..],
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
@@ -45,7 +46,7 @@ message! {
         node_endpoints: Vec<ProduceNodeEndpoint> [10.., tag 0],
     }
 
-    pub struct ProduceTopicResponse {
+    pub struct ProduceTopicResponse, codec specialized {
         name: Text [0..=12],
         topic_id: Uuid [13..],
         partition_responses: Vec<ProducePartitionResponse> [0..],
@@ -59,7 +60,7 @@ message! {
         rack: Option<Text> [10.., nullable 10..],
     }
 
-    pub struct ProducePartitionResponse {
+    pub struct ProducePartitionResponse, codec specialized {
         index: PartitionIndex [0..],
         error_code: ErrorCode [0..],
         /// The offset of the first record; −1 if nothing was appended.
@@ -91,5 +92,7 @@ message! {
         leader_epoch: LeaderEpoch [10.., default LeaderEpoch::NONE],
     }
 }
+
+specialized! { except ProduceNodeEndpoint, ProduceBatchError, ProduceCurrentLeader }
 
 request!(Produce, ProduceRequest => ProduceResponse);

@@ -19,11 +19,12 @@
 //! broker work and a part of the response, however small its encoding is.
 
 mod error;
+pub(crate) mod specialized;
 mod text;
 
 use std::fmt;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 use crate::schema::Kind;
 pub use error::{DecodeError, EncodeError};
@@ -48,8 +49,9 @@ pub const LONGEST_PLAIN_NAME_BYTES: usize = 255;
 /// The maximum total size of long names in a request. Each name counts once per nested element,
 /// because a topic name is hashed, compared or copied for each of its partitions.
 pub const MAX_REPEATED_NAME_BYTES: usize = 16 << 20;
-/// Record bytes of at least this size are added to a frame without a copy.
-pub const SPLICE_MIN_BYTES: usize = 512;
+/// Record bytes of at least this size are added to a frame without a copy. Smaller ones cost less
+/// to copy than to reference-count and to send as buffers of their own.
+pub const SPLICE_MIN_BYTES: usize = 2048;
 
 /// Reads values from a frame. Every read is bounds-checked.
 #[derive(Debug)]
@@ -114,15 +116,18 @@ impl Reader {
     /// Creates a reader for a client request. Decoding fails with [`DecodeError::TooMuchMemory`] if
     /// the request exceeds [`MAX_ARRAY_ELEMENTS`], [`MAX_REQUEST_ELEMENTS`] or
     /// [`MAX_REPEATED_NAME_BYTES`].
+    #[inline]
     pub fn of_request(frame: Bytes) -> Self {
         Self { elements: ElementBudget::OF_REQUEST, ..Self::new(frame) }
     }
 
     /// Creates a reader for a broker's response.
+    #[inline]
     pub fn of_answer(frame: Bytes) -> Self {
         Self::with_factor(frame, ANSWER_MEMORY_FACTOR)
     }
 
+    #[inline]
     fn with_factor(frame: Bytes, factor: usize) -> Self {
         let memory_left = frame.len().saturating_mul(factor).saturating_add(MEMORY_SLACK_BYTES);
         Self { frame, memory_left, elements: ElementBudget::UNLIMITED }
@@ -148,6 +153,13 @@ impl Reader {
 
     fn need(&self, bytes: usize) -> Result<(), DecodeError> {
         if self.frame.len() < bytes { Err(DecodeError::Truncated) } else { Ok(()) }
+    }
+
+    #[inline]
+    fn fixed<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+        let bytes = *self.frame.first_chunk().ok_or(DecodeError::Truncated)?;
+        self.frame.advance(N);
+        Ok(bytes)
     }
 
     /// Reads the next `length` bytes as a slice that shares the frame.
@@ -180,8 +192,7 @@ impl Reader {
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
         for shift in 0..5 {
-            self.need(1)?;
-            let byte = self.frame.get_u8();
+            let [byte] = self.fixed()?;
             let bits = u32::from(byte & 0x7f);
             if shift == 4 && bits > 0xf {
                 return Err(DecodeError::BadVarint);
@@ -294,11 +305,13 @@ impl Writer {
     }
 
     /// Creates an empty writer with a capacity of `bytes` bytes.
+    #[inline]
     pub fn with_capacity(bytes: usize) -> Self {
         Self { plain: BytesMut::with_capacity(bytes), ..Self::default() }
     }
 
     /// Records an error. Only the first one is kept.
+    #[cold]
     pub fn fail(&mut self, error: EncodeError) {
         self.error.get_or_insert(error);
     }
@@ -313,13 +326,18 @@ impl Writer {
         self.plain.len() + self.splices.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
     }
 
+    #[inline]
+    fn fixed<const N: usize>(&mut self, bytes: [u8; N]) {
+        self.plain.extend_from_slice(&bytes);
+    }
+
     /// Writes an unsigned LEB128.
     pub fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
-            self.plain.put_u8((value & 0x7f) as u8 | 0x80);
+            self.fixed([(value & 0x7f) as u8 | 0x80]);
             value >>= 7;
         }
-        self.plain.put_u8(value as u8);
+        self.fixed([value as u8]);
     }
 
     fn length(&mut self, length: Option<usize>, flexible: bool, short: bool) {
@@ -329,8 +347,8 @@ impl Writer {
         }
         match (flexible, short) {
             (true, _) => self.uvarint(length.map_or(0, |length| length as u32 + 1)),
-            (false, true) => self.plain.put_i16(length.map_or(-1, |length| length as i16)),
-            (false, false) => self.plain.put_i32(length.map_or(-1, |length| length as i32)),
+            (false, true) => self.fixed(length.map_or(-1, |length| length as i16).to_be_bytes()),
+            (false, false) => self.fixed(length.map_or(-1, |length| length as i32).to_be_bytes()),
         }
     }
 
@@ -357,10 +375,10 @@ impl Writer {
     /// # Errors
     /// The first error that occurred while writing.
     pub fn into_bytes(self) -> Result<Bytes, EncodeError> {
-        let chunks = self.into_chunks()?;
-        if let [only] = chunks.as_slice() {
-            return Ok(only.clone());
+        if self.splices.is_empty() && self.error.is_none() {
+            return Ok(self.plain.freeze());
         }
+        let chunks = self.into_chunks()?;
         let mut whole = BytesMut::with_capacity(chunks.iter().map(Bytes::len).sum());
         chunks.iter().for_each(|chunk| whole.extend_from_slice(chunk));
         Ok(whole.freeze())
@@ -453,18 +471,17 @@ trait Plain: Sized {
 }
 
 macro_rules! plain {
-    ($($type:ty, $kind:ident, $bytes:literal, $get:ident, $put:ident;)*) => {$(
+    ($($type:ty, $kind:ident, $bytes:literal;)*) => {$(
         impl Plain for $type {
             fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
-                reader.need($bytes)?;
-                Ok(reader.frame.$get())
+                reader.fixed().map(Self::from_be_bytes)
             }
         }
         impl Wire for $type {
             const KIND: Kind = Kind::$kind;
             const MIN_BYTES: usize = $bytes;
             fn encode(&self, writer: &mut Writer, _: Context) {
-                writer.plain.$put(*self);
+                writer.fixed(self.to_be_bytes());
             }
             fn decode(reader: &mut Reader, _: Context) -> Result<Self, DecodeError> {
                 Self::read(reader)
@@ -474,13 +491,13 @@ macro_rules! plain {
 }
 
 plain! {
-    i8, Int8, 1, get_i8, put_i8;
-    i16, Int16, 2, get_i16, put_i16;
-    u16, Uint16, 2, get_u16, put_u16;
-    i32, Int32, 4, get_i32, put_i32;
-    u32, Uint32, 4, get_u32, put_u32;
-    i64, Int64, 8, get_i64, put_i64;
-    f64, Float64, 8, get_f64, put_f64;
+    i8, Int8, 1;
+    i16, Int16, 2;
+    u16, Uint16, 2;
+    i32, Int32, 4;
+    u32, Uint32, 4;
+    i64, Int64, 8;
+    f64, Float64, 8;
 }
 
 macro_rules! wrapped {
@@ -515,7 +532,7 @@ impl Wire for bool {
     const KIND: Kind = Kind::Bool;
     const MIN_BYTES: usize = 1;
     fn encode(&self, writer: &mut Writer, _: Context) {
-        writer.plain.put_u8(u8::from(*self));
+        writer.fixed([u8::from(*self)]);
     }
     fn decode(reader: &mut Reader, _: Context) -> Result<Self, DecodeError> {
         i8::read(reader).map(|byte| byte != 0)
@@ -529,9 +546,7 @@ impl Wire for crate::ids::Uuid {
         writer.plain.extend_from_slice(&self.0);
     }
     fn decode(reader: &mut Reader, _: Context) -> Result<Self, DecodeError> {
-        let mut id = [0; 16];
-        reader.take(16)?.copy_to_slice(&mut id);
-        Ok(Self(id))
+        reader.fixed().map(Self)
     }
 }
 
