@@ -90,11 +90,13 @@ impl Attributes {
     const DELETE_HORIZON: i16 = 1 << 6;
 
     /// Returns the codec, or `None` if its id is invalid.
+    #[inline]
     pub fn codec(self) -> Option<Compression> {
         Compression::from_id((self.0 & Self::CODEC) as i8)
     }
 
     /// Returns the timestamp type.
+    #[inline]
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -166,6 +168,7 @@ impl<'a> Batch<'a> {
     /// # Errors
     /// Fails if the bytes do not start with a complete batch of magic 2. Does not verify the
     /// checksum.
+    #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), BatchError> {
         let found_bytes = bytes.len();
         let truncated = |needed_bytes| BatchError::Truncated { needed_bytes, found_bytes };
@@ -186,6 +189,7 @@ impl<'a> Batch<'a> {
         Ok((Self { header, bytes: batch }, rest))
     }
 
+    #[inline]
     fn field<const N: usize>(&self, position: usize) -> [u8; N] {
         let mut value = [0; N];
         value.copy_from_slice(&self.header[position..position + N]);
@@ -193,6 +197,7 @@ impl<'a> Batch<'a> {
     }
 
     /// The offset of the first record.
+    #[inline]
     pub fn base_offset(&self) -> Offset {
         Offset(i64::from_be_bytes(self.field(0)))
     }
@@ -203,73 +208,87 @@ impl<'a> Batch<'a> {
     }
 
     /// The epoch of the leader that appended it.
+    #[inline]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(i32::from_be_bytes(self.field(LEADER_EPOCH_POSITION)))
     }
 
     /// The stored checksum.
+    #[inline]
     pub fn crc(&self) -> u32 {
         u32::from_be_bytes(self.field(CRC_POSITION))
     }
 
     /// Returns the codec, timestamp type and flags.
+    #[inline]
     pub fn attributes(&self) -> Attributes {
         Attributes(i16::from_be_bytes(self.field(ATTRIBUTES_POSITION)))
     }
 
     /// The offset of the last record, relative to the base offset. Compaction keeps it when it
     /// drops records.
+    #[inline]
     pub fn last_offset_delta(&self) -> i32 {
         i32::from_be_bytes(self.field(23))
     }
 
     /// The last record's offset.
+    #[inline]
     pub fn last_offset(&self) -> Offset {
         Offset(self.base_offset().0.wrapping_add(i64::from(self.last_offset_delta())))
     }
 
     /// The offset after the last record's.
+    #[inline]
     pub fn next_offset(&self) -> Offset {
         Offset(self.last_offset().0.wrapping_add(1))
     }
 
     /// The first record's timestamp, or the delete horizon.
+    #[inline]
     pub fn base_timestamp(&self) -> Timestamp {
         Timestamp(i64::from_be_bytes(self.field(27)))
     }
 
     /// The largest timestamp.
+    #[inline]
     pub fn max_timestamp(&self) -> Timestamp {
         Timestamp(i64::from_be_bytes(self.field(MAX_TIMESTAMP_POSITION)))
     }
 
     /// The producer id; −1 if none.
+    #[inline]
     pub fn producer_id(&self) -> ProducerId {
         ProducerId(i64::from_be_bytes(self.field(43)))
     }
 
     /// The producer's epoch; −1 if none.
+    #[inline]
     pub fn producer_epoch(&self) -> ProducerEpoch {
         ProducerEpoch(i16::from_be_bytes(self.field(51)))
     }
 
     /// The first record's sequence; −1 if none.
+    #[inline]
     pub fn base_sequence(&self) -> Sequence {
         Sequence(i32::from_be_bytes(self.field(53)))
     }
 
     /// The last record's sequence; −1 if none.
+    #[inline]
     pub fn last_sequence(&self) -> Sequence {
         let base = self.base_sequence();
         if base == Sequence::NONE { base } else { base.plus(self.last_offset_delta()) }
     }
 
     /// The number of records according to the header.
+    #[inline]
     pub fn record_count(&self) -> i32 {
         i32::from_be_bytes(self.field(57))
     }
 
     /// The bytes of the records, possibly compressed.
+    #[inline]
     pub fn records_bytes(&self) -> &'a [u8] {
         self.bytes.get(HEADER_BYTES..).unwrap_or_default()
     }
@@ -280,6 +299,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Computes the checksum of the bytes.
+    #[inline]
     pub fn compute_crc(&self) -> u32 {
         crc32c(self.bytes.get(ATTRIBUTES_POSITION..).unwrap_or_default())
     }
@@ -288,6 +308,7 @@ impl<'a> Batch<'a> {
     ///
     /// # Errors
     /// [`BatchError::BadCrc`].
+    #[inline]
     pub fn verify_crc(&self) -> Result<(), BatchError> {
         let (stored, computed) = (self.crc(), self.compute_crc());
         if stored == computed { Ok(()) } else { Err(BatchError::BadCrc { stored, computed }) }
@@ -305,13 +326,16 @@ impl SharedBatch {
     ///
     /// # Errors
     /// As [`Batch::parse`].
+    #[inline]
     pub fn parse(mut bytes: Bytes) -> Result<(Self, Bytes), BatchError> {
-        let (batch, _) = Batch::parse(&bytes)?;
-        let rest = bytes.split_off(batch.total_bytes());
+        let (batch, rest) = Batch::parse(&bytes)?;
+        let rest =
+            if rest.is_empty() { Bytes::new() } else { bytes.split_off(batch.total_bytes()) };
         Ok((Self(bytes), rest))
     }
 
     /// Borrows the batch.
+    #[inline]
     pub fn view(&self) -> Batch<'_> {
         let header = self.0.first_chunk().expect("a batch that was parsed has a whole header");
         Batch { header, bytes: &self.0 }
@@ -320,7 +344,7 @@ impl SharedBatch {
 
 /// Computes CRC-32C (Castagnoli), the checksum of record batches.
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
+    crc_fast::crc32_iscsi(bytes)
 }
 
 /// Changes that a leader makes to the header of a batch before storing it.
@@ -331,6 +355,7 @@ pub mod patch {
     };
     use crate::ids::{LeaderEpoch, Offset, Timestamp};
 
+    #[inline]
     fn put<const N: usize>(bytes: &mut [u8], position: usize, value: [u8; N]) {
         if let Some(slot) = bytes.get_mut(position..position + N) {
             slot.copy_from_slice(&value);
@@ -338,6 +363,7 @@ pub mod patch {
     }
 
     /// Sets the base offset and the leader epoch, which the checksum does not cover.
+    #[inline]
     pub fn place(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
         put(batch, 0, base_offset.0.to_be_bytes());
         put(batch, LEADER_EPOCH_POSITION, leader_epoch.0.to_be_bytes());

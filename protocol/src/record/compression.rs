@@ -31,6 +31,7 @@ pub enum Compression {
 
 impl Compression {
     /// Returns the codec for an id in a batch's attributes.
+    #[inline]
     pub fn from_id(id: i8) -> Option<Self> {
         [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd]
             .get(usize::try_from(id).ok()?)

@@ -34,6 +34,7 @@ impl Default for ExpansionBudget {
 
 impl ExpansionBudget {
     /// Whether a batch may expand by more than [`MAX_PLAIN_RATIO`]. Decompresses nothing.
+    #[inline]
     pub fn must_measure(batch: &Batch<'_>) -> bool {
         batch.attributes().codec() == Some(Compression::Zstd)
             && zstd_bound(batch.records_bytes()).is_none_or(|bound| bound > paid_bytes(batch))

@@ -52,6 +52,7 @@ impl<'a> Batches<'a> {
 impl<'a> Iterator for Batches<'a> {
     type Item = Batch<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let (batch, rest) = Batch::parse(self.rest).ok()?;
         self.rest = rest;

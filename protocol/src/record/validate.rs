@@ -70,10 +70,12 @@ impl Invalid {
         Faults { code: ErrorCode::INVALID_RECORD, records }.into_result().err()
     }
 
+    #[cold]
     fn batch(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), record_errors: Vec::new() }
     }
 
+    #[cold]
     fn unreadable(error: OutlineError) -> Self {
         match error {
             OutlineError::Record(error) => Self::malformed(error),
@@ -83,6 +85,7 @@ impl Invalid {
         }
     }
 
+    #[cold]
     fn malformed(error: RecordError) -> Self {
         Self::batch(ErrorCode::INVALID_RECORD, format!("the batch cannot be read: {error}"))
     }
@@ -311,7 +314,9 @@ impl<'a> Walk<'a> {
             let message = "the batch has more records than its header declares";
             return Err(Invalid::batch(ErrorCode::INVALID_RECORD, message));
         }
-        self.faults.into_result()?;
+        if !self.faults.records.is_empty() {
+            self.faults.into_result()?;
+        }
         let max_timestamp = Timestamp(self.max.0);
         Ok(Validated {
             max_timestamp,
@@ -340,6 +345,7 @@ impl Faults {
         }
     }
 
+    #[cold]
     fn into_result(self) -> Result<(), Invalid> {
         let Some((index, first)) = self.records.first() else {
             return Ok(());
@@ -376,6 +382,7 @@ mod tests {
         }
     }
 
+    #[cold]
     fn batch(compression: Compression, timestamps: &[i64]) -> Vec<u8> {
         let mut builder = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
         for timestamp in timestamps {
