@@ -193,7 +193,7 @@ pub(super) enum Encoder<W: Write> {
     None(W),
     Gzip(flate2::write::GzEncoder<W>),
     Snappy(snappy::Stream<W>),
-    Lz4(::lz4::Encoder<W>),
+    Lz4(lz4::FrameWriter<W>),
     Zstd(zstd::stream::write::Encoder<'static, W>),
 }
 
@@ -218,15 +218,7 @@ impl<W: Write> Encoder<W> {
             Compression::Lz4 => {
                 let (least, most) = LZ4_DENSE_LEVELS.into_inner();
                 let dense = level.filter(|level| *level != LZ4_FAST_LEVEL);
-                let level = dense.map_or(0, |level| level.clamp(least, most).unsigned_abs());
-                let encoder = ::lz4::EncoderBuilder::new()
-                    .level(level)
-                    .block_size(::lz4::BlockSize::Max64KB)
-                    .block_mode(::lz4::BlockMode::Independent)
-                    .block_checksum(::lz4::liblz4::BlockChecksum::NoBlockChecksum)
-                    .checksum(::lz4::ContentChecksum::NoChecksum)
-                    .build(out)?;
-                Self::Lz4(encoder)
+                Self::Lz4(lz4::FrameWriter::begin(dense.map(|it| it.clamp(least, most)), out)?)
             }
             Compression::Zstd => {
                 let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL);
@@ -244,10 +236,7 @@ impl<W: Write> Encoder<W> {
             Self::None(out) => Ok(out),
             Self::Gzip(encoder) => encoder.finish(),
             Self::Snappy(encoder) => encoder.finish(),
-            Self::Lz4(encoder) => {
-                let (out, finished) = encoder.finish();
-                finished.map(|()| out)
-            }
+            Self::Lz4(encoder) => encoder.finish(),
             Self::Zstd(encoder) => encoder.finish(),
         }
     }
@@ -282,7 +271,7 @@ enum Stream<'a> {
     None(&'a [u8]),
     Gzip(Box<flate2::bufread::MultiGzDecoder<&'a [u8]>>),
     Snappy(snappy::Blocks<'a>),
-    Lz4(Box<lz4::Frame<'a>>),
+    Lz4(lz4::Frame<'a>),
     Zstd(zstd::stream::read::Decoder<'a, &'a [u8]>),
 }
 
@@ -335,9 +324,7 @@ impl<'a> Decoder<'a> {
                 Stream::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(compressed)))
             }
             Compression::Snappy => Stream::Snappy(snappy::Blocks::open(compressed, limit_bytes)),
-            Compression::Lz4 => {
-                Stream::Lz4(Box::new(lz4::Frame::open(compressed).map_err(corrupt)?))
-            }
+            Compression::Lz4 => Stream::Lz4(lz4::Frame::open(compressed).map_err(corrupt)?),
             Compression::Zstd => {
                 use zstd::stream::read::Decoder as ZstdDecoder;
                 let mut decoder = match context.and_then(|it| it.for_frame(compressed)) {
@@ -406,10 +393,11 @@ pub fn decompress(
 ) -> Result<(), CompressionError> {
     out.clear();
     let mut decoder = Decoder::begin(codec, compressed, limit_bytes)?;
-    match decoder.read_to_end(out) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(Decoder::fault(codec, limit_bytes, &error)),
-    }
+    let read = match codec {
+        Compression::Lz4 => lz4::read_blocks(&mut decoder, out),
+        _ => decoder.read_to_end(out).map(drop),
+    };
+    read.map_err(|error| Decoder::fault(codec, limit_bytes, &error))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reads LZ4 frames block by block, allocating only for the actual contents of one block.
+//! Reads and writes LZ4 frames block by block, allocating only for the contents of one block.
 //!
 //! | bytes | what |
 //! | --- | --- |
@@ -16,9 +16,11 @@
 //! buffer is decompressed there, and needs no memory at all.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::hash::Hasher;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 
+use lz4::block::{CompressionMode, compress_to_buffer, decompress_to_buffer};
 use twox_hash::XxHash32;
 
 const MAGIC: u32 = 0x184d_2204;
@@ -35,6 +37,15 @@ const FIRST_BYTES: usize = 64 * 1024;
 const GROWTH: usize = 8;
 /// The most bytes that one compressed byte can stand for.
 const MAX_EXPANSION: usize = 255;
+/// The header that Kafka writes: independent blocks of [`WRITTEN_BLOCK_BYTES`], without checksums.
+const WRITTEN_HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+const WRITTEN_BLOCK_BYTES: usize = 64 * 1024;
+
+thread_local! {
+    /// Memory for one such block, even if compression makes it larger. Zeroing it for each batch
+    /// would cost more than decompressing a small one.
+    static BLOCK: RefCell<Vec<u8>> = RefCell::new(vec![0; WRITTEN_BLOCK_BYTES + 512]);
+}
 
 /// The contents of one frame.
 #[derive(Debug)]
@@ -134,7 +145,7 @@ impl<'a> Frame<'a> {
         }
         self.position = 0;
         let is_compressed = head & NOT_COMPRESSED == 0;
-        let direct = if is_compressed { self.expand_into(stored, out) } else { None };
+        let direct = self.expand_into(stored, is_compressed, out);
         if direct.is_some() {
             self.block.clear();
         } else if is_compressed {
@@ -153,12 +164,21 @@ impl<'a> Frame<'a> {
 
     /// Decompresses an independent block into `out`. Returns `None` if it does not fit or is
     /// invalid; [`Self::expand`] then tells which.
-    fn expand_into<'o>(&self, stored: &[u8], out: &'o mut [u8]) -> Option<&'o [u8]> {
-        if self.flags & INDEPENDENT == 0 || out.len() < FIRST_BYTES {
+    fn expand_into<'o>(
+        &self,
+        mut stored: &[u8],
+        is_compressed: bool,
+        out: &'o mut [u8],
+    ) -> Option<&'o [u8]> {
+        if self.flags & INDEPENDENT == 0 || out.len() < FIRST_BYTES.max(stored.len()) {
             return None;
         }
         let capacity = out.len().min(self.block_bytes);
-        let length = decompress_block(stored, out.get_mut(..capacity)?)?;
+        let length = if is_compressed {
+            decompress_block(stored, out.get_mut(..capacity)?)?
+        } else {
+            stored.read(out).ok()?
+        };
         out.get(..length)
     }
 
@@ -217,9 +237,68 @@ impl Read for Frame<'_> {
     }
 }
 
+/// Appends everything that a reader of a [`Frame`] returns, offering it space for whole blocks.
+pub(crate) fn read_blocks(frame: &mut impl Read, out: &mut Vec<u8>) -> io::Result<()> {
+    BLOCK.with_borrow_mut(|block| {
+        while let read @ 1.. = frame.read(block)? {
+            out.extend_from_slice(block.get(..read).unwrap_or_default());
+        }
+        Ok(())
+    })
+}
+
+/// Compresses the bytes written to it into one frame.
+pub(crate) struct FrameWriter<W> {
+    out: W,
+    mode: Option<CompressionMode>,
+    pending: Vec<u8>,
+}
+
+impl<W: Write> FrameWriter<W> {
+    /// Writes the header. Without a level of the high-compression mode, it uses the fast mode.
+    pub(crate) fn begin(level: Option<i32>, mut out: W) -> io::Result<Self> {
+        out.write_all(&WRITTEN_HEADER)?;
+        Ok(Self { out, mode: level.map(CompressionMode::HIGHCOMPRESSION), pending: Vec::new() })
+    }
+
+    pub(crate) fn finish(mut self) -> io::Result<W> {
+        self.flush()?;
+        self.out.write_all(&[0; 4])?;
+        Ok(self.out)
+    }
+}
+
+impl<W: Write> Write for FrameWriter<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.pending.len() == WRITTEN_BLOCK_BYTES {
+            self.flush()?;
+        }
+        let room = WRITTEN_BLOCK_BYTES - self.pending.len();
+        self.pending.write(bytes.get(..room).unwrap_or(bytes))
+    }
+
+    /// Ends the current block.
+    fn flush(&mut self) -> io::Result<()> {
+        if self.pending.is_empty() {
+            return Ok(());
+        }
+        BLOCK.with_borrow_mut(|block| {
+            let length = compress_to_buffer(&self.pending, self.mode, false, block)?;
+            let (stored, flag) = match block.get(..length) {
+                Some(compressed) if length < self.pending.len() => (compressed, 0),
+                _ => (self.pending.as_slice(), NOT_COMPRESSED),
+            };
+            self.out.write_all(&(stored.len() as u32 | flag).to_le_bytes())?;
+            self.out.write_all(stored)
+        })?;
+        self.pending.clear();
+        Ok(())
+    }
+}
+
 /// Returns the decompressed size, or `None` if the block is invalid or does not fit.
 fn decompress_block(stored: &[u8], out: &mut [u8]) -> Option<usize> {
-    lz4::block::decompress_to_buffer(stored, Some(i32::try_from(out.len()).ok()?), out).ok()
+    decompress_to_buffer(stored, Some(i32::try_from(out.len()).ok()?), out).ok()
 }
 
 /// Makes a linked block independent by prepending `history` to its first literals. The safe
@@ -262,8 +341,6 @@ fn damaged() -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
-
     use lz4::liblz4::BlockChecksum;
     use lz4::{BlockMode, BlockSize, ContentChecksum, EncoderBuilder};
 
@@ -298,6 +375,45 @@ mod tests {
         let plain = b"order 17, ".repeat(50_000);
         let bytes = compressed(EncoderBuilder::new().block_mode(BlockMode::Independent), &plain);
         assert!(read_through_window(&bytes) == (plain, 0));
+    }
+
+    #[test]
+    fn liblz4_reads_the_written_frames() {
+        let mut random = milena_seeds::Rng::new(1);
+        let mut plain = b"order 17, ".repeat(6000);
+        plain.resize_with(3 * WRITTEN_BLOCK_BYTES, || random.draw() as u8);
+        for size in [0, 1, 1000, WRITTEN_BLOCK_BYTES, WRITTEN_BLOCK_BYTES + 1, plain.len()] {
+            for level in [None, Some(3)] {
+                let mut writer = FrameWriter::begin(level, Vec::new()).unwrap();
+                writer.write_all(&plain[..size]).unwrap();
+                let (bytes, mut out) = (writer.finish().unwrap(), Vec::new());
+                lz4::Decoder::new(bytes.as_slice()).unwrap().read_to_end(&mut out).unwrap();
+                assert!(out == plain[..size], "{size} {level:?}");
+                assert!(read_through_window(&bytes) == (out, 0), "{size} {level:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_linked_block_refers_to_a_history_of_any_size() {
+        for history_bytes in (4..600).chain([HISTORY_BYTES - 1]) {
+            let history: Vec<u8> = (0..history_bytes).map(|n| n as u8).collect();
+            let block = [&[0][..], &(history_bytes as u16).to_le_bytes(), b"\x80literals"].concat();
+            let mut out = vec![0; history_bytes + 12];
+            decompress_block(&with_history(&history, &block).unwrap(), &mut out).unwrap();
+            assert!(out == [&history[..], &history[..4], b"literals"].concat(), "{history_bytes}");
+        }
+    }
+
+    /// liblz4 accepts this invalid offset, and the buffers hold the records of earlier batches.
+    #[test]
+    fn a_match_at_offset_zero_reveals_nothing_of_the_buffer() {
+        for (length, room) in (0..15).flat_map(|length| [(length, 40), (length, 1000)]) {
+            let block = [&[0x10 | length, b'a', 0, 0, 0xf0, 0][..], &[b'b'; 15]].concat();
+            let mut out = vec![b'?'; room];
+            let written = decompress_block(&block, &mut out).unwrap_or(0);
+            assert!(!out[..written].contains(&b'?'), "{length} {room}");
+        }
     }
 
     fn sample() -> Vec<u8> {
