@@ -24,11 +24,13 @@ impl MemoryBudget {
         Self { limit_bytes, held_bytes: AtomicUsize::new(0), freed: Notify::new() }
     }
 
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether more than half is held, so that connections should not keep buffers for later.
+    #[inline]
     pub fn is_scarce(&self) -> bool {
         self.held_bytes() > self.limit_bytes / 2
     }
@@ -68,28 +70,32 @@ impl<'a> MemoryReservation<'a> {
     ///
     /// Returns false if the memory is not available within [`MEMORY_WAIT_TIMEOUT`].
     pub async fn resize(&mut self, bytes: usize) -> bool {
-        if bytes <= self.bytes {
-            self.budget.give_back(self.bytes - bytes);
-            self.bytes = bytes;
+        if self.try_resize(bytes) {
             return true;
         }
-        let more = bytes - self.bytes;
-        let taken = self.budget.try_take(more)
-            || tokio::time::timeout(MEMORY_WAIT_TIMEOUT, async {
-                loop {
-                    let freed = self.budget.freed.notified();
-                    if self.budget.try_take(more) {
-                        return;
-                    }
-                    freed.await;
+        let budget = self.budget;
+        let resized = async {
+            loop {
+                let freed = budget.freed.notified();
+                if self.try_resize(bytes) {
+                    return;
                 }
-            })
-            .await
-            .is_ok();
-        if taken {
-            self.bytes = bytes;
+                freed.await;
+            }
+        };
+        tokio::time::timeout(MEMORY_WAIT_TIMEOUT, resized).await.is_ok()
+    }
+
+    /// As [`Self::resize`], but returns false instead of waiting.
+    #[inline]
+    pub fn try_resize(&mut self, bytes: usize) -> bool {
+        if bytes < self.bytes {
+            self.budget.give_back(self.bytes - bytes);
+        } else if bytes > self.bytes && !self.budget.try_take(bytes - self.bytes) {
+            return false;
         }
-        taken
+        self.bytes = bytes;
+        true
     }
 }
 

@@ -49,6 +49,8 @@ pub struct ConnectionPeer {
     pub share_sessions: OnceLock<u64>,
     /// The client's library, once it has named it.
     pub named_software: OnceLock<ClientSoftware>,
+    /// The client id of its first request, which later requests with the same one share.
+    pub first_client_id: OnceLock<Text>,
     /// The connection's throttling state.
     pub muted: Arc<Mute>,
     /// Whether another request has arrived behind the one that is being handled. After setting
@@ -120,6 +122,7 @@ impl ConnectionPeer {
             heartbeats_for: OnceLock::new(),
             share_sessions: OnceLock::new(),
             named_software: OnceLock::new(),
+            first_client_id: OnceLock::new(),
             muted: Arc::default(),
             has_next_request: Arc::default(),
             rejected_batches: SharedRejections::default(),
@@ -149,10 +152,13 @@ impl Mute {
     }
 
     /// When the connection may be read again; none if it may be read now.
+    #[inline]
     pub fn until(&self) -> Option<Instant> {
-        if !self.is_set.load(Ordering::Acquire) {
-            return None;
-        }
+        if self.is_set.load(Ordering::Acquire) { self.expire() } else { None }
+    }
+
+    #[cold]
+    fn expire(&self) -> Option<Instant> {
         let mut muted = self.until.lock();
         if muted.is_some_and(|until| until <= Instant::now()) {
             *muted = None;
@@ -209,11 +215,13 @@ pub struct IncomingRequest {
 impl IncomingRequest {
     /// Whether it may start while earlier requests await acknowledgement: a produce, or another
     /// broker's write of share group state.
+    #[inline]
     pub fn may_overlap(&self) -> bool {
         matches!(self.key, ApiKey::Produce | ApiKey::WriteShareGroupState)
     }
 
     /// Whether it can revoke its own sender's credential. The sender still gets the response.
+    #[inline]
     pub fn may_revoke_sender(&self) -> bool {
         matches!(
             self.key,
@@ -270,6 +278,7 @@ impl ResponseAction {
     /// Marks a response as one with records, of which the connection may send these from their
     /// files.
     #[must_use]
+    #[inline]
     pub fn with_records(self, files: Vec<FileView>, accounting: ResponseAccounting) -> Self {
         match self {
             Self::Send(chunks) => Self::SendFiles(chunks, files, accounting),
@@ -280,6 +289,7 @@ impl ResponseAction {
     /// Keeps a span open until the response is sent, if there is one. Such a response is not sent
     /// from files.
     #[must_use]
+    #[inline]
     pub fn traced(self, span: Option<OpenSpan>) -> Self {
         let Some(span) = span else { return self };
         let (chunks, accounting) = match self {
@@ -306,6 +316,7 @@ pub enum StartedRequest {
 }
 
 impl RequestContext {
+    #[inline]
     pub fn origin(&self) -> RequestOrigin<'_> {
         RequestOrigin { requester: &self.peer.requester, api: self.api.into() }
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
 
@@ -84,29 +84,32 @@ impl SessionWatch {
     }
 
     /// Why the session has ended; `None` while it is valid. Costs one atomic load.
+    #[inline]
     pub fn end(&self) -> Option<SessionEnd> {
         self.state.as_ref()?.end()
     }
 
     /// Waits until the session has ended. Each poll costs one atomic load.
     pub async fn ended(&mut self) -> SessionEnd {
-        self.until(|_| true).await
+        poll_fn(|context| self.poll_end(context).map_or(Poll::Pending, Poll::Ready)).await
     }
 
     /// Waits for an end that [is final](SessionEnd::is_final).
     pub async fn ended_finally(&mut self) -> SessionEnd {
-        self.until(SessionEnd::is_final).await
-    }
-
-    async fn until(&mut self, matches: fn(SessionEnd) -> bool) -> SessionEnd {
         poll_fn(|context| {
-            let Some(state) = &self.state else { return Poll::Pending };
-            if !self.registered.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
-                *state.waker.lock() = Some(context.waker().clone());
-                self.registered = Some(context.waker().clone());
-            }
-            state.end().filter(|end| matches(*end)).map_or(Poll::Pending, Poll::Ready)
+            self.poll_end(context).filter(|end| end.is_final()).map_or(Poll::Pending, Poll::Ready)
         })
         .await
+    }
+
+    /// As [`Self::end`], and wakes the task when that changes.
+    #[inline]
+    pub fn poll_end(&mut self, context: &Context<'_>) -> Option<SessionEnd> {
+        let state = self.state.as_ref()?;
+        if !self.registered.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
+            *state.waker.lock() = Some(context.waker().clone());
+            self.registered = Some(context.waker().clone());
+        }
+        state.end()
     }
 }

@@ -39,12 +39,14 @@ pub(super) struct BlockingScope {
 }
 
 impl BlockingScope {
+    #[inline]
     pub(super) fn enter() -> Self {
         Self { outer: MAY_BLOCK.replace(true) }
     }
 }
 
 impl Drop for BlockingScope {
+    #[inline]
     fn drop(&mut self) {
         MAY_BLOCK.set(self.outer);
     }
@@ -59,6 +61,7 @@ pub fn run_blocking_in_place<T>(run: impl FnOnce() -> T) -> T {
 }
 
 /// Not generic, so that `block_in_place` is compiled once.
+#[cold]
 fn hand_off_and_run(run: &mut dyn FnMut()) {
     super::deferred_wakes::flush();
     let _scope = BlockingScope::enter();
@@ -99,6 +102,7 @@ pub fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> Joi
 }
 
 /// Runs work with [`run_blocking_in_place`] if it is costly, and directly otherwise.
+#[inline]
 pub fn run_in_place_if<T>(is_costly: bool, run: impl FnOnce() -> T) -> T {
     if is_costly { run_blocking_in_place(run) } else { run() }
 }

@@ -1,9 +1,11 @@
 //! The two clocks of a node: the wall clock, and a monotonic one.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Timestamp;
+
+use super::deferred_wakes;
 
 /// The wall clock, for timestamps of records and for retention. Timeouts use `SteadyClock`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -11,12 +13,13 @@ pub struct WallClock;
 
 impl WallClock {
     /// Returns the milliseconds since the Unix epoch.
+    #[inline]
     pub fn now(self) -> Timestamp {
         if let Some(since) = milena_client::simulation::since_epoch() {
-            return Timestamp(since.as_millis() as i64);
+            return Timestamp(millis(since) as i64);
         }
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Timestamp(since.as_millis() as i64)
+        Timestamp(millis(since) as i64)
     }
 }
 
@@ -34,12 +37,43 @@ impl Default for SteadyClock {
 
 impl SteadyClock {
     /// Returns the current time for the state machines.
+    #[inline]
     pub fn now(self) -> MonotonicTime {
-        MonotonicTime::default().plus(self.began.elapsed())
+        MonotonicTime(millis(self.began.elapsed()))
+    }
+
+    /// As [`Self::now`], but on a connection's task it reads no clock, and returns the time at
+    /// which the task was resumed: usually under a millisecond ago, unless a disk has stalled.
+    #[inline]
+    pub fn recent(self) -> MonotonicTime {
+        let Some(at) = deferred_wakes::poll_began_at() else { return self.now() };
+        MonotonicTime(millis(at.into_std().saturating_duration_since(self.began.into_std())))
     }
 
     /// Converts a state machine's time to an instant for a timer.
     pub fn at(self, instant: MonotonicTime) -> tokio::time::Instant {
-        self.began + std::time::Duration::from_millis(instant.0)
+        self.began + Duration::from_millis(instant.0)
+    }
+}
+
+/// Converts to whole milliseconds without 128-bit arithmetic.
+#[inline]
+fn millis(span: Duration) -> u64 {
+    span.as_secs() * 1_000 + u64::from(span.subsec_millis())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_recent_time_advances_with_each_wait() {
+        let clock = SteadyClock::default();
+        let wait = async || {
+            tokio::time::advance(Duration::from_secs(2)).await;
+            clock.recent()
+        };
+        assert_eq!(deferred_wakes::scope(Box::pin(wait())).await, MonotonicTime(2_000));
+        assert_eq!(wait().await, MonotonicTime(4_000));
     }
 }

@@ -5,17 +5,18 @@
 //! trip. Waking that thread also costs more than a small response. So wake-ups are collected while
 //! a task is polled, and after a short poll the woken tasks run one after the other on its thread.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{stranded_tasks, tasks};
+use super::stranded_tasks;
 
 /// Further wake-ups of a poll are not delayed.
 const MAX_DEFERRED: usize = 16;
@@ -26,43 +27,52 @@ const SHORT_POLL: Duration = Duration::from_micros(200);
 /// How long a busy task may delay the others.
 const LONGEST_POLL: Duration = Duration::from_millis(1);
 
-thread_local! {
-    static POLL: RefCell<Option<CurrentPoll>> = const { RefCell::new(None) };
-}
+/// The task is being polled or has ended, so it accepts no successors.
+const RUNNING: u8 = 0;
+const WAITING: u8 = 1;
+/// The task waits, and has successors.
+const CHAINED: u8 = 2;
 
-struct CurrentPoll {
-    began_at: Instant,
-    woken: Vec<Arc<Task>>,
-    /// How many of them [`expose`] has recorded.
-    exposed: usize,
+thread_local! {
+    /// When the current poll began; `None` while wake-ups are not delayed.
+    static BEGAN_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// Whether [`is_busy`] was called during the current poll.
+    static HAS_HAD_TURN: Cell<bool> = const { Cell::new(false) };
+    static WOKEN: RefCell<Vec<Arc<Task>>> = const { RefCell::new(Vec::new()) };
+    /// How many at the end of `WOKEN` [`expose`] has not recorded.
+    static UNEXPOSED: Cell<usize> = const { Cell::new(0) };
 }
 
 struct Task {
     /// The runtime's waker.
     waker: Waker,
-    /// The tasks to wake after its next poll; `None` while it runs and after it has ended.
-    successors: Mutex<Option<Vec<Arc<Task>>>>,
+    /// It becomes [`CHAINED`] only under the lock of `successors`, so a task that sees this state
+    /// and then takes the lock finds them.
+    state: AtomicU8,
+    /// The tasks to wake after its next poll.
+    successors: Mutex<Vec<Arc<Task>>>,
 }
 
 impl Wake for Task {
     fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
+        if BEGAN_AT.get().is_some() { defer(self) } else { self.waker.wake_by_ref() }
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        let is_deferred = POLL.try_with(|poll| match &mut *poll.borrow_mut() {
-            Some(CurrentPoll { woken, .. }) if woken.len() < MAX_DEFERRED => {
-                if !woken.iter().any(|other| Arc::ptr_eq(other, self)) {
-                    woken.push(Arc::clone(self));
-                }
-                true
-            }
-            _ => false,
-        });
-        if !is_deferred.unwrap_or(false) {
-            self.waker.wake_by_ref();
-        }
+        if BEGAN_AT.get().is_some() { defer(Arc::clone(self)) } else { self.waker.wake_by_ref() }
     }
+}
+
+fn defer(task: Arc<Task>) {
+    if WOKEN.with_borrow(Vec::len) >= MAX_DEFERRED {
+        return task.waker.wake_by_ref();
+    }
+    WOKEN.with_borrow_mut(|woken| {
+        if !woken.iter().any(|other| Arc::ptr_eq(other, &task)) {
+            woken.push(task);
+            UNEXPOSED.set(UNEXPOSED.get() + 1);
+        }
+    });
 }
 
 /// Wakes the successors of a task that is cancelled before it runs.
@@ -70,45 +80,74 @@ struct TaskGuard(Arc<Task>);
 
 impl Drop for TaskGuard {
     fn drop(&mut self) {
-        let successors = self.0.successors.lock().take();
-        wake_all(successors.unwrap_or_default());
+        self.0.state.store(RUNNING, Ordering::Release);
+        let mut successors = std::mem::take(&mut *self.0.successors.lock());
+        wake_all(&mut successors);
     }
 }
 
 /// Ends a poll, even if it panics.
 struct PollGuard;
 
-impl Drop for PollGuard {
-    fn drop(&mut self) {
-        let Some(CurrentPoll { began_at, mut woken, .. }) = POLL.take() else { return };
-        if (2..=MAX_CHAINED).contains(&woken.len()) && began_at.elapsed() < SHORT_POLL {
-            let first = woken.remove(0);
-            if let Some(successors) = &mut *first.successors.lock() {
-                successors.append(&mut woken);
-            }
-            first.waker.wake_by_ref();
+impl PollGuard {
+    #[inline]
+    fn begin(task: &Task) -> Self {
+        BEGAN_AT.set(Some(Instant::now()));
+        HAS_HAD_TURN.set(false);
+        if task.state.swap(RUNNING, Ordering::AcqRel) == CHAINED {
+            WOKEN.with_borrow_mut(|woken| {
+                woken.append(&mut task.successors.lock());
+                UNEXPOSED.set(woken.len());
+            });
         }
-        wake_all(woken);
+        Self
     }
 }
 
-fn wake_all(tasks: Vec<Arc<Task>>) {
-    for task in tasks {
-        task.waker.wake_by_ref();
+impl Drop for PollGuard {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(began_at) = BEGAN_AT.take()
+            && let count @ 1.. = WOKEN.with_borrow(Vec::len)
+        {
+            deliver((2..=MAX_CHAINED).contains(&count) && began_at.elapsed() < SHORT_POLL);
+        }
     }
+}
+
+fn deliver(in_sequence: bool) {
+    let mut woken = WOKEN.take();
+    UNEXPOSED.set(0);
+    if in_sequence {
+        let first = woken.remove(0);
+        let mut successors = first.successors.lock();
+        let before =
+            first.state.compare_exchange(WAITING, CHAINED, Ordering::AcqRel, Ordering::Acquire);
+        if before != Err(RUNNING) {
+            successors.append(&mut woken);
+        }
+        drop(successors);
+        first.waker.wake_by_ref();
+    }
+    wake_all(&mut woken);
+    WOKEN.set(woken);
+}
+
+fn wake_all(tasks: &mut Vec<Arc<Task>>) {
+    tasks.iter().for_each(|task| task.waker.wake_by_ref());
+    tasks.clear();
 }
 
 /// Runs the whole future of a task. Only wake-ups between such tasks are delayed.
 pub async fn scope<F: Future + Unpin>(mut future: F) -> F::Output {
     let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
-    let task = TaskGuard(Arc::new(Task { waker, successors: Mutex::new(None) }));
+    let state = AtomicU8::new(RUNNING);
+    let task = TaskGuard(Arc::new(Task { waker, state, successors: Mutex::default() }));
     let waker = Waker::from(Arc::clone(&task.0));
     poll_fn(|_| {
-        let woken = task.0.successors.lock().take().unwrap_or_default();
-        POLL.set(Some(CurrentPoll { began_at: Instant::now(), woken, exposed: 0 }));
-        let _poll = PollGuard;
+        let _poll = PollGuard::begin(&task.0);
         let polled = Pin::new(&mut future).poll(&mut Context::from_waker(&waker));
-        *task.0.successors.lock() = Some(Vec::new());
+        task.0.state.store(WAITING, Ordering::Release);
         polled
     })
     .await
@@ -116,31 +155,43 @@ pub async fn scope<F: Future + Unpin>(mut future: F) -> F::Output {
 
 /// Delivers the delayed wake-ups, and delays no more during this poll. Call it before blocking.
 pub fn flush() {
-    if let Some(poll) = POLL.take() {
-        wake_all(poll.woken);
+    if BEGAN_AT.take().is_some() {
+        deliver(false);
     }
+}
+
+/// When the current poll of a [`scope`] began, unless it has called [`flush`] since.
+#[inline]
+pub(super) fn poll_began_at() -> Option<Instant> {
+    BEGAN_AT.get()
 }
 
 /// Lets another thread deliver the wake-ups that are delayed so far, in case this one blocks.
+#[inline]
 pub(super) fn expose() {
-    POLL.with_borrow_mut(|poll| {
-        let Some(CurrentPoll { woken, exposed, .. }) = poll else { return };
-        woken.iter().skip(*exposed).for_each(|task| stranded_tasks::remember(&task.waker));
-        *exposed = woken.len();
+    if UNEXPOSED.get() > 0 {
+        remember_unexposed();
+    }
+}
+
+#[inline(never)]
+fn remember_unexposed() {
+    WOKEN.with_borrow(|woken| {
+        let unexposed = woken.iter().rev().take(UNEXPOSED.take());
+        stranded_tasks::remember(unexposed.map(|task| &task.waker));
     });
 }
 
-/// Lets other tasks run if this one has not waited for a while.
-pub async fn yield_if_busy() {
-    let is_busy = |poll: &CurrentPoll| poll.began_at.elapsed() >= LONGEST_POLL;
-    if POLL.with_borrow(|poll| poll.as_ref().is_some_and(is_busy)) {
-        tasks::yield_now().await;
-    }
+/// Whether this task should yield before its next turn, because it has not waited for a while. The
+/// first turn of a poll is always granted.
+#[inline]
+pub fn is_busy() -> bool {
+    HAS_HAD_TURN.replace(true) && BEGAN_AT.get().is_some_and(|at| at.elapsed() >= LONGEST_POLL)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::AtomicUsize;
 
     use tokio::sync::Notify;
 
@@ -219,6 +270,27 @@ mod tests {
         signal(&waiters, || {}).await;
         waiters.remove(0);
         assert_eq!(wakes(&waiters), [1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_task_waits_behind_one_that_has_ended() {
+        let ended = scope(poll_fn(|context| Poll::Ready(context.waker().clone()))).await;
+        let waiters = [Waiter::new()];
+        scope(Box::pin(async {
+            ended.wake();
+            waiters[0].signal.notify_one();
+        }))
+        .await;
+        assert_eq!(wakes(&waiters), [1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_poll_gets_no_second_turn() {
+        let turns = scope(Box::pin(async {
+            BEGAN_AT.set(Some(Instant::now() - LONGEST_POLL));
+            [is_busy(), is_busy()]
+        }));
+        assert_eq!(turns.await, [false, true]);
     }
 
     #[tokio::test(start_paused = true)]

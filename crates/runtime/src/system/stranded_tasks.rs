@@ -18,6 +18,8 @@ use tokio::runtime::Handle;
 
 /// A worker resumes the tasks that have yielded after at most 61 turns, of up to four polls each.
 const MAX_REMEMBERED: usize = 256;
+/// A task that is among this many of the latest is not recorded again.
+const RECENT: usize = 8;
 
 type Remembered = Mutex<VecDeque<Waker>>;
 
@@ -39,15 +41,20 @@ fn register() -> Arc<Remembered> {
     own
 }
 
-/// Records a task that only this thread is going to wake.
-pub(super) fn remember(task: &Waker) {
+/// Records tasks that only this thread is going to wake.
+pub(super) fn remember<'a>(woken: impl IntoIterator<Item = &'a Waker>) {
     // The list is unavailable only while the thread exits.
     let _ = REMEMBERED.try_with(|tasks| {
         let mut tasks = tasks.lock();
-        if tasks.len() == MAX_REMEMBERED {
-            tasks.pop_front();
+        for task in woken {
+            if tasks.iter().rev().take(RECENT).any(|known| known.data() == task.data()) {
+                continue;
+            }
+            if tasks.len() == MAX_REMEMBERED {
+                tasks.pop_front();
+            }
+            tasks.push_back(task.clone());
         }
-        tasks.push_back(task.clone());
     });
 }
 
@@ -61,10 +68,17 @@ pub(super) fn wake_all() {
 }
 
 /// Moves the task that this worker would run next, if any, to where others can steal it.
+#[inline]
 pub(super) fn vacate_lifo_slot() {
-    if HAS_SCHEDULED.replace(false) {
-        spawn_empty(&Handle::current());
+    if HAS_SCHEDULED.get() {
+        displace_next_task();
     }
+}
+
+#[cold]
+fn displace_next_task() {
+    HAS_SCHEDULED.set(false);
+    spawn_empty(&Handle::current());
 }
 
 pub(super) fn spawn_empty(runtime: &Handle) {
@@ -97,7 +111,7 @@ impl<T> Future for Tracked<T> {
         let polled = future.as_mut().poll(&mut Context::from_waker(waker));
         LAST_WOKEN.set(None);
         if !tokio::task::coop::has_budget_remaining() {
-            remember(waker);
+            remember([&*waker]);
         }
         polled
     }

@@ -9,6 +9,7 @@ use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 
+use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 tokio::task_local! {
@@ -19,15 +20,26 @@ tokio::task_local! {
 struct LazyTimer(Option<Pin<Box<Sleep>>>);
 
 impl LazyTimer {
-    /// Wakes the task no later than at `deadline`.
-    fn arm(&mut self, deadline: Instant, context: &mut Context<'_>) {
+    /// Returns whether `deadline` has passed, and otherwise wakes the task no later than then.
+    #[cold]
+    fn arm(&mut self, deadline: Instant, context: &mut Context<'_>) -> Poll<()> {
+        if Instant::now() >= deadline {
+            return Poll::Ready(());
+        }
         let sleep = self.0.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
         if deadline < sleep.deadline() || sleep.is_elapsed() {
             sleep.as_mut().reset(deadline);
         }
-        if sleep.as_mut().poll(context).is_ready() {
+        // Otherwise a task that has used up its budget would not register its waker.
+        if pin!(unconstrained(sleep)).poll(context).is_ready() {
             context.waker().wake_by_ref();
         }
+        Poll::Pending
+    }
+
+    #[inline]
+    fn fires_by(&self, deadline: Instant) -> bool {
+        self.0.as_ref().is_some_and(|sleep| sleep.deadline() <= deadline && !sleep.is_elapsed())
     }
 }
 
@@ -40,31 +52,39 @@ pub async fn scope<F: Future + Unpin>(task: F) -> F::Output {
 /// Waits for a future, or returns `None` at the deadline. Outside of a [`scope`], it uses a timer
 /// of its own.
 pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Option<F::Output> {
-    let (mut future, mut own) = (pin!(future), LazyTimer::default());
+    let (mut future, mut deadline) = (pin!(future), Deadline::new(deadline));
     poll_fn(|context| match future.as_mut().poll(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
-        Poll::Pending => poll_deadline(deadline, &mut own, context).map(|()| None),
+        Poll::Pending => deadline.poll(context).map(|()| None),
     })
     .await
 }
 
-fn poll_deadline(deadline: Instant, own: &mut LazyTimer, context: &mut Context<'_>) -> Poll<()> {
-    if Instant::now() >= deadline {
-        return Poll::Ready(());
+/// The timeout of [`timeout_at`], for a caller that polls.
+pub struct Deadline {
+    at: Instant,
+    own: LazyTimer,
+}
+
+impl Deadline {
+    #[inline]
+    pub fn new(at: Instant) -> Self {
+        Self { at, own: LazyTimer(None) }
     }
-    let is_shared = TIMER.try_with(|(task, timer)| {
-        // A combinator with wakers of its own would not poll this future when the task is woken.
-        // `will_wake` may not recognize a clone.
-        let is_task = task.data() == context.waker().data();
-        if is_task {
-            timer.borrow_mut().arm(deadline, context);
-        }
-        is_task
-    });
-    if !is_shared.unwrap_or(false) {
-        own.arm(deadline, context);
+
+    /// Is ready once the deadline has passed. Reads no clock while the task's timer is armed.
+    #[inline]
+    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let shared = TIMER.try_with(|(task, timer)| {
+            // A combinator with wakers of its own would not poll this when the task is woken.
+            // `will_wake` may not recognize a clone.
+            (task.data() == context.waker().data()).then(|| {
+                let mut timer = timer.borrow_mut();
+                if timer.fires_by(self.at) { Poll::Pending } else { timer.arm(self.at, context) }
+            })
+        });
+        shared.ok().flatten().unwrap_or_else(|| self.own.arm(self.at, context))
     }
-    Poll::Pending
 }
 
 #[cfg(test)]
@@ -88,6 +108,18 @@ mod tests {
         let waits = Box::pin(async { tokio::join!(expiry(7), expiry(2), expiry(30)) });
         assert_eq!(tasks::spawn(scope(waits)).await.unwrap(), (7, 2, 30));
         assert_eq!(expiry(3).await, 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_expires_although_its_task_had_used_up_its_budget() {
+        let waits = Box::pin(async {
+            while tokio::task::coop::has_budget_remaining() {
+                tokio::task::coop::consume_budget().await;
+            }
+            expiry(2).await
+        });
+        let expired = tokio::time::timeout(Duration::from_secs(9), tasks::spawn(scope(waits)));
+        assert_eq!(expired.await.unwrap().unwrap(), 2);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! Spawns tasks.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::task::Poll;
 
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
@@ -23,8 +24,18 @@ pub fn spawn_in<T: Send + 'static>(
     set.spawn(Tracked::new(Box::pin(future)))
 }
 
+/// Creates the future of a rare step on the heap. Its state then does not enlarge the caller's
+/// future, which is copied for every request, and its code stays out of the caller's.
+#[cold]
+#[inline(never)]
+pub fn rarely<'a, F: Future + Send + 'a>(
+    step: impl FnOnce() -> F,
+) -> Pin<Box<dyn Future<Output = F::Output> + Send + 'a>> {
+    Box::pin(step())
+}
+
 /// Lets other tasks run. Unlike with Tokio's function, this one resumes even if they block.
 pub async fn yield_now() {
-    stranded_tasks::remember(&poll_fn(|context| Poll::Ready(context.waker().clone())).await);
+    stranded_tasks::remember([&poll_fn(|context| Poll::Ready(context.waker().clone())).await]);
     tokio::task::yield_now().await;
 }

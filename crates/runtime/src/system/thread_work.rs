@@ -120,6 +120,7 @@ pub fn current_thread() -> u32 {
 }
 
 impl ThreadWords {
+    #[inline]
     fn word(&self, kind: WorkKind) -> &AtomicU64 {
         match kind {
             WorkKind::Lock => &self.lock,
@@ -129,6 +130,7 @@ impl ThreadWords {
 }
 
 /// Records that this thread starts a piece of work.
+#[inline]
 pub fn begin(kind: WorkKind, work: Work, subject: u32) {
     // The word is unavailable only while the thread exits.
     let _ = OWN.try_with(|own| {
@@ -141,6 +143,7 @@ pub fn begin(kind: WorkKind, work: Work, subject: u32) {
 }
 
 /// Records that this thread has finished its work.
+#[inline]
 pub fn end(kind: WorkKind) {
     let _ = OWN.try_with(|own| {
         let word = own.word(kind);

@@ -21,7 +21,9 @@ static NEXT: AtomicU32 = AtomicU32::new(1);
 
 /// A mutex with a number, under which [`thread_work`] knows its holder. A thread holds only one at
 /// a time.
+// In this order, the number and the flags share a cache line with the start of the mutex.
 #[derive(Debug)]
+#[repr(C)]
 pub struct WatchedLock<T> {
     number: u32,
     /// A thread has waited for [`STUCK_AFTER`] in vain, and none has had the lock since.
@@ -49,23 +51,30 @@ impl<T> WatchedLock<T> {
 
     /// Acquires the lock for this work. However long that takes, other tasks of the runtime keep
     /// running.
+    #[inline]
     pub fn lock(&self, work: Work) -> WatchedGuard<'_, T> {
-        let guard = self.value.try_lock().unwrap_or_else(|| {
-            self.lock_soon().unwrap_or_else(|| run_blocking_in_place(|| self.value.lock()))
-        });
-        self.watched(guard, work)
+        self.watched(self.value.try_lock().unwrap_or_else(|| self.wait()), work)
+    }
+
+    #[cold]
+    fn wait(&self) -> MutexGuard<'_, T> {
+        self.lock_soon().unwrap_or_else(|| run_blocking_in_place(|| self.value.lock()))
     }
 
     /// As [`Self::lock`], but gives up after a second, or after a moment if the holder's disk
     /// `is_stalled`. From then on it gives up immediately, until the holder releases the lock.
+    #[inline]
     pub fn lock_unless_stuck(
         &self,
         work: Work,
         is_stalled: impl FnOnce() -> bool,
     ) -> Option<WatchedGuard<'_, T>> {
-        if let Some(guard) = self.try_lock(work) {
-            return Some(guard);
-        }
+        let guard = self.value.try_lock().or_else(|| self.wait_unless_stuck(is_stalled))?;
+        Some(self.watched(guard, work))
+    }
+
+    #[cold]
+    fn wait_unless_stuck(&self, is_stalled: impl FnOnce() -> bool) -> Option<MutexGuard<'_, T>> {
         if self.is_stuck.load(Ordering::Relaxed) {
             return None;
         }
@@ -75,7 +84,7 @@ impl<T> WatchedLock<T> {
             self.is_stuck.store(true, Ordering::Relaxed);
             thread_work::end(WorkKind::Lock);
         }
-        Some(self.watched(guard?, work))
+        guard
     }
 
     /// Takes the lock if nobody holds it.
@@ -99,6 +108,7 @@ impl<T> WatchedLock<T> {
         guard
     }
 
+    #[inline]
     fn watched<'a>(&self, guard: MutexGuard<'a, T>, work: Work) -> WatchedGuard<'a, T> {
         self.is_stuck.store(false, Ordering::Relaxed);
         self.is_slow.store(false, Ordering::Relaxed);
@@ -122,6 +132,7 @@ impl<T> DerefMut for WatchedGuard<'_, T> {
 }
 
 impl<T> Drop for WatchedGuard<'_, T> {
+    #[inline]
     fn drop(&mut self) {
         thread_work::end(WorkKind::Lock);
     }

@@ -1,6 +1,6 @@
 //! Counters of requests, connections and compaction.
 //!
-//! Counting a request costs a few relaxed additions to the thread's own counters, which readers
+//! Counting a request costs a few plain additions to the thread's own counters, which readers
 //! sum up. Each API has a slot, and each topic an entry from its first request on. Topics beyond
 //! `MAX_COUNTED_TOPICS` share one entry, so that clients cannot fill the memory by creating topics.
 
@@ -17,7 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use super::observations::Observed;
 use super::process;
 use super::topic_rates::TopicTotals;
-use crate::system::striped::Striped;
+use crate::system::striped::{StripeWriter, Striped};
 
 /// Topics with counters of their own.
 const MAX_COUNTED_TOPICS: usize = 10_000;
@@ -169,6 +169,7 @@ impl Metrics {
 impl std::ops::Deref for Metrics {
     type Target = NodeCounters;
 
+    #[inline]
     fn deref(&self) -> &NodeCounters {
         &self.0
     }
@@ -265,6 +266,7 @@ impl NodeCounters {
     }
 
     /// Counts a request. `response_bytes` is 0 if no response was sent.
+    #[inline]
     pub fn request(
         &self,
         key: ApiKey,
@@ -272,54 +274,56 @@ impl NodeCounters {
         request_bytes: usize,
         response_bytes: usize,
     ) {
-        let Some(api) = self.own_api(key) else { return };
+        let Some((api, writer)) = self.own_api(key) else { return };
         let duration_us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        api.requests.add(1);
-        api.request_bytes.add(request_bytes as u64);
-        api.response_bytes.add(response_bytes as u64);
-        api.duration_us.add(duration_us);
-        let bucket = DURATION_BOUNDS_US.partition_point(|bound| *bound < duration_us);
+        writer.add(&api.requests.0, 1);
+        writer.add(&api.request_bytes.0, request_bytes as u64);
+        writer.add(&api.response_bytes.0, response_bytes as u64);
+        writer.add(&api.duration_us.0, duration_us);
+        let bucket = DURATION_BOUNDS_US.iter().take_while(|bound| **bound < duration_us).count();
         if let Some(count) = api.durations.get(bucket) {
-            count.add(1);
+            writer.add(&count.0, 1);
         }
     }
 
     pub fn request_failed(&self, key: ApiKey) {
-        if let Some(api) = self.own_api(key) {
-            api.errors.add(1);
+        if let Some((api, writer)) = self.own_api(key) {
+            writer.add(&api.errors.0, 1);
         }
     }
 
     /// Counts a client's batch that was appended.
+    #[inline]
     pub fn produced(&self, topic: &TopicCounters, records: u64, bytes: usize) {
-        self.count(topic, |counts| {
-            counts.produce_requests.add(1);
-            counts.messages_in.add(records);
-            counts.bytes_in.add(bytes as u64);
+        self.count(topic, |counts, writer| {
+            writer.add(&counts.produce_requests.0, 1);
+            writer.add(&counts.messages_in.0, records);
+            writer.add(&counts.bytes_in.0, bytes as u64);
         });
     }
 
     /// Counts a client's batch that was rejected.
     pub fn failed_produce(&self, topic: &TopicCounters) {
-        self.count(topic, |counts| {
-            counts.produce_requests.add(1);
-            counts.failed_produce_requests.add(1);
+        self.count(topic, |counts, writer| {
+            writer.add(&counts.produce_requests.0, 1);
+            writer.add(&counts.failed_produce_requests.0, 1);
         });
     }
 
     /// Counts a client's fetch of a partition, with the bytes in the response.
+    #[inline]
     pub fn fetched(&self, topic: &TopicCounters, bytes: usize) {
-        self.count(topic, |counts| {
-            counts.fetch_requests.add(1);
-            counts.bytes_out.add(bytes as u64);
+        self.count(topic, |counts, writer| {
+            writer.add(&counts.fetch_requests.0, 1);
+            writer.add(&counts.bytes_out.0, bytes as u64);
         });
     }
 
     /// Counts a client's fetch of a partition that failed.
     pub fn failed_fetch(&self, topic: &TopicCounters) {
-        self.count(topic, |counts| {
-            counts.fetch_requests.add(1);
-            counts.failed_fetch_requests.add(1);
+        self.count(topic, |counts, writer| {
+            writer.add(&counts.fetch_requests.0, 1);
+            writer.add(&counts.failed_fetch_requests.0, 1);
         });
     }
 
@@ -430,13 +434,17 @@ impl NodeCounters {
         (1.0 - used / (elapsed * processors as f64)).clamp(0.0, 1.0)
     }
 
-    fn own_api(&self, key: ApiKey) -> Option<&ApiCounts> {
-        self.apis.get(key.number() as usize).map(Striped::own)
+    #[inline]
+    fn own_api(&self, key: ApiKey) -> Option<(&ApiCounts, StripeWriter)> {
+        self.apis.get(key.number() as usize).map(Striped::own_counters)
     }
 
-    fn count(&self, topic: &TopicCounters, add: impl Fn(&TopicCounts)) {
-        add(self.all_topics.own());
-        add(topic.0.own());
+    #[inline]
+    fn count(&self, topic: &TopicCounters, add: impl Fn(&TopicCounts, StripeWriter)) {
+        for stripes in [&self.all_topics, &*topic.0] {
+            let (counts, writer) = stripes.own_counters();
+            add(counts, writer);
+        }
     }
 
     /// Returns the counters of a topic, and creates them at the first call.

@@ -14,11 +14,21 @@ tokio::task_local! {
 /// A stage, which ends when this is dropped.
 #[derive(Debug)]
 #[must_use]
-pub struct StageTimer(Option<(OpenSpan, &'static str, Instant)>);
+pub struct StageTimer {
+    _open: Option<Box<OpenStage>>,
+}
+
+#[derive(Debug)]
+struct OpenStage {
+    span: OpenSpan,
+    name: &'static str,
+    began_at: Instant,
+}
 
 /// Begins a stage of the current request.
+#[inline]
 pub fn begin(name: &'static str) -> StageTimer {
-    StageTimer(SPAN.try_with(|span| (span.clone(), name, Instant::now())).ok())
+    StageTimer { _open: SPAN.try_with(|span| OpenStage::begin(span, name)).ok() }
 }
 
 /// Adds a completed stage to the current request.
@@ -27,6 +37,7 @@ pub fn add(name: &'static str, began_at: Instant, ended_at: Instant) {
 }
 
 /// Whether the current request has a span.
+#[inline]
 pub fn is_recorded() -> bool {
     SPAN.try_with(|_| ()).is_ok()
 }
@@ -42,6 +53,7 @@ pub fn fail(error: impl FnOnce() -> String) {
 }
 
 /// Runs a part of a request that does not wait.
+#[inline]
 pub fn run<T>(span: Option<&OpenSpan>, part: impl FnOnce() -> T) -> T {
     match span {
         Some(span) => SPAN.sync_scope(span.clone(), part),
@@ -62,10 +74,15 @@ pub fn carry<F: Future>(work: F) -> impl Future<Output = F::Output> {
     drive(SPAN.try_with(Clone::clone).ok(), work)
 }
 
-impl Drop for StageTimer {
+impl OpenStage {
+    #[cold]
+    fn begin(span: &OpenSpan, name: &'static str) -> Box<Self> {
+        Box::new(Self { span: span.clone(), name, began_at: Instant::now() })
+    }
+}
+
+impl Drop for OpenStage {
     fn drop(&mut self) {
-        if let Some((span, name, began_at)) = self.0.take() {
-            span.add_stage(name, began_at, Instant::now());
-        }
+        self.span.add_stage(self.name, self.began_at, Instant::now());
     }
 }

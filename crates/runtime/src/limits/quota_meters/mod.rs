@@ -127,19 +127,22 @@ impl QuotaMeters {
     }
 
     /// Whether any client has a quota of this kind.
+    #[inline]
     pub fn are_limited(&self, kind: QuotaKind) -> bool {
         self.kinds_in_use.load(Ordering::Acquire) & bit(kind) != 0
     }
 
     /// The quota that applies to the client of a request. None if its client is not limited.
+    #[inline]
     pub fn find(
         self: &Arc<Self>,
         kind: QuotaKind,
         context: &RequestContext,
     ) -> Option<ClientQuota> {
-        if !self.are_limited(kind) {
-            return None;
-        }
+        if self.are_limited(kind) { self.look_up(kind, context) } else { None }
+    }
+
+    fn look_up(self: &Arc<Self>, kind: QuotaKind, context: &RequestContext) -> Option<ClientQuota> {
         let (user, client_id) = (&*context.peer.requester.principal.name, &*context.client_id);
         let applicable = self.quotas.load().find(kind, user, client_id)?;
         let owner = MeterOwner {
@@ -292,6 +295,7 @@ impl ClientMutations {
     }
 }
 
+#[inline]
 fn bit(kind: QuotaKind) -> u8 {
     1 << kind as u8
 }

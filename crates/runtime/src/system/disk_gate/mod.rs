@@ -20,10 +20,10 @@ use std::time::Duration;
 use tokio::task::JoinError;
 
 use self::monitor::SAMPLE_INTERVAL;
-use self::sections::{DirectorySections, NodeSections};
+use self::sections::{DirectorySections, NodeSections, WorkerSection};
 use super::blocking::{self, BlockingScope};
 use super::simulated_waits::{self, DiskWork};
-use super::{deferred_wakes, stranded_tasks};
+use super::{deferred_wakes, stranded_tasks, tasks};
 
 /// Waiting requests resume at this rate, so that others do not queue behind all of them.
 const RESUMED_PER_MS: u32 = 8;
@@ -51,31 +51,39 @@ impl DiskGate {
     /// takes. A nested call belongs to the outer section.
     #[inline]
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (mut work, mut result) = (Some(work), None);
-        self.run_section(&mut || result = work.take().map(|work| work()));
-        result.expect("the work has run exactly once")
+        let _on_worker = match HOLDS_WORKER.get() {
+            _ if milena_client::simulation::is_active() => None,
+            Some(holds_worker) => {
+                if holds_worker {
+                    expose_other_tasks();
+                }
+                None
+            }
+            None => {
+                let Some(section) = self.enter_on_worker() else {
+                    let (mut work, mut result) = (Some(work), None);
+                    self.run_on_thread(&mut || result = work.take().map(|work| work()));
+                    return result.expect("the work has run exactly once");
+                };
+                Some((SectionScope::enter(true), BlockingScope::enter(), section))
+            }
+        };
+        work()
+    }
+
+    fn enter_on_worker(&self) -> Option<WorkerSection<'_>> {
+        if !blocking::is_in_task() || self.is_stalled() {
+            return None;
+        }
+        let section = self.node.enter_on_worker(self.index)?;
+        monitor::ensure_sampling(&self.node);
+        expose_other_tasks();
+        Some(section)
     }
 
     /// Not generic, so that it is compiled once.
-    fn run_section(&self, work: &mut dyn FnMut()) {
-        if milena_client::simulation::is_active() {
-            return work();
-        }
-        if let Some(holds_worker) = HOLDS_WORKER.get() {
-            if holds_worker {
-                expose_other_tasks();
-            }
-            return work();
-        }
-        if blocking::is_in_task()
-            && !self.is_stalled()
-            && let Some(_section) = self.node.enter_on_worker(self.index)
-        {
-            monitor::ensure_sampling(&self.node);
-            expose_other_tasks();
-            let _scopes = (SectionScope::enter(true), BlockingScope::enter());
-            return work();
-        }
+    #[cold]
+    fn run_on_thread(&self, work: &mut dyn FnMut()) {
         let _section = self.directory().enter_on_thread();
         monitor::ensure_sampling(&self.node);
         let _scope = SectionScope::enter(false);
@@ -85,7 +93,9 @@ impl DiskGate {
     /// Waits while the directory [is crowded](Self::is_crowded). Call it before [`Self::run`] where
     /// clients control the number of callers.
     pub async fn admit(&self) {
-        self.wait_while(|| self.is_crowded()).await;
+        if self.is_crowded() {
+            tasks::rarely(|| self.wait_while(|| self.is_crowded())).await;
+        }
     }
 
     /// Waits while a condition holds, which must imply that the directory is stalled or crowded. It
@@ -150,6 +160,7 @@ impl DiskGate {
 }
 
 /// Ensures that no other task depends on this worker alone.
+#[inline]
 fn expose_other_tasks() {
     deferred_wakes::expose();
     stranded_tasks::vacate_lifo_slot();
@@ -159,6 +170,7 @@ fn expose_other_tasks() {
 struct SectionScope;
 
 impl SectionScope {
+    #[inline]
     fn enter(holds_worker: bool) -> Self {
         HOLDS_WORKER.set(Some(holds_worker));
         Self
@@ -166,6 +178,7 @@ impl SectionScope {
 }
 
 impl Drop for SectionScope {
+    #[inline]
     fn drop(&mut self) {
         HOLDS_WORKER.set(None);
     }

@@ -86,6 +86,7 @@ impl NodeSections {
     }
 
     /// Takes a slot for the calling task's worker, if one of the directory's is free.
+    #[inline]
     pub(super) fn enter_on_worker(&self, directory: usize) -> Option<WorkerSection<'_>> {
         let WorkerSlots { slots, share, .. } = self.workers.get_or_init(WorkerSlots::new);
         // Neighboring directories use opposite ends, so that each has slots that the other lacks.
@@ -135,6 +136,7 @@ pub(super) struct WorkerSection<'a> {
 }
 
 impl Drop for WorkerSection<'_> {
+    #[inline]
     fn drop(&mut self) {
         self.slot.0.store(self.next, Ordering::Release);
     }
