@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
 use milena_cluster::liveness::ClientService;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
 /// How often other brokers check that they reach this one.
@@ -17,7 +17,8 @@ const CHECK_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub struct Readiness {
-    serves_clients: watch::Sender<bool>,
+    serves_clients: AtomicBool,
+    declared: Notify,
     /// When another broker last connected to this one's advertised address.
     reached_at: watch::Sender<Option<Instant>>,
     is_cut_off: AtomicBool,
@@ -27,16 +28,19 @@ pub struct Readiness {
 
 impl Readiness {
     pub fn declare(&self) {
-        self.serves_clients.send_replace(true);
+        self.serves_clients.store(true, Ordering::SeqCst);
+        self.declared.notify_waiters();
     }
 
     pub fn is_ready(&self) -> bool {
-        *self.serves_clients.borrow()
+        self.serves_clients.load(Ordering::SeqCst)
     }
 
     pub async fn ready(&self) {
-        // Cannot fail: `self` owns the sender.
-        let _ = self.serves_clients.subscribe().wait_for(|is_ready| *is_ready).await;
+        let declared = self.declared.notified();
+        if !self.is_ready() {
+            declared.await;
+        }
     }
 
     pub fn set_client_service(&self, service: ClientService) {

@@ -4,9 +4,12 @@
 //! limits and one memory budget.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io::{self, BufRead as _, IoSlice, Read, Write};
 use std::os::fd::{AsFd as _, AsRawFd as _, RawFd};
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, BytesMut};
 use milena_auth::rustls::pki_types::CertificateDer;
@@ -45,9 +48,34 @@ pub enum ClientStream {
 impl ClientStream {
     /// Waits until there may be bytes to read.
     pub async fn readable(&mut self) -> io::Result<()> {
-        match self {
-            Self::Plain(stream) => stream.readable().await,
-            Self::Tls(stream) => stream.readable().await,
+        poll_fn(|context| self.poll_readable(context)).await
+    }
+
+    /// Polls [`Self::readable`].
+    #[inline]
+    pub fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let socket = match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(stream) => match stream.has_buffered_input() {
+                true => return Poll::Ready(Ok(())),
+                false => &mut stream.socket,
+            },
+        };
+        match tcp::of_system(socket) {
+            Some(system) => system.poll_read_ready(context),
+            // A simulated socket keeps the waker when the future is dropped.
+            None => pin!(socket.readable()).poll(context),
+        }
+    }
+
+    /// Polls [`Self::closed_or_readable`].
+    pub fn poll_closed(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        loop {
+            ready!(self.poll_readable(context))?;
+            // If the readiness was spurious, this clears it.
+            if let Poll::Ready(is_closed) = pin!(self.closed_or_readable()).poll(context) {
+                return Poll::Ready(is_closed);
+            }
         }
     }
 
@@ -213,15 +241,14 @@ impl TlsServerStream {
     }
 
     /// Whether `rustls` holds bytes or the end of the stream, which the socket no longer signals.
+    #[inline(never)]
     fn has_buffered_input(&mut self) -> bool {
         let state = self.tls.process_new_packets();
         state.is_ok_and(|state| state.plaintext_bytes_to_read() > 0 || state.peer_has_closed())
     }
 
-    async fn readable(&mut self) -> io::Result<()> {
-        if self.has_buffered_input() { Ok(()) } else { self.socket.readable().await }
-    }
-
+    // Not inlined, so that the code of plain connections is contiguous.
+    #[inline(never)]
     fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         loop {
             let mut reader = self.tls.reader();
@@ -277,6 +304,7 @@ impl TlsServerStream {
         })
     }
 
+    #[inline(never)]
     fn try_write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         // Earlier bytes go first, so that at most one buffer waits.
         self.try_flush()?;

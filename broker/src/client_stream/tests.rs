@@ -55,7 +55,7 @@ async fn connect<T: Send + 'static>(
 /// Otherwise an unauthenticated client could keep a core busy for ever.
 #[tokio::test]
 async fn bytes_after_the_closing_message_of_tls_end_the_connection() {
-    let (mut stream, client) = connect(|tls, mut socket| {
+    let (stream, client) = connect(|tls, mut socket| {
         tls.writer().write_all(b"last").unwrap();
         tls.send_close_notify();
         let mut bytes = Vec::new();
@@ -67,6 +67,7 @@ async fn bytes_after_the_closing_message_of_tls_end_the_connection() {
         socket
     })
     .await;
+    let mut stream = ClientStream::Tls(Box::new(stream));
     let _open = client.join().unwrap();
     let mut received = BytesMut::with_capacity(64 * 1024);
     loop {
@@ -140,4 +141,19 @@ async fn bytes_below_the_low_water_mark_are_readable_only_after_it_is_reset() {
     assert!(stream.set_low_water(1));
     tokio::time::timeout(Duration::from_secs(30), stream.readable()).await.unwrap().unwrap();
     assert_eq!(stream.try_read_buf(&mut BytesMut::with_capacity(8_192)).unwrap(), 1_000);
+}
+
+/// An accepted socket counts as readable, although nothing has arrived.
+#[tokio::test]
+async fn a_close_is_noticed_after_spurious_readiness() {
+    let listener = listen();
+    let mut client = Some(std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap());
+    let mut stream = ClientStream::Plain(listener.accept().await.unwrap().0);
+    let closed = milena_runtime::system::tasks::spawn(poll_fn(move |context| {
+        let polled = stream.poll_closed(context);
+        drop(client.take());
+        polled
+    }));
+    let closed = tokio::time::timeout(Duration::from_secs(30), closed).await;
+    assert!(closed.expect("the task is not woken").unwrap().unwrap());
 }

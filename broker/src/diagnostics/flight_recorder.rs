@@ -6,9 +6,7 @@
 //! two share a ring, or an entry is overwritten while it is read, an entry may be lost or mix two
 //! requests.
 
-use std::future::{Future, poll_fn};
 use std::os::fd::RawFd;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -141,23 +139,6 @@ impl ConnectionActivity {
             age: Duration::from_millis(now_ms.saturating_sub(came_at_ms)),
             mark: RequestMark(word),
         })
-    }
-
-    /// Drives the handler of a request, and shows whether it runs or waits.
-    pub async fn follow<F: Future + Unpin>(
-        &self,
-        mark: Option<RequestMark>,
-        handler: &mut F,
-    ) -> F::Output {
-        poll_fn(|context| {
-            self.set(mark.map(|mark| mark.at(Stage::Running)));
-            let polled = Pin::new(&mut *handler).poll(context);
-            if polled.is_pending() {
-                self.set(mark.map(|mark| mark.at(Stage::Waiting)));
-            }
-            polled
-        })
-        .await
     }
 }
 

@@ -4,19 +4,24 @@
 //! earlier produces await acknowledgement, and so may other brokers' writes to the share
 //! coordinator. Every other request waits until all earlier responses are sent, as Kafka clients
 //! expect.
+//!
+//! A request finds little of this code in the CPU's caches. So the usual steps are plain functions,
+//! and those that seldom have to wait run in a future of their own.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use milena_protocol::api::ApiKey;
+use milena_runtime::limits::ClientLimits;
 use milena_runtime::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use milena_runtime::limits::memory_budget::MemoryReservation;
 use milena_runtime::limits::response_budget::{EVICTED, MIN_COUNTED_BYTES};
@@ -25,7 +30,9 @@ use milena_runtime::request::{
     ResponseAction, StartedRequest,
 };
 use milena_runtime::security::{SessionEnd, SessionWatch};
-use milena_runtime::system::{deferred_wakes, task_timer, tasks};
+use milena_runtime::system::deferred_wakes;
+use milena_runtime::system::task_timer::{self, Deadline};
+use milena_runtime::system::tasks::{self, rarely};
 use milena_runtime::telemetry::otlp::span::OpenSpan;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -37,9 +44,12 @@ use super::frame::{BadFrame, FrameBuffer, IDLE_BYTES};
 use super::outbox::Outbox;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
+use crate::broker::readiness::Readiness;
 use crate::client_stream::{ClientStream, is_temporary};
 use crate::controller::broker_liveness;
-use crate::diagnostics::flight_recorder::{ClosableSocket, ConnectionActivity, RequestMark, Stage};
+use crate::diagnostics::flight_recorder::{
+    ClosableSocket, ConnectionActivity, FlightRecorder, RequestMark, Stage,
+};
 
 /// The maximum number of in-flight produces per connection; beyond it, no request is read.
 const MAX_PENDING: usize = 64;
@@ -110,7 +120,10 @@ pub async fn serve(
     let mut connection = ClientConnection::new(&broker, stream, peer.clone(), &permit);
     connection.buffer = buffer;
     connection.session = session;
-    let closed = deferred_wakes::scope(pin!(task_timer::scope(pin!(connection.run())))).await;
+    let Err(closed) = deferred_wakes::scope(pin!(task_timer::scope(pin!(connection.run())))).await;
+    // Responses that were finished before the error are still sent.
+    let _ = rarely(|| connection.send()).await;
+    drop(connection);
     drop(permit);
     broker.metrics.connection_closed();
     if matches!(closed, DisconnectReason::Displaced) {
@@ -127,6 +140,7 @@ pub async fn serve(
 }
 
 /// Logs why a connection ended, so that the operator notices misconfigured clients.
+#[cold]
 fn log_closed(
     closed: &DisconnectReason,
     address: SocketAddr,
@@ -190,8 +204,31 @@ struct PendingProduce {
     response: PendingResponse,
 }
 
+/// A request during which no other starts.
+struct ExclusiveRequest {
+    response: PendingResponse,
+    /// A long poll must not outlive its client, nor its client's session.
+    ends_with_client: bool,
+    ends_with_session: bool,
+    is_for_node: bool,
+}
+
+/// What ends the wait of a connection that has no complete request.
+enum ConnectionEvent {
+    Readable,
+    /// Pending responses have finished.
+    Responses,
+    /// The rest of a frame has not arrived.
+    PartialFrame,
+    /// No request has come for [`IDLE_AFTER`].
+    Silence,
+}
+
 struct ClientConnection<'a> {
     broker: &'a Arc<Broker>,
+    limits: &'a ClientLimits,
+    readiness: &'a Readiness,
+    recorder: &'a FlightRecorder,
     /// Declared before the stream, so that it is dropped before the descriptor can be reused.
     _closable: ClosableSocket,
     stream: ClientStream,
@@ -212,6 +249,8 @@ struct ClientConnection<'a> {
     responded: u64,
     /// Responses that are finished but not yet sent.
     ready: Outbox,
+    /// The bytes sent since `ready` was last empty.
+    sent_bytes: usize,
     /// How the responses in `ready` count towards the budgets. They include at most one fetch.
     accounting: ResponseAccounting,
     /// The spans of the requests whose responses are in `ready`.
@@ -235,6 +274,9 @@ impl<'a> ClientConnection<'a> {
         let socket = stream.descriptor().filter(|_| peer.scope != ListenerScope::Controllers);
         Self {
             broker,
+            limits: &broker.limits,
+            readiness: &broker.readiness,
+            recorder: &broker.diagnostics.requests,
             _closable: ClosableSocket::new(&activity, socket),
             stream,
             revocation: peer.session.as_ref().map(|it| it.watch()).unwrap_or_default(),
@@ -248,6 +290,7 @@ impl<'a> ClientConnection<'a> {
             started: 0,
             responded: 0,
             ready: Outbox::default(),
+            sent_bytes: 0,
             accounting: ResponseAccounting::default(),
             traced: Vec::new(),
             frame_began_at: None,
@@ -256,83 +299,153 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
-    async fn run(mut self) -> DisconnectReason {
-        let closed = loop {
-            if let Err(closed) = self.turn().await {
-                break closed;
-            }
-        };
-        // Responses that were finished before the error are still sent.
-        let _ = self.send().await;
-        closed
-    }
-
     /// Runs the requests that have arrived, sends what is ready, then waits for more.
-    async fn turn(&mut self) -> Result<(), DisconnectReason> {
-        while self.pending.len() < MAX_PENDING && self.peer.muted.until().is_none() {
-            let max_bytes = self.broker.limits.request_max_bytes(&self.peer);
-            match self.buffer.next_frame(max_bytes).map_err(DisconnectReason::BadFrame)? {
-                Some(frame) => {
-                    self.frame_began_at = None;
-                    self.begin(frame).await?;
-                    self.note_oldest();
+    async fn run(&mut self) -> Result<Infallible, DisconnectReason> {
+        let max_bytes = self.limits.request_max_bytes(&self.peer);
+        loop {
+            let muted_until = self.peer.muted.until();
+            let is_paused = muted_until.is_some() || self.pending.len() >= MAX_PENDING;
+            if !is_paused
+                && let Some(frame) =
+                    self.buffer.next_frame(max_bytes).map_err(DisconnectReason::BadFrame)?
+            {
+                if deferred_wakes::is_busy() {
+                    rarely(|| self.send()).await?;
+                    rarely(tasks::yield_now).await;
                 }
-                None => break,
+                let request = self.read_header(frame)?;
+                let exclusive = match self.may_start(&request) {
+                    true => self.start(request)?,
+                    false => rarely(|| self.start_in_turn(request)).await?,
+                };
+                if let Some(mut request) = exclusive {
+                    // A produce that must first call another broker also waits for earlier ones.
+                    if !self.pending.is_empty() || self.ready.bytes() > 0 {
+                        rarely(|| self.await_pending()).await?;
+                        rarely(|| self.send()).await?;
+                    }
+                    self.peer.has_next_request.store(!self.buffer.is_empty(), Ordering::Relaxed);
+                    let response = poll_fn(|it| self.poll_exclusive(&mut request, it)).await?;
+                    self.accounting.is_for_node = request.is_for_node;
+                    self.queue_in_order(self.started - 1, response)?;
+                }
+                self.note_oldest();
+                // Later responses must not join one that counts towards the budget of nodes.
+                let is_due = self.ready.bytes() >= SEND_AT_BYTES || self.accounting.is_for_node;
+                if is_due && !self.send_at_once()? {
+                    rarely(|| self.send()).await?;
+                }
+                continue;
             }
-            // Later responses must not join one that counts towards the budget of nodes.
-            if self.ready.bytes() >= SEND_AT_BYTES || self.accounting.is_for_node {
-                self.send().await?;
+            if !self.send_at_once()? {
+                rarely(|| self.send()).await?;
+            }
+            if is_paused {
+                rarely(|| self.pause(muted_until)).await?;
+                continue;
+            }
+            let mut idle_at = None;
+            match poll_fn(|context| self.poll_event(&mut idle_at, context)).await? {
+                ConnectionEvent::Readable if !deferred_wakes::is_busy() && self.try_reserve() => {
+                    self.try_read()?;
+                }
+                ConnectionEvent::Readable => _ = rarely(|| self.yield_and_read()).await?,
+                ConnectionEvent::Responses => {}
+                ConnectionEvent::PartialFrame => rarely(|| self.receive_rest()).await?,
+                ConnectionEvent::Silence => {
+                    let time_limit = self.limits.idle_timeout();
+                    rarely(|| self.wait_while_idle(time_limit)).await?;
+                }
             }
         }
-        self.send().await?;
-        deferred_wakes::yield_if_busy().await;
-        if let Some(until) = self.peer.muted.until() {
-            return self.wait_while_muted(until).await;
-        }
-        if self.pending.is_empty() {
-            return self.receive().await;
-        }
-        if self.pending.len() >= MAX_PENDING {
-            return self.await_oldest_response().await;
-        }
-        self.receive_or_await_response().await
     }
 
-    /// Stops reading until `until`, because the client has exceeded a quota. Responses are still
-    /// sent.
-    async fn wait_while_muted(&mut self, until: Instant) -> Result<(), DisconnectReason> {
-        if !self.pending.is_empty() {
-            return self.await_oldest_response().await;
+    fn poll_event(
+        &mut self,
+        idle_at: &mut Option<Deadline>,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<ConnectionEvent, DisconnectReason>> {
+        let has_pending = !self.pending.is_empty();
+        if has_pending && self.poll_pending(context)?.is_ready() {
+            return Poll::Ready(Ok(ConnectionEvent::Responses));
         }
-        self.latest = None;
-        let over = async move {
-            tokio::time::sleep_until(until).await;
-            ResponseAction::Nothing
+        if self.has_large_empty_buffer() && self.limits.requests().is_scarce() {
+            self.release_buffer();
+        }
+        if self.stream.poll_readable(context).map_err(DisconnectReason::Failed)?.is_ready() {
+            return Poll::Ready(Ok(ConnectionEvent::Readable));
+        }
+        if has_pending {
+            return Poll::Pending;
+        }
+        assert_eq!(self.started, self.responded, "a connection idles with a response to come");
+        assert_eq!(self.ready.bytes(), 0, "a connection idles with unsent responses");
+        if !self.buffer.is_empty() {
+            return Poll::Ready(Ok(ConnectionEvent::PartialFrame));
+        }
+        if let Some(end) = self.revocation.poll_end(context).filter(|end| end.is_final()) {
+            return Poll::Ready(Err(DisconnectReason::SessionEnded(end)));
+        }
+        let soon = || Deadline::new(Instant::now() + self.limits.idle_timeout().min(IDLE_AFTER));
+        idle_at.get_or_insert_with(soon).poll(context).map(|()| Ok(ConnectionEvent::Silence))
+    }
+
+    /// Reads nothing until a response has finished or, without pending ones, until the client is
+    /// within its quota again.
+    async fn pause(&mut self, muted_until: Option<Instant>) -> Result<(), DisconnectReason> {
+        let Some(until) = muted_until.filter(|_| self.pending.is_empty()) else {
+            return poll_fn(|context| self.poll_pending(context)).await;
         };
-        self.unless_closed(Box::pin(over), true, true).await.map(drop)
+        self.latest = None;
+        let mut wait = ExclusiveRequest {
+            response: Box::pin(async move {
+                tokio::time::sleep_until(until).await;
+                ResponseAction::Nothing
+            }),
+            ends_with_client: true,
+            ends_with_session: true,
+            is_for_node: false,
+        };
+        poll_fn(|context| self.poll_exclusive(&mut wait, context)).await.map(drop)
     }
 
-    async fn begin(&mut self, frame: Bytes) -> Result<(), DisconnectReason> {
+    fn read_header(&mut self, frame: Bytes) -> Result<IncomingRequest, DisconnectReason> {
+        self.frame_began_at = None;
         let request =
             dispatch::read_header(&self.peer, frame).map_err(DisconnectReason::BadRequest)?;
         self.has_requested = true;
-        if self.activity.is_disconnected() || dispatch::is_redirected(self.broker, &request) {
+        if self.activity.is_disconnected() || dispatch::is_redirected(self.readiness, &request) {
             return Err(DisconnectReason::Redirected);
         }
-        if self.peer.scope == ListenerScope::All && !self.broker.readiness.is_ready() {
+        Ok(request)
+    }
+
+    /// Whether [`Self::start_in_turn`] would do nothing but start the request.
+    fn may_start(&self, request: &IncomingRequest) -> bool {
+        self.readiness.is_ready()
+            && (self.pending.is_empty() || request.may_overlap())
+            && self.revocation.end().is_none()
+            && self.session.as_ref().is_none_or(|it| !is_login(request) && !it.is_over())
+    }
+
+    /// Waits for the node and for earlier requests, checks the session, and starts a request.
+    async fn start_in_turn(
+        &mut self,
+        request: IncomingRequest,
+    ) -> Result<Option<ExclusiveRequest>, DisconnectReason> {
+        if self.peer.scope == ListenerScope::All && !self.readiness.is_ready() {
             dispatch::wait_until_ready(self.broker, &request).await;
         }
         if !request.may_overlap() {
-            while !self.pending.is_empty() {
-                self.send().await?;
-                self.await_oldest_response().await?;
-            }
+            self.await_pending().await?;
         }
         let end = self.revocation.end();
         if let Some(session) = &self.session {
-            let is_login = matches!(request.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
-            if is_login && session.is_renewable() && !end.is_some_and(SessionEnd::is_final) {
-                return Box::pin(self.renew_login(request)).await;
+            if is_login(&request)
+                && session.is_renewable()
+                && !end.is_some_and(SessionEnd::is_final)
+            {
+                return Box::pin(self.renew_login(request)).await.map(|()| None);
             }
             if session.is_over() {
                 return Err(DisconnectReason::SessionExpired);
@@ -341,43 +454,39 @@ impl<'a> ClientConnection<'a> {
         if let Some(end) = end {
             return Err(DisconnectReason::SessionEnded(end));
         }
+        self.start(request)
+    }
+
+    /// Starts a request. Returns it if the caller has to drive it.
+    fn start(
+        &mut self,
+        request: IncomingRequest,
+    ) -> Result<Option<ExclusiveRequest>, DisconnectReason> {
         let ends_with_session = !request.may_revoke_sender();
         // With acks=0, a producer may disconnect as soon as it has sent its records.
         let ends_with_client = request.key != ApiKey::Produce;
-        let is_snapshot = request.key == ApiKey::FetchSnapshot;
-        let mark = self.broker.diagnostics.requests.begin(&self.activity, &request.context);
+        // Only a node gets a snapshot.
+        let is_for_node = request.key == ApiKey::FetchSnapshot;
+        let mark = self.recorder.begin(&self.activity, &request.context);
         self.latest = Some(mark);
         assert!(self.pending.len() < MAX_PENDING, "too many pending responses");
         let sequence = self.started;
         self.started += 1;
         let begun = dispatch::start(self.broker, request);
-        match begun.map_err(DisconnectReason::BadRequest)? {
+        let response: PendingResponse = match begun.map_err(DisconnectReason::BadRequest)? {
             StartedRequest::Done(response) if self.pending.is_empty() => {
-                self.queue_in_order(sequence, response)
+                return self.queue_in_order(sequence, response).map(|()| None);
             }
-            StartedRequest::Done(response) => {
-                let response = Box::pin(std::future::ready(response));
-                self.pending.push_back(PendingProduce { sequence, mark, response });
-                Ok(())
+            StartedRequest::Done(response) => Box::pin(std::future::ready(response)),
+            StartedRequest::Produce(later) => later,
+            StartedRequest::Other(response) => {
+                let request =
+                    ExclusiveRequest { response, ends_with_client, ends_with_session, is_for_node };
+                return Ok(Some(request));
             }
-            StartedRequest::Produce(later) => {
-                self.pending.push_back(PendingProduce { sequence, mark, response: later });
-                Ok(())
-            }
-            StartedRequest::Other(later) => {
-                // A produce that must first call another broker also waits for earlier ones.
-                while !self.pending.is_empty() {
-                    self.send().await?;
-                    self.await_oldest_response().await?;
-                }
-                self.send().await?;
-                let response =
-                    self.unless_closed(later, ends_with_client, ends_with_session).await?;
-                // Only a node gets a snapshot.
-                self.accounting.is_for_node = is_snapshot;
-                self.queue_in_order(sequence, response)
-            }
-        }
+        };
+        self.pending.push_back(PendingProduce { sequence, mark, response });
+        Ok(None)
     }
 
     async fn renew_login(&mut self, request: IncomingRequest) -> Result<(), DisconnectReason> {
@@ -401,32 +510,32 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
-    /// Runs a request until its client closes the connection: a long poll must not outlive its
-    /// client, nor its client's session.
-    async fn unless_closed(
+    /// Drives a request's handler, and shows observers whether it runs or waits.
+    fn poll_exclusive(
         &mut self,
-        mut later: PendingResponse,
-        ends_with_client: bool,
-        ends_with_session: bool,
-    ) -> Result<ResponseAction, DisconnectReason> {
-        let mut watch = ends_with_client;
-        self.peer.has_next_request.store(!self.buffer.is_empty(), Ordering::Relaxed);
+        request: &mut ExclusiveRequest,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<ResponseAction, DisconnectReason>> {
         loop {
-            tokio::select! {
-                biased;
-                end = self.revocation.ended(), if ends_with_session => {
-                    return Err(DisconnectReason::SessionEnded(end));
-                }
-                response = self.activity.follow(self.latest, &mut later) => return Ok(response),
-                closed = self.stream.closed_or_readable(), if watch => match closed {
-                    Ok(true) | Err(_) => return Err(DisconnectReason::ByPeer),
-                    // The next request has come, and waits for its turn.
-                    Ok(false) => {
-                        watch = false;
-                        self.peer.has_next_request.store(true, Ordering::Relaxed);
-                    }
-                },
+            if request.ends_with_session
+                && let Some(end) = self.revocation.poll_end(context)
+            {
+                return Poll::Ready(Err(DisconnectReason::SessionEnded(end)));
             }
+            self.activity.set(self.latest.map(|mark| mark.at(Stage::Running)));
+            if let Poll::Ready(response) = request.response.as_mut().poll(context) {
+                return Poll::Ready(Ok(response));
+            }
+            self.activity.set(self.latest.map(|mark| mark.at(Stage::Waiting)));
+            if !request.ends_with_client {
+                return Poll::Pending;
+            }
+            if std::task::ready!(self.stream.poll_closed(context)).unwrap_or(true) {
+                return Poll::Ready(Err(DisconnectReason::ByPeer));
+            }
+            // The next request has come and waits for its turn. It hides the end of the stream.
+            request.ends_with_client = false;
+            self.peer.has_next_request.store(true, Ordering::Relaxed);
         }
     }
 
@@ -441,25 +550,25 @@ impl<'a> ClientConnection<'a> {
     }
 
     fn queue_response(&mut self, response: ResponseAction) -> Result<(), DisconnectReason> {
-        match response {
-            ResponseAction::Send(chunks) => {
-                self.ready.push(chunks, Vec::new());
-                Ok(())
-            }
+        let (chunks, files) = match response {
+            ResponseAction::Send(chunks) => (chunks, Vec::new()),
             ResponseAction::SendFiles(chunks, files, accounting) => {
                 self.accounting = accounting;
-                self.ready.push(chunks, files);
-                Ok(())
+                (chunks, files)
             }
             ResponseAction::SendTraced(chunks, span, accounting) => {
                 self.traced.push(span);
                 self.accounting.mapped_bytes += accounting.mapped_bytes;
                 self.accounting.is_for_node |= accounting.is_for_node;
-                self.queue_response(ResponseAction::Send(chunks))
+                (chunks, Vec::new())
             }
-            ResponseAction::Nothing => Ok(()),
-            ResponseAction::Close(rejection) => Err(DisconnectReason::BadRequest(rejection)),
-        }
+            ResponseAction::Nothing => return Ok(()),
+            ResponseAction::Close(rejection) => {
+                return Err(DisconnectReason::BadRequest(rejection));
+            }
+        };
+        self.ready.push(chunks, files);
+        Ok(())
     }
 
     /// Publishes the longest-waiting request to observers.
@@ -467,63 +576,42 @@ impl<'a> ClientConnection<'a> {
         self.activity.set(self.pending.front().map(|oldest| oldest.mark.at(Stage::Waiting)));
     }
 
-    async fn await_oldest_response(&mut self) -> Result<(), DisconnectReason> {
-        let Some(oldest) = self.pending.front_mut() else {
-            return Ok(());
-        };
-        let response = (&mut oldest.response).await;
-        self.queue_finished_responses(response).await
+    /// Waits until all pending responses are queued.
+    async fn await_pending(&mut self) -> Result<(), DisconnectReason> {
+        while !self.pending.is_empty() {
+            self.send().await?;
+            poll_fn(|context| self.poll_pending(context)).await?;
+        }
+        Ok(())
     }
 
     /// Queues the oldest pending response and the finished ones after it, so that one system call
     /// sends them all.
-    async fn queue_finished_responses(
-        &mut self,
-        mut response: ResponseAction,
-    ) -> Result<(), DisconnectReason> {
-        loop {
-            let oldest = self.pending.pop_front().expect("a response has a pending request");
+    fn poll_pending(&mut self, context: &mut Context<'_>) -> Poll<Result<(), DisconnectReason>> {
+        let mut queued = Poll::Pending;
+        while let Some(oldest) = self.pending.front_mut()
+            && let Poll::Ready(response) = oldest.response.as_mut().poll(context)
+        {
+            let sequence = oldest.sequence;
+            self.pending.pop_front();
             self.note_oldest();
-            self.queue_in_order(oldest.sequence, response)?;
-            let Some(next) = self.pending.front_mut() else { return Ok(()) };
-            match poll_fn(|context| Poll::Ready(next.response.as_mut().poll(context))).await {
-                Poll::Ready(finished) => response = finished,
-                Poll::Pending => return Ok(()),
-            }
+            self.queue_in_order(sequence, response)?;
+            queued = Poll::Ready(Ok(()));
         }
+        queued
     }
 
-    /// Waits for more requests or for the oldest pending response, whichever comes first.
-    async fn receive_or_await_response(&mut self) -> Result<(), DisconnectReason> {
-        let Some(oldest) = self.pending.front_mut() else {
-            return Ok(());
-        };
-        let finished = tokio::select! {
-            biased;
-            response = &mut oldest.response => Some(response),
-            readable = self.stream.readable() => {
-                readable.map_err(DisconnectReason::Failed)?;
-                None
-            }
-        };
-        match finished {
-            Some(response) => self.queue_finished_responses(response).await,
-            // Readiness may be spurious; the loop then waits for the response again.
-            None => self.read_once().await.map(|_| ()),
-        }
-    }
-
-    /// Waits for bytes and reads them.
-    async fn receive(&mut self) -> Result<(), DisconnectReason> {
+    /// Waits for more bytes of a frame, and reads them.
+    async fn receive_rest(&mut self) -> Result<(), DisconnectReason> {
         while !self.read_once().await? && !self.read_in_bulk().await? {
-            self.wait_readable().await?;
+            self.wait_for_rest().await?;
         }
         Ok(())
     }
 
     /// Briefly waits for the rest of a large frame, and reads it. Returns false if it read nothing.
     async fn read_in_bulk(&mut self) -> Result<bool, DisconnectReason> {
-        let missing = self.buffer.missing_bytes(self.broker.limits.request_max_bytes(&self.peer));
+        let missing = self.buffer.missing_bytes(self.limits.request_max_bytes(&self.peer));
         let is_slow = self.frame_began_at.is_some();
         if missing < MIN_BULK_BYTES
             || is_slow
@@ -538,16 +626,31 @@ impl<'a> ClientConnection<'a> {
         has_read
     }
 
-    /// Reads the bytes that have arrived. Returns false if there are none.
+    async fn yield_and_read(&mut self) -> Result<bool, DisconnectReason> {
+        tasks::yield_now().await;
+        self.read_once().await
+    }
+
+    /// As [`Self::try_read`], after waiting for the memory.
     async fn read_once(&mut self) -> Result<bool, DisconnectReason> {
-        let max_bytes = self.broker.limits.request_max_bytes(&self.peer);
-        if self.has_large_empty_buffer() && self.broker.limits.requests().is_scarce() {
-            self.buffer.release();
+        let bytes = self.wanted_capacity();
+        match self.memory.resize(bytes).await {
+            true => self.try_read(),
+            false => Err(DisconnectReason::OutOfMemory),
         }
-        if !self.memory.resize(self.buffer.wanted_capacity(max_bytes)).await {
-            return Err(DisconnectReason::OutOfMemory);
-        }
-        self.buffer.prepare_read(max_bytes);
+    }
+
+    fn try_reserve(&mut self) -> bool {
+        self.memory.try_resize(self.wanted_capacity())
+    }
+
+    fn wanted_capacity(&self) -> usize {
+        self.buffer.wanted_capacity(self.limits.request_max_bytes(&self.peer))
+    }
+
+    /// Reads the bytes that have arrived, into reserved memory. Returns false if there are none.
+    fn try_read(&mut self) -> Result<bool, DisconnectReason> {
+        self.buffer.prepare_read(self.limits.request_max_bytes(&self.peer));
         match self.stream.try_read_buf(self.buffer.incoming()) {
             Ok(0) => Err(DisconnectReason::ByPeer),
             Ok(_) => Ok(true),
@@ -560,19 +663,17 @@ impl<'a> ClientConnection<'a> {
         self.buffer.is_empty() && self.buffer.capacity() > IDLE_BYTES
     }
 
-    /// Waits for bytes, up to the client's timeout.
-    async fn wait_readable(&mut self) -> Result<(), DisconnectReason> {
-        assert_eq!(self.started, self.responded, "a connection idles with a response to come");
-        assert_eq!(self.ready.bytes(), 0, "a connection idles with unsent responses");
-        let idle = self.broker.limits.idle_timeout();
-        let is_between_frames = self.buffer.is_empty();
-        let time_limit = if is_between_frames {
-            self.frame_began_at = None;
-            idle
-        } else {
-            let began_at = *self.frame_began_at.get_or_insert_with(Instant::now);
-            left_of(FRAME_TIMEOUT, began_at, self.buffer.len()).min(idle)
-        };
+    #[cold]
+    fn release_buffer(&mut self) {
+        self.buffer.release();
+        self.memory.try_resize(0);
+    }
+
+    /// Waits for more bytes of a frame, up to its timeout.
+    async fn wait_for_rest(&mut self) -> Result<(), DisconnectReason> {
+        let began_at = *self.frame_began_at.get_or_insert_with(Instant::now);
+        let time_limit =
+            left_of(FRAME_TIMEOUT, began_at, self.buffer.len()).min(self.limits.idle_timeout());
         let soon = time_limit.min(IDLE_AFTER);
         let ready = tokio::select! {
             biased;
@@ -581,12 +682,17 @@ impl<'a> ClientConnection<'a> {
                 return Err(DisconnectReason::SessionEnded(end));
             }
         };
-        if let Some(ready) = ready {
-            return ready.map_err(DisconnectReason::Failed);
+        match ready {
+            Some(ready) => ready.map_err(DisconnectReason::Failed),
+            None => self.wait_while_idle(time_limit).await,
         }
+    }
+
+    /// Continues a wait for bytes that has lasted for [`IDLE_AFTER`], up to `time_limit` in total.
+    async fn wait_while_idle(&mut self, time_limit: Duration) -> Result<(), DisconnectReason> {
+        let time_left = time_limit.saturating_sub(IDLE_AFTER);
         if self.has_large_empty_buffer() {
-            self.buffer.release();
-            self.memory.resize(0).await;
+            self.release_buffer();
         }
         let silence = self.permit.mark_idle(self.priority());
         let ready = tokio::select! {
@@ -595,13 +701,13 @@ impl<'a> ClientConnection<'a> {
             end = self.revocation.ended_finally() => {
                 return Err(DisconnectReason::SessionEnded(end));
             }
-            ready = timeout(time_limit - soon, self.stream.readable()) => ready,
+            ready = timeout(time_left, self.stream.readable()) => ready,
         };
         match ready {
             // The slot already belongs to the new client.
             _ if silence.is_notified() => Err(DisconnectReason::Displaced),
             Ok(ready) => ready.map_err(DisconnectReason::Failed),
-            Err(_) if is_between_frames => Err(DisconnectReason::Idle),
+            Err(_) if self.buffer.is_empty() => Err(DisconnectReason::Idle),
             Err(_) => Err(DisconnectReason::PartialFrame),
         }
     }
@@ -617,7 +723,7 @@ impl<'a> ClientConnection<'a> {
     }
 
     async fn wait_writable(&mut self, time_limit: Duration) -> Result<(), DisconnectReason> {
-        let time_limit = time_limit.min(self.broker.limits.idle_timeout());
+        let time_limit = time_limit.min(self.limits.idle_timeout());
         self.activity.set(self.latest.map(|latest| latest.at(Stage::Sending)));
         let ready = tokio::select! {
             biased;
@@ -631,52 +737,76 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
+    /// The bytes of the finished responses that are not views of segments.
+    fn unsent_heap_bytes(&self) -> usize {
+        self.ready.bytes().saturating_sub(self.accounting.mapped_bytes)
+    }
+
+    /// Sends the finished responses. Returns false if that is left to [`Self::send`], because they
+    /// count towards a budget or the socket is full.
+    fn send_at_once(&mut self) -> Result<bool, DisconnectReason> {
+        Ok(self.ready.bytes() == 0
+            || (self.unsent_heap_bytes() < MIN_COUNTED_BYTES && self.try_send()?))
+    }
+
+    /// Sends the finished responses. Returns false if the socket is full.
+    fn try_send(&mut self) -> Result<bool, DisconnectReason> {
+        let error = loop {
+            if self.ready.bytes() > 0 {
+                match self.ready.try_send(&mut self.stream) {
+                    Ok(0) => return Err(self.abandon_responses(DisconnectReason::ByPeer)),
+                    Ok(sent) => self.sent_bytes += sent,
+                    Err(error) => break error,
+                }
+            } else if !self.stream.has_unsent() {
+                (self.sent_bytes, self.accounting) = Default::default();
+                self.traced.clear();
+                return Ok(true);
+            } else if let Err(error) = self.stream.try_flush() {
+                break error;
+            }
+        };
+        match is_temporary(&error) {
+            true => Ok(false),
+            false => Err(self.abandon_responses(DisconnectReason::Failed(error))),
+        }
+    }
+
     async fn send(&mut self) -> Result<(), DisconnectReason> {
-        if self.ready.bytes() == 0 {
+        // TLS may still hold bytes that count as sent.
+        if self.ready.bytes() == 0 && self.sent_bytes == 0 {
             return Ok(());
         }
-        // After an error, nothing more may be sent.
-        let mut outbox = std::mem::take(&mut self.ready);
-        let ResponseAccounting { mapped_bytes, is_for_node } = std::mem::take(&mut self.accounting);
-        let bytes = outbox.bytes().saturating_sub(mapped_bytes);
-        let held = (bytes >= MIN_COUNTED_BYTES).then(|| {
-            let (limits, evicted) = (&self.broker.limits, Arc::new(Notify::new()));
-            let budget = if is_for_node { limits.node_responses() } else { limits.responses() };
-            (budget.hold(bytes, &evicted), evicted)
-        });
-        let (began_at, mut sent_bytes) = (Instant::now(), 0);
-        while outbox.bytes() > 0 {
-            match outbox.try_send(&mut self.stream) {
-                Ok(0) => return Err(DisconnectReason::ByPeer),
-                Ok(sent) => sent_bytes += sent,
-                Err(error) if is_temporary(&error) => {
-                    let time_left = left_of(RESPONSE_TIMEOUT, began_at, sent_bytes);
-                    let Some((_, evicted)) = &held else {
-                        self.wait_writable(time_left).await?;
-                        continue;
-                    };
-                    tokio::select! {
-                        biased;
-                        () = evicted.notified() => return Err(DisconnectReason::Evicted),
-                        writable = self.wait_writable(time_left) => writable?,
-                    }
-                }
-                Err(error) => return Err(DisconnectReason::Failed(error)),
-            }
+        let (bytes, evicted) = (self.unsent_heap_bytes(), Arc::new(Notify::new()));
+        let budget = match self.accounting.is_for_node {
+            true => self.limits.node_responses(),
+            false => self.limits.responses(),
+        };
+        let _held = (bytes >= MIN_COUNTED_BYTES).then(|| budget.hold(bytes, &evicted));
+        let began_at = Instant::now();
+        while !self.try_send()? {
+            let time_left = left_of(RESPONSE_TIMEOUT, began_at, self.sent_bytes);
+            let holds_memory = self.ready.bytes() > 0;
+            let writable = tokio::select! {
+                biased;
+                () = evicted.notified(), if holds_memory => Err(DisconnectReason::Evicted),
+                writable = self.wait_writable(time_left) => writable,
+            };
+            writable.map_err(|reason| self.abandon_responses(reason))?;
         }
-        while self.stream.has_unsent() {
-            match self.stream.try_flush() {
-                Err(error) if is_temporary(&error) => {
-                    self.wait_writable(left_of(RESPONSE_TIMEOUT, began_at, sent_bytes)).await?;
-                }
-                flushed => flushed.map_err(DisconnectReason::Failed)?,
-            }
-        }
-        // Keep its allocations for the next responses.
-        self.ready = outbox;
-        self.traced.clear();
         Ok(())
     }
+
+    /// After a failed send, nothing more may be sent or flushed.
+    #[cold]
+    fn abandon_responses(&mut self, reason: DisconnectReason) -> DisconnectReason {
+        (self.ready, self.sent_bytes) = Default::default();
+        reason
+    }
+}
+
+fn is_login(request: &IncomingRequest) -> bool {
+    matches!(request.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
 }
 
 /// How much longer a transfer may take.

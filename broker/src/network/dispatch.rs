@@ -32,7 +32,8 @@ use milena_runtime::system::tasks;
 use milena_runtime::telemetry::otlp::span::OpenSpan;
 use milena_runtime::telemetry::stages;
 
-use crate::broker::Broker;
+use crate::broker::readiness::Readiness;
+use crate::broker::{Broker, Subsystems};
 use crate::handlers::produce::{self, ProduceOutcome};
 use crate::handlers::relay_zookeeper::start as start_zookeeper_relay;
 use crate::handlers::{api_versions, envelope, fetch, share_state};
@@ -82,8 +83,8 @@ pub async fn wait_until_ready(broker: &Broker, request: &IncomingRequest) {
 }
 
 /// Whether a request must go to another broker, because this one's metadata is outdated.
-pub fn is_redirected(broker: &Broker, request: &IncomingRequest) -> bool {
-    let service = broker.readiness.client_service();
+pub fn is_redirected(readiness: &Readiness, request: &IncomingRequest) -> bool {
+    let service = readiness.client_service();
     if service == ClientService::Full || request.context.peer.scope == ListenerScope::Controllers {
         return false;
     }

@@ -14,6 +14,8 @@ pub const IDLE_BYTES: usize = 16 * 1024;
 /// Spare bytes after a frame. A read that leaves some has emptied the socket, which saves the next
 /// one.
 const SPARE_BYTES: usize = 1024;
+/// A buffer grows up to this size for a client that sends several frames at once.
+const PIPELINE_BYTES: usize = 256 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadFrame {
@@ -88,7 +90,11 @@ impl FrameBuffer {
         };
         let is_full = received + SPARE_BYTES > self.capacity();
         let allowed = if is_full { 2 * received } else { self.capacity() };
-        announced.min(allowed).max(received + SPARE_BYTES).max(FIRST_BYTES)
+        // The last read has completed a frame and filled the buffer, so more were waiting.
+        let is_pipelined = received == self.bytes.capacity() && received < self.allocated;
+        let is_small = 2 * self.allocated <= PIPELINE_BYTES.min(max_bytes);
+        let least = if is_pipelined && is_small { 2 * self.allocated } else { 0 };
+        announced.min(allowed).max(received + SPARE_BYTES).max(least).max(FIRST_BYTES)
     }
 
     /// The capacity that the buffer may have after [`Self::prepare_read`].
@@ -197,6 +203,25 @@ mod tests {
         for length in [200_000, 900_000, 100, 600_000, 600_000] {
             assert_eq!(receive(&mut buffer, length), (address, 1), "{length} bytes");
         }
+    }
+
+    #[test]
+    fn pipelined_frames_share_reads_in_a_bounded_buffer() {
+        let stream = [&16_000i32.to_be_bytes()[..], &[7; 16_000]].concat().repeat(100);
+        let (mut buffer, mut rest, mut reads, mut frames) =
+            (FrameBuffer::default(), &*stream, 0, 0);
+        while !rest.is_empty() {
+            let reserved = buffer.wanted_capacity(usize::MAX);
+            buffer.prepare_read(usize::MAX);
+            assert!(buffer.capacity() <= reserved.min(PIPELINE_BYTES));
+            let incoming = buffer.incoming();
+            let count = rest.len().min(incoming.capacity() - incoming.len());
+            incoming.extend_from_slice(rest.split_off(..count).unwrap());
+            reads += 1;
+            frames += std::iter::from_fn(|| buffer.next_frame(usize::MAX).unwrap()).count();
+        }
+        assert_eq!(frames, 100);
+        assert!(reads <= 20, "{reads} reads");
     }
 
     /// Growing with every read would copy a large frame thousands of times.

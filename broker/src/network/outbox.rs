@@ -23,9 +23,11 @@ pub struct Outbox {
 impl Outbox {
     /// Adds a response. Each of `files` must be one of its chunks.
     pub fn push(&mut self, chunks: Vec<Bytes>, files: Vec<FileView>) {
-        self.bytes += chunks.iter().map(Bytes::len).sum::<usize>();
-        self.chunks.extend(chunks);
-        self.files.extend(files);
+        for chunk in chunks {
+            self.bytes += chunk.len();
+            self.chunks.push_back(chunk);
+        }
+        files.into_iter().for_each(|file| self.files.push_back(file));
     }
 
     pub fn bytes(&self) -> usize {
@@ -34,6 +36,17 @@ impl Outbox {
 
     /// Sends what one system call accepts, and returns the number of bytes.
     pub fn try_send(&mut self, stream: &mut ClientStream) -> io::Result<usize> {
+        let sent = match self.chunks.as_slices() {
+            ([only], []) if self.files.is_empty() => {
+                stream.try_write_vectored(&[IoSlice::new(only)])?
+            }
+            _ => self.try_send_several(stream)?,
+        };
+        Ok(self.advance(sent))
+    }
+
+    #[inline(never)]
+    fn try_send_several(&mut self, stream: &mut ClientStream) -> io::Result<usize> {
         if let (Some(file), Some(chunk)) = (self.files.front(), self.chunks.front())
             && file.contains(chunk)
         {
@@ -42,7 +55,7 @@ impl Outbox {
                 self.files.pop_front();
             }
             if let Some(sent) = sent {
-                return Ok(self.advance(sent));
+                return Ok(sent);
             }
         }
         let file = self.files.front().filter(|_| stream.sends_files());
@@ -56,8 +69,7 @@ impl Outbox {
             count += 1;
         }
         let slices = slices.get(..count).unwrap_or_default();
-        let sent = stream.try_write_part(slices, count < self.chunks.len())?;
-        Ok(self.advance(sent))
+        stream.try_write_part(slices, count < self.chunks.len())
     }
 
     fn advance(&mut self, sent: usize) -> usize {

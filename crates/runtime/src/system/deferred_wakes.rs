@@ -26,6 +26,8 @@ const MAX_CHAINED: usize = 3;
 const SHORT_POLL: Duration = Duration::from_micros(200);
 /// How long a busy task may delay the others.
 const LONGEST_POLL: Duration = Duration::from_millis(1);
+/// The steps of a poll that need no look at the clock: one read and one request.
+const FREE_STEPS: usize = 2;
 
 /// The task is being polled or has ended, so it accepts no successors.
 const RUNNING: u8 = 0;
@@ -36,8 +38,8 @@ const CHAINED: u8 = 2;
 thread_local! {
     /// When the current poll began; `None` while wake-ups are not delayed.
     static BEGAN_AT: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// Whether [`is_busy`] was called during the current poll.
-    static HAS_HAD_TURN: Cell<bool> = const { Cell::new(false) };
+    /// How often [`is_busy`] was called during the current poll.
+    static STEPS: Cell<usize> = const { Cell::new(0) };
     static WOKEN: RefCell<Vec<Arc<Task>>> = const { RefCell::new(Vec::new()) };
     /// How many at the end of `WOKEN` [`expose`] has not recorded.
     static UNEXPOSED: Cell<usize> = const { Cell::new(0) };
@@ -93,7 +95,7 @@ impl PollGuard {
     #[inline]
     fn begin(task: &Task) -> Self {
         BEGAN_AT.set(Some(Instant::now()));
-        HAS_HAD_TURN.set(false);
+        STEPS.set(0);
         if task.state.swap(RUNNING, Ordering::AcqRel) == CHAINED {
             WOKEN.with_borrow_mut(|woken| {
                 woken.append(&mut task.successors.lock());
@@ -182,11 +184,11 @@ fn remember_unexposed() {
     });
 }
 
-/// Whether this task should yield before its next turn, because it has not waited for a while. The
-/// first turn of a poll is always granted.
+/// Whether this task should yield before its next step, because it has not waited for a while.
 #[inline]
 pub fn is_busy() -> bool {
-    HAS_HAD_TURN.replace(true) && BEGAN_AT.get().is_some_and(|at| at.elapsed() >= LONGEST_POLL)
+    STEPS.replace(STEPS.get() + 1) >= FREE_STEPS
+        && BEGAN_AT.get().is_some_and(|at| at.elapsed() >= LONGEST_POLL)
 }
 
 #[cfg(test)]
@@ -285,12 +287,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_long_poll_gets_no_second_turn() {
-        let turns = scope(Box::pin(async {
+    async fn a_long_poll_gets_only_its_free_steps() {
+        let steps = scope(Box::pin(async {
             BEGAN_AT.set(Some(Instant::now() - LONGEST_POLL));
-            [is_busy(), is_busy()]
+            [is_busy(), is_busy(), is_busy()]
         }));
-        assert_eq!(turns.await, [false, true]);
+        assert_eq!(steps.await, [false, false, true]);
     }
 
     #[tokio::test(start_paused = true)]
