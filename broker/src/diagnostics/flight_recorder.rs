@@ -225,7 +225,7 @@ impl FlightRecorder {
     /// Notes that a connection begins to handle a request. Returns the mark for its later stages.
     pub fn begin(&self, connection: &ConnectionActivity, context: &RequestContext) -> RequestMark {
         if connection.client.get().is_none() && !context.client_id.is_empty() {
-            let _ = connection.client.set(context.client_id.clone());
+            let _ = connection.client.set(context.client_id.detach());
         }
         let came_at = context.received_at.saturating_duration_since(self.began);
         let came_at = came_at.as_secs() * 1_000 + u64::from(came_at.subsec_millis());

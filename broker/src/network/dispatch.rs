@@ -7,7 +7,7 @@
 //! Except for produces and fetches, handlers and responses are boxed, so that the code around them
 //! is compiled once and not for each API.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -44,6 +44,7 @@ use crate::request_steps::throttle::{self, HandlingTime};
 ///
 /// # Errors
 /// `RequestRejection` when the connection must be closed.
+#[inline]
 pub fn read_header(
     peer: &Arc<ConnectionPeer>,
     frame: Bytes,
@@ -59,13 +60,14 @@ pub fn read_header(
     if !api.versions.contains(header.api_version) && api.key != ApiKey::ApiVersions {
         return Err(RequestRejection::UnsupportedVersion(api.key, header.api_version));
     }
+    let client_id = header.client_id.unwrap_or_default();
     let context = RequestContext {
         peer: peer.clone(),
         api: api.key,
         version: header.api_version,
         correlation_id: header.correlation_id,
-        // Copy it: a waiting produce must not keep its frame alive.
-        client_id: header.client_id.map(|id| id.detach()).unwrap_or_default(),
+        // A waiting request must not keep its frame alive. A produce copies it only if it waits.
+        client_id: if api.key == ApiKey::Produce { client_id } else { client_id.detach() },
         received_at: Instant::now(),
         frame_bytes,
     };
@@ -113,14 +115,31 @@ pub fn is_served(request: &IncomingRequest) -> bool {
 ///
 /// # Errors
 /// `RequestRejection` when the connection must be closed.
+#[inline]
 pub fn start(
     broker: &Arc<Broker>,
     request: IncomingRequest,
 ) -> Result<StartedRequest, RequestRejection> {
     let key = request.key;
+    let started = match key {
+        // Their records decide whether they are traced.
+        ApiKey::Produce => start_produce(broker, request),
+        ApiKey::Fetch => start_fetch(broker, request),
+        _ => start_with_sampling(broker, request),
+    };
+    if started.is_err() {
+        broker.metrics.request_failed(key);
+    }
+    started
+}
+
+#[inline(never)]
+fn start_with_sampling(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
     let span = broker.tracer.as_ref().and_then(|tracer| tracer.request(&request.context));
-    let started = stages::run(span.as_ref(), || start_handler(broker, request))
-        .inspect_err(|_| broker.metrics.request_failed(key))?;
+    let started = stages::run(span.as_ref(), || start_handler(broker, request))?;
     Ok(match span {
         Some(span) => with_span(started, span),
         None => started,
@@ -128,6 +147,7 @@ pub fn start(
 }
 
 /// Keeps a span open until the response is sent.
+#[cold]
 fn with_span(started: StartedRequest, span: OpenSpan) -> StartedRequest {
     let traced = |later: ResponseFuture, span: OpenSpan| -> ResponseFuture {
         Box::pin(async move {
@@ -278,7 +298,7 @@ fn respond(
 /// top-level error counts as a failure here: `error_of_part`, the first error of a partition, is
 /// counted where it occurs.
 fn finish(
-    broker: &Broker,
+    broker: &Subsystems,
     context: &RequestContext,
     response: &mut (impl ApiResponse + ?Sized),
     time: &HandlingTime,
@@ -295,7 +315,12 @@ fn finish(
     reply
 }
 
-fn count(broker: &Broker, context: &RequestContext, response: &ResponseAction, error: ErrorCode) {
+fn count(
+    broker: &Subsystems,
+    context: &RequestContext,
+    response: &ResponseAction,
+    error: ErrorCode,
+) {
     let sent_bytes = match response {
         ResponseAction::Send(chunks)
         | ResponseAction::SendTraced(chunks, ..)
@@ -383,7 +408,8 @@ fn start_fetch(
     }
     let broker = broker.clone();
     Ok(StartedRequest::Other(Box::pin(async move {
-        let fetched = time.drive(fetch::handle(broker.clone(), context.clone(), request)).await;
+        let fetched =
+            time.drive(pin!(fetch::handle(broker.clone(), context.clone(), request))).await;
         let error = fetch::first_error(&fetched.response);
         let mut response = ResponseTo::<FetchRequest>(fetched.response);
         let action = finish(&broker, &context, &mut response, &time, error);
@@ -404,7 +430,7 @@ fn start_share_fetch(
     Ok(StartedRequest::Other(Box::pin(async move {
         let fetched =
             crate::handlers::share_fetch::handle(broker.clone(), context.clone(), request);
-        let (response, accounting) = time.drive(fetched).await;
+        let (response, accounting) = time.drive(pin!(fetched)).await;
         let mut response = ResponseTo::<ShareFetchRequest>(response);
         let action = finish(&broker, &context, &mut response, &time, ErrorCode::NONE);
         let partitions = response.0.responses.iter().flat_map(|topic| &topic.partitions);
@@ -425,10 +451,10 @@ fn start_produce(
         .tracer
         .as_ref()
         .and_then(|tracer| tracer.produce(&context, &request, &broker.metadata));
-    let started = stages::run(span.as_ref(), || begin_produce(broker, context, request, time));
+    let begin = || begin_produce(broker, context, request, time);
     Ok(match span {
-        Some(span) => with_span(started, span),
-        None => started,
+        Some(span) => with_span(stages::run(Some(&span), begin), span),
+        None => begin(),
     })
 }
 
@@ -436,33 +462,33 @@ fn start_produce(
 /// further requests.
 fn begin_produce(
     broker: &Arc<Broker>,
-    context: RequestContext,
+    mut context: RequestContext,
     request: ProduceRequest,
     mut time: HandlingTime,
 ) -> StartedRequest {
     let acks = request.acks;
     let throttle_time_ms = throttle::charge_produce(broker, &context);
-    match time.run(|| produce::begin(broker, &context, request)) {
-        ProduceOutcome::Done(response) => {
-            let response = ProduceResponse { throttle_time_ms, ..response };
+    let outcome = time.run(|| produce::begin(broker, &context, request));
+    if !matches!(outcome, ProduceOutcome::Done(_)) {
+        context.client_id = context.client_id.detach();
+    }
+    match outcome {
+        ProduceOutcome::Done(mut response) => {
+            response.throttle_time_ms = throttle_time_ms;
             StartedRequest::Done(finish_produce(broker, &context, acks, response, &time))
         }
-        ProduceOutcome::Waiting(waiting) => {
-            let broker = broker.clone();
-            StartedRequest::Produce(Box::pin(async move {
-                let response = time.drive(waiting.acknowledged()).await;
-                let response = ProduceResponse { throttle_time_ms, ..response };
-                let error = produce::first_error(&response);
-                finish(&broker, &context, &mut ResponseTo::<ProduceRequest>(response), &time, error)
-            }))
-        }
+        ProduceOutcome::Waiting(mut waiting) => StartedRequest::Produce(Box::pin(async move {
+            let mut response = time.drive(pin!(waiting.acknowledged())).await;
+            response.throttle_time_ms = throttle_time_ms;
+            finish_produce(waiting.broker(), &context, acks, response, &time)
+        })),
         outcome @ (ProduceOutcome::Requesting(_)
         | ProduceOutcome::Blocked(_)
         | ProduceOutcome::Deferred(_)
         | ProduceOutcome::Congested(..)) => {
             let broker = broker.clone();
-            StartedRequest::Other(Box::pin(async move {
-                let response = time.drive(outcome.response()).await;
+            StartedRequest::Other(tasks::rarely(move || async move {
+                let response = time.drive(pin!(outcome.response())).await;
                 let response = ProduceResponse { throttle_time_ms, ..response };
                 finish_produce(&broker, &context, acks, response, &time)
             }))
@@ -471,7 +497,7 @@ fn begin_produce(
 }
 
 fn finish_produce(
-    broker: &Broker,
+    broker: &Subsystems,
     context: &RequestContext,
     acks: i16,
     response: ProduceResponse,

@@ -35,6 +35,10 @@ impl<'a> LeaderHints<'a> {
         Some((partition.leader, partition.leader_epoch))
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.named.is_empty()
+    }
+
     /// The endpoints of the leaders that were named.
     pub fn endpoints(self) -> impl Iterator<Item = AdvertisedEndpoint> {
         let Self { broker, peer, named } = self;

@@ -3,6 +3,7 @@
 //! The client is authorized before a name is looked up, so that names it may not see look the same
 //! whether or not they exist. Ids are not secret: an unknown one is reported as such.
 
+use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
@@ -35,6 +36,12 @@ pub struct ResolvedTopic {
     pub is_internal: bool,
 }
 
+impl ResolvedTopic {
+    fn of(topic: &TopicImage) -> Self {
+        Self { name: topic.name().clone(), id: topic.id(), is_internal: topic.is_internal() }
+    }
+}
+
 /// Authorizes an operation on a topic and looks the topic up.
 ///
 /// # Errors
@@ -45,14 +52,26 @@ pub fn topic(
     operation: AclOperation,
     key: TopicKey<'_>,
 ) -> Result<ResolvedTopic, ErrorCode> {
+    topic_in(&broker.metadata.image(), broker, context, operation, key).map(ResolvedTopic::of)
+}
+
+/// As [`topic`], but borrows the topic from an image.
+#[inline]
+pub fn topic_in<'a>(
+    image: &'a MetadataImage,
+    broker: &Broker,
+    context: &RequestContext,
+    operation: AclOperation,
+    key: TopicKey<'_>,
+) -> Result<&'a TopicImage, ErrorCode> {
     match key {
         TopicKey::Name(name) => {
             check(broker, context, operation, name)?;
-            existing_topic(broker, key)
+            look_up(image, key)
         }
         TopicKey::Id(_) => {
-            let found = existing_topic(broker, key)?;
-            check(broker, context, operation, &found.name)?;
+            let found = look_up(image, key)?;
+            check(broker, context, operation, found.name())?;
             Ok(found)
         }
     }
@@ -63,18 +82,15 @@ pub fn topic(
 /// # Errors
 /// UNKNOWN_TOPIC_ID or UNKNOWN_TOPIC_OR_PARTITION.
 pub fn existing_topic(broker: &Broker, key: TopicKey<'_>) -> Result<ResolvedTopic, ErrorCode> {
-    let image = broker.metadata.image();
+    look_up(&broker.metadata.image(), key).map(ResolvedTopic::of)
+}
+
+fn look_up<'a>(image: &'a MetadataImage, key: TopicKey<'_>) -> Result<&'a TopicImage, ErrorCode> {
     let (found, missing) = match key {
         TopicKey::Name(name) => (image.topic(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         TopicKey::Id(id) => (image.topic_by_id(id), ErrorCode::UNKNOWN_TOPIC_ID),
     };
-    found
-        .map(|topic| ResolvedTopic {
-            name: topic.name().clone(),
-            id: topic.id(),
-            is_internal: topic.is_internal(),
-        })
-        .ok_or(missing)
+    found.map(|topic| &**topic).ok_or(missing)
 }
 
 /// Whether the client may see a topic in a list that leaves out the others.

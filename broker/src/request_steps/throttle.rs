@@ -3,7 +3,7 @@
 //! The response is sent immediately and carries the throttle time. The connection is then muted for
 //! that long (KIP-219).
 
-use std::pin::pin;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use milena_cluster::quota::QuotaKind;
@@ -13,7 +13,7 @@ use milena_runtime::request::RequestContext;
 use milena_runtime::request::api_table::{self, RespondingNode};
 use milena_runtime::system::blocking::run_in_place_if;
 
-use crate::broker::Broker;
+use crate::broker::Subsystems;
 
 /// How long a request keeps a processor busy, measured only if a quota limits that. Time on the
 /// threads for blocking work is not included.
@@ -29,13 +29,13 @@ const COSTLY_FROM_BYTES: usize = 32 * 1024;
 
 impl HandlingTime {
     /// Starts measuring, if a quota requires it.
-    pub fn new(broker: &Broker) -> Self {
+    pub fn new(broker: &Subsystems) -> Self {
         let is_needed = broker.limits.quotas().are_limited(QuotaKind::Request);
         Self { spent: is_needed.then_some(Duration::ZERO), is_costly: false }
     }
 
     /// As [`Self::new`], and keeps a large request from stalling other connections.
-    pub fn of_request(broker: &Broker, context: &RequestContext) -> Self {
+    pub fn of_request(broker: &Subsystems, context: &RequestContext) -> Self {
         Self { is_costly: context.frame_bytes >= COSTLY_FROM_BYTES, ..Self::new(broker) }
     }
 
@@ -50,33 +50,40 @@ impl HandlingTime {
     }
 
     /// Adds the time of a piece of work.
+    #[inline]
     pub fn run<T>(&mut self, work: impl FnOnce() -> T) -> T {
-        let is_costly = self.is_costly;
-        let work = || run_in_place_if(is_costly, work);
-        let Some(spent) = &mut self.spent else { return work() };
-        let began_at = Instant::now();
-        let done = work();
-        *spent += began_at.elapsed();
-        done
+        let _stopwatch = self.spent.as_mut().map(|spent| Stopwatch(spent, Instant::now()));
+        run_in_place_if(self.is_costly, work)
     }
 
     /// Runs a future, and adds the time in which it did not wait.
-    pub async fn drive<F: Future>(&mut self, future: F) -> F::Output {
-        let mut future = pin!(future);
-        std::future::poll_fn(|context| self.run(|| future.as_mut().poll(context))).await
+    pub fn drive<F: Future + Unpin>(&mut self, mut future: F) -> impl Future<Output = F::Output> {
+        std::future::poll_fn(move |context| self.run(|| Pin::new(&mut future).poll(context)))
+    }
+}
+
+/// Adds the time since an instant to a sum when it is dropped.
+struct Stopwatch<'a>(&'a mut Duration, Instant);
+
+impl Drop for Stopwatch<'_> {
+    fn drop(&mut self) {
+        *self.0 += self.1.elapsed();
     }
 }
 
 /// Charges a request's handling time to its client's quota. If that or the response calls for
 /// throttling, sets the response's throttle time and mutes the client's connection.
 pub fn charge_handling(
-    broker: &Broker,
+    broker: &Subsystems,
     context: &RequestContext,
     error: ErrorCode,
     throttle_time_ms: Option<&mut i32>,
     time: &HandlingTime,
 ) {
     let reported_ms = throttle_time_ms.as_deref().copied().unwrap_or(0);
+    if reported_ms <= 0 && time.spent.is_none() {
+        return;
+    }
     let reported = Duration::from_millis(u64::try_from(reported_ms).unwrap_or(0));
     let is_denied = error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
     let spent = time.spent.filter(|_| is_denied || !is_between_nodes(context.api));
@@ -99,7 +106,7 @@ pub fn charge_handling(
 
 /// Charges the bytes of a produce, and mutes the client's connection if it is throttled. Returns
 /// the throttle time for the response.
-pub fn charge_produce(broker: &Broker, context: &RequestContext) -> i32 {
+pub fn charge_produce(broker: &Subsystems, context: &RequestContext) -> i32 {
     let quota = broker.limits.quotas().find(QuotaKind::Produce, context);
     let Some(quota) = quota else { return 0 };
     let wait = quota.charge(context.frame_bytes as f64);

@@ -48,6 +48,7 @@ pub(super) async fn wait(broker: &Broker, context: &RequestContext, request: &mu
 }
 
 /// Returns the batches that must wait, and that the client may write.
+#[cold]
 fn find(
     broker: &Broker,
     context: &RequestContext,

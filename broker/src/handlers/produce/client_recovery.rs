@@ -14,12 +14,14 @@ use milena_replication::replicas::error_codes::AppendFault;
 use milena_replication::replicas::partition::Partition;
 use milena_runtime::request::ClientSoftware;
 
+#[cold]
 pub(super) fn is_offset_conflict(fault: &AppendFault) -> bool {
     let message = fault.message.as_deref().unwrap_or_default();
     OffsetConflict::from_response(fault.code, message).is_some()
 }
 
 /// Returns the fault to report for a batch that was rejected although its sequence was right.
+#[cold]
 pub(super) fn adapt_to_client(
     client: &ClientSoftware,
     partition: &Partition,

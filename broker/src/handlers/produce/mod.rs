@@ -15,6 +15,7 @@ mod client_recovery;
 mod schema_checks;
 pub mod transaction_verification;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,10 +48,10 @@ use transaction_verification::{
     VerificationRequest, VerificationResults, VerificationStatus, producer_in_transaction,
 };
 
-use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
+use crate::broker::{Broker, Subsystems};
 use crate::request_steps::leader_hint::LeaderHints;
-use crate::request_steps::resolve::{self, ResolvedTopic, TopicKey};
+use crate::request_steps::resolve::{self, TopicKey};
 use crate::services::mirror::write_rejection;
 use crate::services::registry::{RegistryView, UNDECIDED};
 
@@ -66,7 +67,7 @@ pub enum ProduceOutcome {
     /// The batches are appended and await acknowledgement.
     Waiting(PendingAppends),
     /// Nothing is appended yet: the transaction must first be verified with its coordinator.
-    Requesting(UnverifiedProduce),
+    Requesting(Box<UnverifiedProduce>),
     /// Nothing is appended yet: a disk does not respond.
     Blocked(Box<BlockedProduce>),
     /// Some batches are not appended yet: the schema registry must first catch up.
@@ -93,7 +94,7 @@ impl ProduceOutcome {
         loop {
             self = match self {
                 Self::Done(response) => return response,
-                Self::Waiting(waiting) => return waiting.acknowledged().await,
+                Self::Waiting(mut waiting) => return waiting.acknowledged().await,
                 Self::Blocked(blocked) => blocked.wait_and_append().await,
                 Self::Requesting(unverified) => unverified.verify_and_append().await,
                 Self::Deferred(deferred) => deferred.catch_up_and_append().await,
@@ -142,6 +143,7 @@ struct AppendProgress {
     timeout: Duration,
     is_costly: bool,
     verified: VerificationResults,
+    batch_count: usize,
     appends: Vec<PendingAppend>,
     deferred: Vec<DeferredBatch>,
     /// How long the response should wait for the disk.
@@ -162,7 +164,8 @@ pub struct PendingAppends {
 struct PendingAppend {
     partition: Arc<Partition>,
     acknowledgement: AckRequirement,
-    batch: BatchInRequest,
+    at: PartitionSlot,
+    sequences: Option<BatchSequences>,
 }
 
 /// A batch's details other than its records.
@@ -212,14 +215,19 @@ fn append_if_verified(
         }
         VerificationStatus::Required(verification) => {
             let (broker, context) = (broker.clone(), context.clone());
-            ProduceOutcome::Requesting(UnverifiedProduce { broker, context, verification, request })
+            ProduceOutcome::Requesting(Box::new(UnverifiedProduce {
+                broker,
+                context,
+                verification,
+                request,
+            }))
         }
     }
 }
 
 impl UnverifiedProduce {
-    async fn verify_and_append(self) -> ProduceOutcome {
-        let Self { broker, context, verification, request } = self;
+    async fn verify_and_append(self: Box<Self>) -> ProduceOutcome {
+        let Self { broker, context, verification, request } = *self;
         let verified = verification.verify(&broker, &context).await;
         append(&broker, &context, request, verified, None)
     }
@@ -239,16 +247,20 @@ fn append(
         timeout: request.timeout,
         is_costly,
         verified,
+        batch_count: request.topics.iter().map(|topic| topic.partitions.len()).sum(),
         appends: Vec::new(),
         deferred: Vec::new(),
         delay: Duration::ZERO,
     };
     let mut run = ProduceAppender::new(broker, context, progress, RegistryView::Local);
-    let topics = request.topics.into_iter().enumerate();
-    let responses = run_in_place_if(is_costly, || {
-        topics.map(|(topic_at, topic)| run.topic(topic_at, topic, rejected)).collect()
+    let (mut topics, mut response) = (request.topics, ProduceResponse::default());
+    response.responses = Vec::with_capacity(topics.len());
+    run_in_place_if(is_costly, || {
+        for (topic_at, topic) in topics.iter_mut().enumerate() {
+            response.responses.push(run.topic(topic_at, topic, rejected));
+        }
     });
-    run.finish(ProduceResponse { responses, ..Default::default() })
+    run.finish(response)
 }
 
 impl DeferredProduce {
@@ -275,47 +287,80 @@ pub fn first_error(response: &ProduceResponse) -> ErrorCode {
 }
 
 impl PendingAppends {
-    /// Waits for all acknowledgements, up to the request's timeout.
-    pub async fn acknowledged(self) -> ProduceResponse {
-        let Self { broker, peer, version, mut response, appends, deadline } = self;
-        let mut hints = LeaderHints::new(&broker, &peer);
+    pub(crate) fn broker(&self) -> &Broker {
+        &self.broker
+    }
+
+    /// Waits for all acknowledgements, up to the request's timeout, and takes the response.
+    pub(crate) async fn acknowledged(&mut self) -> ProduceResponse {
         let _stage = stages::begin("wait for replicas");
-        for append in appends {
+        let mut failures = Vec::new();
+        for append in &self.appends {
             // Usually the wait for the first partition has covered the others.
             if append.partition.counts(&append.acknowledgement) {
                 continue;
             }
-            let acknowledged = append.partition.acknowledged(append.acknowledgement);
-            let error_code = match task_timer::timeout_at(deadline, acknowledged).await {
-                Some(Ok(())) => continue,
-                Some(Err(NotAcknowledged::Storage(error))) => {
-                    if !error.is_offline() {
-                        error!(partition = %append.partition, %error, "sync failed");
-                    }
-                    ErrorCode::KAFKA_STORAGE_ERROR
-                }
-                Some(Err(NotAcknowledged::Rejected(code))) => code,
+            let acknowledged = pin!(append.partition.acknowledged(append.acknowledgement));
+            match task_timer::timeout_at(self.deadline, acknowledged).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) => failures.push(self.note_failure(append, error)),
                 // The records may still be replicated and committed.
-                None => ErrorCode::REQUEST_TIMED_OUT,
-            };
-            let BatchInRequest { at, index, sequences, .. } = append.batch;
-            let Some(topic) = response.responses.get_mut(at.topic) else { continue };
-            if let Some(sequences) = sequences {
-                let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
-                peer.rejected_batches.note(named, sequences, error_code);
-            }
-            if let Some(reply) = topic.partition_responses.get_mut(at.partition) {
-                *reply = failed(index, error_code, None);
-                hint(&mut hints, version, append.partition.topic_id(), reply);
+                None => {
+                    let error = NotAcknowledged::Rejected(ErrorCode::REQUEST_TIMED_OUT);
+                    failures.push(self.note_failure(append, error));
+                }
             }
         }
-        add_endpoints(&mut response, hints.endpoints());
+        let mut response = std::mem::take(&mut self.response);
+        if !failures.is_empty() {
+            self.report(failures, &mut response);
+        }
         response
+    }
+
+    /// Records the rejection at once, since the connection's later requests depend on it.
+    #[cold]
+    fn note_failure<'a>(
+        &self,
+        append: &'a PendingAppend,
+        error: NotAcknowledged,
+    ) -> (&'a PendingAppend, ErrorCode) {
+        let code = match error {
+            NotAcknowledged::Storage(error) => {
+                if !error.is_offline() {
+                    error!(partition = %append.partition, %error, "sync failed");
+                }
+                ErrorCode::KAFKA_STORAGE_ERROR
+            }
+            NotAcknowledged::Rejected(code) => code,
+        };
+        if let Some(sequences) = append.sequences
+            && let Some(topic) = self.response.responses.get(append.at.topic)
+        {
+            let index = append.partition.index();
+            let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
+            self.peer.rejected_batches.note(named, sequences, code);
+        }
+        (append, code)
+    }
+
+    #[cold]
+    fn report(&self, failures: Vec<(&PendingAppend, ErrorCode)>, response: &mut ProduceResponse) {
+        let mut hints = LeaderHints::new(&self.broker, &self.peer);
+        for (PendingAppend { partition, at, .. }, code) in failures {
+            let Some(topic) = response.responses.get_mut(at.topic) else { continue };
+            let Some(reply) = topic.partition_responses.get_mut(at.partition) else { continue };
+            *reply = failed(partition.index(), code, None);
+            hint(&mut hints, self.version, partition.topic_id(), reply);
+        }
+        add_endpoints(response, hints);
     }
 }
 
 struct ProduceAppender<'a> {
     broker: &'a Arc<Broker>,
+    /// The broker, dereferenced once.
+    node: &'a Subsystems,
     context: &'a RequestContext,
     now: Timestamp,
     progress: AppendProgress,
@@ -325,16 +370,19 @@ struct ProduceAppender<'a> {
 }
 
 impl<'a> ProduceAppender<'a> {
+    #[inline]
     fn new(
         broker: &'a Arc<Broker>,
         context: &'a RequestContext,
         progress: AppendProgress,
         view: RegistryView,
     ) -> Self {
+        let node: &Subsystems = broker;
         Self {
             broker,
+            node,
             context,
-            now: broker.clock.now(),
+            now: node.clock.now(),
             progress,
             schemas: SchemaChecks::new(view),
             expansion: ExpansionBudget::default(),
@@ -342,9 +390,12 @@ impl<'a> ProduceAppender<'a> {
         }
     }
 
+    #[inline]
     fn finish(self, mut response: ProduceResponse) -> ProduceOutcome {
         let Self { broker, context, progress, hints, .. } = self;
-        add_endpoints(&mut response, hints.endpoints());
+        if !hints.is_empty() {
+            add_endpoints(&mut response, hints);
+        }
         if !progress.deferred.is_empty() {
             let (broker, context) = (broker.clone(), context.clone());
             let deferred = DeferredProduce { broker, context, progress, response };
@@ -377,236 +428,261 @@ impl<'a> ProduceAppender<'a> {
     fn topic(
         &mut self,
         topic_at: usize,
-        topic: TopicBatches,
+        topic: &mut TopicBatches,
         rejected: Option<ErrorCode>,
     ) -> ProduceTopicResponse {
         let by_id = self.context.version >= FIRST_BY_ID;
         let key = TopicKey::new(by_id, &topic.name, topic.topic_id);
         let found = rejected.map_or_else(|| self.find(key), Err);
+        let replicas = &self.node.replicas;
+        let hosted = found.ok().and_then(|id| replicas.hosted_topic(&id));
         let rejections = &self.context.peer.rejected_batches;
-        let partition_responses = topic
-            .partitions
-            .into_iter()
-            .enumerate()
-            .map(|(partition_at, produced)| {
-                let index = produced.index;
-                let hosted = found
-                    .as_ref()
-                    .map_err(|code| *code)
-                    .and_then(|topic| self.broker.replicas.leading(&topic.id, index));
-                let at = PartitionSlot { topic: topic_at, partition: partition_at };
-                let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
-                let sequences = produced.sequences();
-                let error_before = sequences.and_then(|it| rejections.take_error_before(named, it));
-                let batch = BatchInRequest { at, index, sequences, error_before };
-                let response = match hosted {
-                    Ok(partition) => self.append(partition, produced, batch),
-                    Err(code) => Some(failed(index, code, None)),
-                };
-                let Some(mut response) = response else { return failed(index, UNDECIDED, None) };
-                if let Some(sequences) = sequences.filter(|_| !response.error_code.is_none()) {
-                    rejections.note(named, sequences, response.error_code);
+        let mut replies = Vec::with_capacity(topic.partitions.len());
+        for (partition_at, produced) in topic.partitions.iter().enumerate() {
+            let index = produced.index;
+            let at = PartitionSlot { topic: topic_at, partition: partition_at };
+            let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
+            let sequences = produced.sequences();
+            let error_before = sequences.and_then(|it| rejections.take_error_before(named, it));
+            let batch = BatchInRequest { at, index, sequences, error_before };
+            let leading = hosted.as_ref().and_then(|it| it.get(index)).filter(|it| it.is_leading());
+            let reply = replies.push_mut(ProducePartitionResponse { index, ..Default::default() });
+            match (leading, found) {
+                (Some(partition), _) => self.append(partition, produced, &batch, reply),
+                (None, Ok(id)) => {
+                    *reply = failed(index, replicas.missing_partition_error(&id, index), None);
                 }
-                if let Ok(topic) = &found {
-                    hint(&mut self.hints, self.context.version, topic.id, &mut response);
-                }
-                response
-            })
-            .collect();
-        ProduceTopicResponse { name: topic.name, topic_id: topic.topic_id, partition_responses }
+                (None, Err(code)) => *reply = failed(index, code, None),
+            }
+            if !reply.error_code.is_none() {
+                self.note_rejection(named, found.ok(), &batch, reply);
+            }
+        }
+        let name = std::mem::take(&mut topic.name);
+        ProduceTopicResponse { name, topic_id: topic.topic_id, partition_responses: replies }
     }
 
-    /// The topic, if the client may write to it.
-    fn find(&self, key: TopicKey<'_>) -> Result<ResolvedTopic, ErrorCode> {
-        let topic = resolve::topic(self.broker, self.context, AclOperation::Write, key)?;
+    /// The topic's id, if the client may write to it.
+    fn find(&self, key: TopicKey<'_>) -> Result<Uuid, ErrorCode> {
+        let image = self.node.metadata.image();
+        let topic = resolve::topic_in(&image, self.broker, self.context, AclOperation::Write, key)?;
         if !matches!(self.progress.acks, -1..=1) {
             return Err(ErrorCode::INVALID_REQUIRED_ACKS);
         }
-        if topic.is_internal && self.context.client_id != ADMIN_CLIENT_ID {
+        if topic.is_internal() && self.context.client_id != ADMIN_CLIENT_ID {
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         }
-        Ok(topic)
+        Ok(topic.id())
     }
 
-    /// Appends a batch. Returns `None` if it is deferred.
+    /// Appends, defers or rejects a batch, and fills in its part of the response.
     fn append(
         &mut self,
-        partition: Arc<Partition>,
-        produced: PartitionBatch,
-        batch: BatchInRequest,
-    ) -> Option<ProducePartitionResponse> {
-        let records = produced.batch.map_err(|fault| *fault);
-        let records = records.and_then(|records| charge_expansion(&mut self.expansion, records));
-        let records = match records {
+        partition: &Arc<Partition>,
+        produced: &PartitionBatch,
+        batch: &BatchInRequest,
+        reply: &mut ProducePartitionResponse,
+    ) {
+        let records = match &produced.batch {
             Ok(records) => records,
-            Err(fault) => return Some(self.rejected(&partition, batch.index, fault)),
+            Err(fault) => return self.reject(partition, AppendFault::clone(fault), reply),
         };
-        // No batch overtakes a deferred one, which may be for the same partition.
-        if self.progress.deferred.is_empty() {
-            let stored = self.store_in_sequence(&partition, &records, batch);
-            let verdict = self.schemas.take_verdict();
-            if verdict != Some(SchemaVerdict::Deferred) {
-                return Some(self.respond(partition, &records, batch, (stored, verdict)));
-            }
+        let view = records.view();
+        if is_compressed(&view)
+            && let Err(fault) = charge_expansion(&mut self.expansion, &view)
+        {
+            return self.reject(partition, fault, reply);
         }
-        self.progress.deferred.push(DeferredBatch { partition, records, batch });
-        None
+        // No batch overtakes a deferred one, which may be for the same partition.
+        if !self.progress.deferred.is_empty() || !self.try_append(partition, view, batch, reply) {
+            self.defer(partition, records, batch, reply);
+        }
+    }
+
+    #[cold]
+    fn defer(
+        &mut self,
+        partition: &Arc<Partition>,
+        records: &SharedBatch,
+        batch: &BatchInRequest,
+        reply: &mut ProducePartitionResponse,
+    ) {
+        let (partition, records) = (Arc::clone(partition), records.clone());
+        self.progress.deferred.push(DeferredBatch { partition, records, batch: *batch });
+        *reply = failed(batch.index, UNDECIDED, None);
     }
 
     /// Appends a deferred batch, and replaces its part of the response.
     fn resume(&mut self, deferred: DeferredBatch, response: &mut ProduceResponse) {
         let DeferredBatch { partition, records, batch } = deferred;
-        let (topic_id, BatchInRequest { at, index, sequences, .. }) = (partition.topic_id(), batch);
+        let BatchInRequest { at, index, .. } = batch;
         let Some(topic) = response.responses.get_mut(at.topic) else { return };
         let Some(reply) = topic.partition_responses.get_mut(at.partition) else { return };
-        let stored = self.store_in_sequence(&partition, &records, batch);
-        let verdict = self.schemas.take_verdict();
-        *reply = self.respond(partition, &records, batch, (stored, verdict));
-        if let Some(sequences) = sequences.filter(|_| !reply.error_code.is_none()) {
+        self.try_append(&partition, records.view(), &batch, reply);
+        if !reply.error_code.is_none() {
             let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
+            self.note_rejection(named, Some(partition.topic_id()), &batch, reply);
+        }
+    }
+
+    /// Remembers a batch's error for its successors, and names the leader if that helps.
+    #[cold]
+    fn note_rejection(
+        &mut self,
+        named: NamedPartition<'_>,
+        topic_id: Option<Uuid>,
+        batch: &BatchInRequest,
+        reply: &mut ProducePartitionResponse,
+    ) {
+        if self.progress.deferred.last().is_some_and(|deferred| deferred.batch.at == batch.at) {
+            return;
+        }
+        if let Some(sequences) = batch.sequences {
             self.context.peer.rejected_batches.note(named, sequences, reply.error_code);
         }
-        hint(&mut self.hints, self.context.version, topic_id, reply);
+        if let Some(topic_id) = topic_id {
+            hint(&mut self.hints, self.context.version, topic_id, reply);
+        }
     }
 
-    fn respond(
+    /// Appends or rejects a batch. Returns false if the schema registry must first catch up.
+    fn try_append(
         &mut self,
-        partition: Arc<Partition>,
-        records: &SharedBatch,
-        batch: BatchInRequest,
-        (stored, verdict): (Result<AppendReceipt, AppendFault>, Option<SchemaVerdict>),
-    ) -> ProducePartitionResponse {
-        let records = records.view();
-        match stored {
+        partition: &Arc<Partition>,
+        records: Batch<'_>,
+        batch: &BatchInRequest,
+        reply: &mut ProducePartitionResponse,
+    ) -> bool {
+        let mut fault = match self.store(partition, records, batch) {
             Ok(receipt) => {
-                let now = || Instant::now().into_std();
-                let delay = partition.reader().pace(records.total_bytes(), now);
-                self.progress.delay = self.progress.delay.max(delay);
-                self.appended(partition, &receipt, batch)
+                self.appended(partition, &receipt, batch, records.total_bytes());
+                reply.error_code = ErrorCode::NONE;
+                reply.base_offset = receipt.appended.base_offset;
+                reply.log_append_time_ms =
+                    receipt.appended.log_append_time.unwrap_or(Timestamp::NONE);
+                reply.log_start_offset = receipt.appended.log_start_offset;
+                return true;
             }
-            Err(mut fault) => {
-                if verdict == Some(SchemaVerdict::Rejected) || is_offset_conflict(&fault) {
-                    let client = self.context.peer.software();
-                    fault = adapt_to_client(client, &partition, &records, fault);
-                }
-                self.rejected(&partition, batch.index, fault)
-            }
+            Err(fault) => fault,
+        };
+        let verdict = self.schemas.take_verdict();
+        if verdict == Some(SchemaVerdict::Deferred) {
+            return false;
         }
+        if verdict == Some(SchemaVerdict::Rejected) || is_offset_conflict(&fault) {
+            fault = adapt_to_client(self.context.peer.software(), partition, &records, fault);
+        }
+        self.reject(partition, fault, reply);
+        true
     }
 
-    fn store_in_sequence(
-        &mut self,
-        partition: &Partition,
-        records: &SharedBatch,
-        batch: BatchInRequest,
-    ) -> Result<AppendReceipt, AppendFault> {
-        match batch.error_before {
-            Some(code) => self.store_after_rejection(partition, records, batch.at, code),
-            None => self.store(partition, records, batch.at),
-        }
-    }
-
-    /// Stores a batch if its rejected predecessor has since reached the log. Otherwise it gets the
-    /// same error.
-    fn store_after_rejection(
-        &mut self,
-        partition: &Partition,
-        batch: &SharedBatch,
-        at: PartitionSlot,
-        error_before: ErrorCode,
-    ) -> Result<AppendReceipt, AppendFault> {
-        let wait = || AppendFault::explained(error_before, FOLLOWS_REJECTED);
-        // The log would accept it as the producer's first batch, and permanently reject its
-        // predecessor.
-        if !partition.knows_producer(batch.view().producer_id()) {
-            return Err(wait());
-        }
-        self.store(partition, batch, at).map_err(|fault| match fault.code {
-            ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => wait(),
-            _ => fault,
-        })
-    }
-
+    /// Stores a batch. If its rejected predecessor has not reached the log since, it gets the same
+    /// error.
     fn store(
         &mut self,
         partition: &Partition,
-        batch: &SharedBatch,
-        at: PartitionSlot,
+        records: Batch<'_>,
+        batch: &BatchInRequest,
     ) -> Result<AppendReceipt, AppendFault> {
-        let batch = batch.view();
-        let verified = self.progress.verified.get(&at).copied().transpose();
-        let guard = verified.map_err(|code| AppendFault::explained(code, NO_TRANSACTION))?;
+        // The log would accept it as the producer's first batch, and permanently reject its
+        // predecessor.
+        if let Some(code) = batch.error_before
+            && !partition.knows_producer(records.producer_id())
+        {
+            return Err(AppendFault::explained(code, FOLLOWS_REJECTED));
+        }
+        let producer = producer_in_transaction(&records);
+        let verified = producer.and_then(|_| self.progress.verified.get(&batch.at).copied());
+        let guard =
+            verified.transpose().map_err(|it| AppendFault::explained(it, NO_TRANSACTION))?;
         let (acks, now, context) = (self.progress.acks, self.now, self.context);
-        let append = |check: Option<ContentCheck<'_>>| match producer_in_transaction(&batch) {
+        let append = |check: Option<ContentCheck<'_>>| match producer {
             Some(producer) => {
                 let begins = (producer, transaction_verification::start_of(context));
-                partition.append_in_transaction(batch, acks, now, begins, guard, check)
+                partition.append_in_transaction(records, acks, now, begins, guard, check)
             }
-            None => partition.append_as_leader(batch, acks, now, check),
+            None => partition.append_as_leader(records, acks, now, check),
         };
-        let validate_and_append = || match partition.schema_validation() {
-            None => append(None),
-            Some(rules) => {
-                self.schemas.append(self.broker.started_registry(), &rules, &batch, append)
-            }
+        let is_costly = is_compressed(&records) && is_costly(partition, &records);
+        let appended = match partition.schema_validation() {
+            None => run_in_place_if(is_costly, || append(None)),
+            Some(rules) => run_in_place_if(is_costly, || {
+                self.schemas.append(self.broker.started_registry(), &rules, &records, append)
+            }),
         };
-        let appended = run_in_place_if(is_costly(partition, &batch), validate_and_append);
-        let receipt = appended.map_err(|error| match error {
+        appended.map_err(|error| self.fault_of(partition, batch, error))
+    }
+
+    #[cold]
+    fn fault_of(
+        &self,
+        partition: &Partition,
+        batch: &BatchInRequest,
+        error: ProduceError,
+    ) -> AppendFault {
+        let fault = match error {
             ProduceError::Rejected(ErrorCode::POLICY_VIOLATION) => {
-                write_rejection(&self.broker.metadata.image(), partition)
+                write_rejection(&self.node.metadata.image(), partition)
             }
             ProduceError::Rejected(code) => AppendFault::from(code),
-            ProduceError::Append(error) => self.log_fault(partition, &error),
-        })?;
-        let metrics = &self.broker.metrics;
-        metrics.produced(partition.counters(metrics), receipt.records, batch.total_bytes());
-        Ok(receipt)
-    }
-
-    fn log_fault(&self, partition: &Partition, error: &AppendError) -> AppendFault {
-        debug!(%partition, %error, client = %self.context.client_id, "produce rejected");
-        if let AppendError::Storage(error @ StorageError::Exhausted { .. }) = error {
-            self.broker.replicas.note_exhausted(error);
+            ProduceError::Append(error) => {
+                debug!(%partition, %error, client = %self.context.client_id, "produce rejected");
+                if let AppendError::Storage(error @ StorageError::Exhausted { .. }) = &error {
+                    self.node.replicas.note_exhausted(error);
+                }
+                append_fault(&error)
+            }
+        };
+        match (batch.error_before, fault.code) {
+            (Some(code), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) => {
+                AppendFault::explained(code, FOLLOWS_REJECTED)
+            }
+            _ => fault,
         }
-        append_fault(error)
     }
 
+    /// Counts a stored batch, and notes what the response must wait for.
     fn appended(
         &mut self,
-        partition: Arc<Partition>,
+        partition: &Arc<Partition>,
         receipt: &AppendReceipt,
-        batch: BatchInRequest,
-    ) -> ProducePartitionResponse {
+        batch: &BatchInRequest,
+        bytes: usize,
+    ) {
+        let (metrics, progress) = (&self.node.metrics, &mut self.progress);
+        metrics.produced(partition.counters(metrics), receipt.records, bytes);
+        let delay = partition.reader().pace(bytes, || Instant::now().into_std());
+        progress.delay = progress.delay.max(delay);
         let acknowledgement = receipt.acknowledgement;
-        let counts = partition.counts(&acknowledgement);
-        if !counts && acknowledgement.must_flush {
+        if partition.counts(&acknowledgement) {
+            return;
+        }
+        if acknowledgement.must_flush {
             // Consumers see the records once they are on stable storage, even if the producer does
             // not wait for that.
             partition.begin_sync(acknowledgement.end);
         }
-        if self.progress.acks == -1 && !counts {
-            self.progress.appends.push(PendingAppend { partition, acknowledgement, batch });
-        }
-        ProducePartitionResponse {
-            index: batch.index,
-            base_offset: receipt.appended.base_offset,
-            log_append_time_ms: receipt.appended.log_append_time.unwrap_or(Timestamp::NONE),
-            log_start_offset: receipt.appended.log_start_offset,
-            ..Default::default()
+        if progress.acks == -1 {
+            if progress.appends.is_empty() {
+                progress.appends = Vec::with_capacity(progress.batch_count);
+            }
+            let (partition, BatchInRequest { at, sequences, .. }) = (Arc::clone(partition), *batch);
+            progress.appends.push(PendingAppend { partition, acknowledgement, at, sequences });
         }
     }
 
     /// Counts a rejected batch and builds its response. Unknown topics are not counted, because
     /// clients could fill the metrics with invented names.
-    fn rejected(
+    #[cold]
+    fn reject(
         &self,
         partition: &Partition,
-        index: PartitionIndex,
         fault: AppendFault,
-    ) -> ProducePartitionResponse {
-        self.broker.metrics.failed_produce(partition.counters(&self.broker.metrics));
+        reply: &mut ProducePartitionResponse,
+    ) {
+        self.node.metrics.failed_produce(partition.counters(&self.node.metrics));
         let AppendFault { code, message, records } = fault;
-        ProducePartitionResponse {
+        *reply = ProducePartitionResponse {
             record_errors: records
                 .into_iter()
                 .map(|(batch_index, message)| ProduceBatchError {
@@ -614,8 +690,8 @@ impl<'a> ProduceAppender<'a> {
                     batch_index_error_message: message.map(Into::into),
                 })
                 .collect(),
-            ..failed(index, code, message)
-        }
+            ..failed(reply.index, code, message)
+        };
     }
 }
 
@@ -635,36 +711,33 @@ fn hint(
     }
 }
 
-fn add_endpoints(
-    response: &mut ProduceResponse,
-    endpoints: impl Iterator<Item = AdvertisedEndpoint>,
-) {
-    for AdvertisedEndpoint { node_id, host, port, rack } in endpoints {
+#[cold]
+fn add_endpoints(response: &mut ProduceResponse, hints: LeaderHints<'_>) {
+    for AdvertisedEndpoint { node_id, host, port, rack } in hints.endpoints() {
         if response.node_endpoints.iter().all(|named| named.node_id != node_id) {
             response.node_endpoints.push(ProduceNodeEndpoint { node_id, host, port, rack });
         }
     }
 }
 
-/// Whether a batch may take long for a reason that [`ProducedBatches::is_costly`] does not cover:
-/// it expands far, or it is compressed again.
+fn is_compressed(batch: &Batch<'_>) -> bool {
+    batch.attributes().codec().unwrap_or_default() != Compression::None
+}
+
+/// Whether a compressed batch may take long for a reason that [`ProducedBatches::is_costly`] does
+/// not cover: it expands far, or it is compressed again.
 fn is_costly(partition: &Partition, batch: &Batch<'_>) -> bool {
     let codec = batch.attributes().codec().unwrap_or_default();
-    codec != Compression::None
-        && (ExpansionBudget::must_measure(batch)
-            || (batch.total_bytes() >= SMALL_BATCH_BYTES && partition.reader().recompresses(codec)))
+    ExpansionBudget::must_measure(batch)
+        || (batch.total_bytes() >= SMALL_BATCH_BYTES && partition.reader().recompresses(codec))
 }
 
 /// Rejects a batch that decompresses to more than its request has left.
-fn charge_expansion(
-    budget: &mut ExpansionBudget,
-    batch: SharedBatch,
-) -> Result<SharedBatch, AppendFault> {
-    let view = batch.view();
-    if ExpansionBudget::must_measure(&view) && !run_blocking_in_place(|| budget.charge(&view)) {
+fn charge_expansion(budget: &mut ExpansionBudget, batch: &Batch<'_>) -> Result<(), AppendFault> {
+    if ExpansionBudget::must_measure(batch) && !run_blocking_in_place(|| budget.charge(batch)) {
         return Err(AppendFault::explained(ErrorCode::MESSAGE_TOO_LARGE, EXPANDS_TOO_FAR));
     }
-    Ok(batch)
+    Ok(())
 }
 
 const EXPANDS_TOO_FAR: &str = "the batches of a request may decompress to at most 1100 times their \
@@ -672,6 +745,7 @@ const EXPANDS_TOO_FAR: &str = "the batches of a request may decompress to at mos
 const NO_TRANSACTION: &str = "the transaction coordinator rejected the batch";
 const FOLLOWS_REJECTED: &str = "the previous batch was rejected: send both again";
 
+#[cold]
 fn failed(
     index: PartitionIndex,
     error_code: ErrorCode,

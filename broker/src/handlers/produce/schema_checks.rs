@@ -36,6 +36,7 @@ impl SchemaChecks {
     }
 
     /// Calls `append` with the check for a batch.
+    #[inline(never)]
     pub fn append(
         &mut self,
         registry: &SchemaRegistry,

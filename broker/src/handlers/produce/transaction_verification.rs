@@ -84,15 +84,25 @@ fn is_verification_enabled(broker: &Broker) -> bool {
 ///
 /// Whether a request is part of a transaction follows from its batches, not from its transactional
 /// id, which a client could leave out.
+#[inline]
 pub fn status(
     broker: &Arc<Broker>,
     context: &RequestContext,
     request: &ProducedBatches,
 ) -> VerificationStatus {
-    let mut producers = request.partitions().filter_map(transactional_producer);
-    let Some(producer) = producers.next() else {
-        return VerificationStatus::Cleared(VerificationResults::new());
-    };
+    match request.partitions().find_map(transactional_producer) {
+        None => VerificationStatus::Cleared(VerificationResults::new()),
+        Some(producer) => status_in_transaction(broker, context, request, producer),
+    }
+}
+
+#[inline(never)]
+fn status_in_transaction(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    request: &ProducedBatches,
+    producer: ProducerIdentity,
+) -> VerificationStatus {
     let may_write = |id: &&Text| {
         let resource = AclResource::TransactionalId(id);
         broker.allows(context, AclOperation::Write, resource)
@@ -100,7 +110,7 @@ pub fn status(
     let Some(id) = request.transactional_id.as_ref().filter(may_write) else {
         return VerificationStatus::Rejected(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     };
-    if producers.any(|other| other != producer) {
+    if request.partitions().filter_map(transactional_producer).any(|other| other != producer) {
         return VerificationStatus::Rejected(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
     }
     let places = unopened(broker, context, request, producer);

@@ -23,6 +23,7 @@ impl SyncReason {
     /// Returns why a batch must be synced, if it must. `keeps_epoch` says whether a marker has the
     /// epoch of the transaction that it ends. The group coordinator does not know the topics of a
     /// transaction, so `has_synced_topic` is about the whole cluster.
+    #[inline]
     pub fn of(
         topic: &str,
         batch: &Batch<'_>,

@@ -76,7 +76,7 @@ fn is_for_records(path: &str) -> bool {
 pub async fn metered<T>(caller: &HttpRequestContext, work: impl Future<Output = T>) -> T {
     let Some(quota) = caller.within_quota(QuotaKind::Request).await else { return work.await };
     let mut time = HandlingTime::new(&caller.broker);
-    let output = time.drive(work).await;
+    let output = time.drive(std::pin::pin!(work)).await;
     quota.charge_ahead(time.percent_seconds());
     output
 }

@@ -6,7 +6,7 @@ use milena_storage::{AppendError, ReadError, StorageError};
 use crate::replicas::partition::ProduceError;
 
 /// The response to a rejected append.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct AppendFault {
     pub code: ErrorCode,
     /// A human-readable message, which Produce has from version 8.

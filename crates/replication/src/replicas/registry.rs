@@ -12,13 +12,14 @@ use super::partition::Partition;
 
 /// The partitions of one topic.
 #[derive(Clone, Debug, Default)]
-struct HostedPartitions {
+pub struct HostedPartitions {
     by_index: Vec<Option<Arc<Partition>>>,
     count: usize,
 }
 
 impl HostedPartitions {
-    fn get(&self, index: PartitionIndex) -> Option<&Arc<Partition>> {
+    #[inline]
+    pub fn get(&self, index: PartitionIndex) -> Option<&Arc<Partition>> {
         self.by_index.get(usize::try_from(index.0).ok()?)?.as_ref()
     }
 
@@ -50,6 +51,11 @@ impl PartitionRegistry {
     /// A partition whose log this broker keeps.
     pub fn find(&self, topic_id: &Uuid, index: PartitionIndex) -> Option<Arc<Partition>> {
         self.topics.load().get(topic_id)?.get(index).cloned()
+    }
+
+    /// The partitions that a topic has here now.
+    pub fn topic(&self, topic_id: &Uuid) -> Option<Arc<HostedPartitions>> {
+        self.topics.load().get(topic_id).cloned()
     }
 
     /// Every partition, topic by topic.

@@ -49,8 +49,6 @@ pub struct ConnectionPeer {
     pub share_sessions: OnceLock<u64>,
     /// The client's library, once it has named it.
     pub named_software: OnceLock<ClientSoftware>,
-    /// The client id of its first request, which later requests with the same one share.
-    pub first_client_id: OnceLock<Text>,
     /// The connection's throttling state.
     pub muted: Arc<Mute>,
     /// Whether another request has arrived behind the one that is being handled. After setting
@@ -122,7 +120,6 @@ impl ConnectionPeer {
             heartbeats_for: OnceLock::new(),
             share_sessions: OnceLock::new(),
             named_software: OnceLock::new(),
-            first_client_id: OnceLock::new(),
             muted: Arc::default(),
             has_next_request: Arc::default(),
             rejected_batches: SharedRejections::default(),
@@ -243,7 +240,7 @@ pub struct RequestContext {
     pub version: i16,
     /// The client's number for the request, which the response echoes.
     pub correlation_id: i32,
-    /// The client's id; empty if it sends none.
+    /// The client's id; empty if it sends none. That of a produce is a slice of its frame.
     pub client_id: Text,
     /// When the frame was complete.
     pub received_at: std::time::Instant,

@@ -26,6 +26,7 @@ impl AckRequirement {
     /// Whether the log has what the acknowledgement needs. The high watermark is not enough: if
     /// `flush.messages` became 1 after the first attempt, the high watermark may have passed
     /// records that are not synced.
+    #[inline]
     pub(crate) fn is_reached(&self, offsets: LogOffsets) -> bool {
         offsets.high_watermark >= self.end
             && (!self.must_flush || offsets.flushed_offset >= self.end)
@@ -82,6 +83,7 @@ impl PendingAcks {
     }
 
     /// Completes the requests that wait for this high watermark or a lower one.
+    #[inline]
     pub(crate) fn reached(&mut self, high_watermark: Offset) {
         while self.queue.front().is_some_and(|(end, _)| *end <= high_watermark) {
             if let Some((_, waiter)) = self.queue.pop_front() {

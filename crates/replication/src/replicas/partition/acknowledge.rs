@@ -9,6 +9,7 @@ use milena_cluster::replica::sync_duty::SyncReason;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
+use milena_runtime::system::tasks::rarely;
 use milena_runtime::system::thread_work::Work;
 use milena_storage::SyncListener;
 
@@ -34,6 +35,7 @@ impl Partition {
     }
 
     /// Whether an append can be acknowledged now.
+    #[inline]
     pub fn counts(&self, acknowledgement: &AckRequirement) -> bool {
         // The order matters: the log accepts another leader's records only after this broker has
         // stopped leading.
@@ -58,19 +60,12 @@ impl Partition {
         }
         let AckRequirement { end, must_flush, leading_since } = acknowledgement;
         if must_flush || self.is_durable() {
-            tokio::select! {
-                biased;
-                synced = self.syncs.wait(end, Some(Arc::<Self>::clone(self))) => synced?,
-                code = self.fenced() => return Err(NotAcknowledged::Rejected(code)),
-            }
-            // The background thread may have synced the log. It does not call `synced`, so that is
-            // done here.
-            if self.reader.offsets().high_watermark < end {
-                self.synced();
-            }
+            rarely(|| self.await_sync(end)).await?;
         }
-        let unblocked = self.wait_for_disk(Self::is_blocked, || Duration::MAX).await;
-        unblocked.map_err(NotAcknowledged::Rejected)?;
+        if self.is_blocked() {
+            let unblocked = rarely(|| self.wait_for_disk(Self::is_blocked, || Duration::MAX)).await;
+            unblocked.map_err(NotAcknowledged::Rejected)?;
+        }
         let verdict = {
             let mut state = self.state.lock(Work::Acknowledge);
             let leader = state.leader().map_err(NotAcknowledged::Rejected)?;
@@ -88,6 +83,20 @@ impl Partition {
             code = self.fenced() => Err(code),
         };
         verdict.map_err(NotAcknowledged::Rejected)
+    }
+
+    async fn await_sync(self: &Arc<Self>, end: Offset) -> Result<(), NotAcknowledged> {
+        tokio::select! {
+            biased;
+            synced = self.syncs.wait(end, Some(Arc::<Self>::clone(self))) => synced?,
+            code = self.fenced() => return Err(NotAcknowledged::Rejected(code)),
+        }
+        // The background thread may have synced the log. It does not call `synced`, so that is
+        // done here.
+        if self.reader.offsets().high_watermark < end {
+            self.synced();
+        }
+        Ok(())
     }
 
     /// Starts a sync of everything below `end`, so that it is committed even if no request waits

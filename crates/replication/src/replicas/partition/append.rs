@@ -2,12 +2,13 @@
 
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::mirror::role::WriteAccess;
-use milena_cluster::replica::LeaderInput;
+use milena_cluster::time::MonotonicTime;
 use milena_coordinators::transaction::verification::{InitialSequence, VerificationGuard};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_runtime::system::disk_gate::DiskGate;
 use milena_runtime::system::thread_work::Work;
 use milena_storage::{
     ActiveProducer, AdmittedBatch, AppendContext, AppendError, AppendOrigin, ContentCheck, Log,
@@ -270,9 +271,8 @@ impl Partition {
         };
         let end = state.log.log_end_offset();
         assert!(appended.duplicate || acknowledgement.end == end, "a batch is not the log's last");
-        let has_moved = !appended.duplicate
-            && !must_flush
-            && state.step(&self.context, LeaderInput::Appended(end));
+        let has_moved =
+            !appended.duplicate && !must_flush && state.appended(end, self.append_time());
         drop(state);
         if has_moved {
             PartitionWaiters::wake_all([&self.log_end_waiters, &self.progress]);
@@ -285,6 +285,17 @@ impl Partition {
         }
         let records = (appended.last_offset.0 - appended.base_offset.0 + 1).unsigned_abs();
         Ok(AppendReceipt { appended, records, acknowledgement })
+    }
+
+    /// The appends of a request share one clock reading, but a wait for this broker's disk must not
+    /// count as the lag of its followers.
+    fn append_time(&self) -> MonotonicTime {
+        let clock = self.context.clock();
+        if self.context.gates().iter().any(DiskGate::is_stalled) {
+            clock.now()
+        } else {
+            clock.recent()
+        }
     }
 }
 
@@ -300,6 +311,7 @@ fn transaction_of(batch: &Batch<'_>, origin: AppendOrigin) -> Option<ProducerIde
 
 /// Rejects a marker that ends nothing in a read-only log. Otherwise a producer that keeps trying
 /// would keep the log growing, and its promotion from ending.
+#[cold]
 fn require_open_transaction(log: &Log, producer: ProducerId) -> Result<(), ErrorCode> {
     let is_open =
         |it: &ActiveProducer| it.producer_id == producer && it.transaction_start_offset.is_some();

@@ -23,7 +23,7 @@ use super::fetcher::{FetcherManager, LaneSizing};
 use super::incomplete_replicas::IncompleteReplicas;
 use super::log_config::TopicConfigs;
 use super::partition::Partition;
-use super::registry::PartitionRegistry;
+use super::registry::{HostedPartitions, PartitionRegistry};
 use crate::replicas::disks::data_directories::DataDirectories;
 use crate::replicas::disks::directory_moves::{ActiveMoves, RequestedDirectories};
 use crate::replicas::disks::directory_thread::DirectoryThread;
@@ -183,6 +183,11 @@ impl ReplicaManager {
         }
     }
 
+    /// A topic's partitions whose logs are open now, for a request that visits several.
+    pub fn hosted_topic(&self, topic_id: &Uuid) -> Option<Arc<HostedPartitions>> {
+        self.registry.topic(topic_id)
+    }
+
     /// A partition whose log is open.
     pub fn find(&self, key: TopicIdPartition) -> Option<Arc<Partition>> {
         self.registry.find(&key.topic_id, key.partition)
@@ -199,7 +204,8 @@ impl ReplicaManager {
             .ok_or_else(|| self.missing_partition_error(topic_id, index))
     }
 
-    fn missing_partition_error(&self, topic_id: &Uuid, index: PartitionIndex) -> ErrorCode {
+    #[cold]
+    pub fn missing_partition_error(&self, topic_id: &Uuid, index: PartitionIndex) -> ErrorCode {
         if self.failed.read().contains(&TopicIdPartition::new(*topic_id, index)) {
             return ErrorCode::KAFKA_STORAGE_ERROR;
         }
