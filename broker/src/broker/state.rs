@@ -11,7 +11,6 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::replicas::fetch_session::FetchSessionCache;
 use milena_runtime::config::Config;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::metadata::MetadataCache;
@@ -75,7 +74,6 @@ pub struct Subsystems {
     pub zookeeper: Arc<ZooKeeperService>,
     /// The schema registry, which [`Broker::started_registry`] starts.
     pub registry: Arc<SchemaRegistry>,
-    pub fetch_sessions: FetchSessionCache,
     pub endpoints: AdvertisedEndpoints,
     /// Authorization, the audit log and authenticated sessions.
     pub security: SecurityState,

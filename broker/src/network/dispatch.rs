@@ -408,8 +408,7 @@ fn start_fetch(
     }
     let broker = broker.clone();
     Ok(StartedRequest::Other(Box::pin(async move {
-        let fetched =
-            time.drive(pin!(fetch::handle(broker.clone(), context.clone(), request))).await;
+        let fetched = time.drive(pin!(fetch::handle(&broker, &context, request))).await;
         let error = fetch::first_error(&fetched.response);
         let mut response = ResponseTo::<FetchRequest>(fetched.response);
         let action = finish(&broker, &context, &mut response, &time, error);

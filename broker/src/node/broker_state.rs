@@ -9,7 +9,6 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
 use milena_replication::peers::InterBrokerClients;
 use milena_replication::replicas::ReplicaManager;
-use milena_replication::replicas::fetch_session::FetchSessionCache;
 use milena_runtime::config::Config;
 use milena_runtime::limits::ClientLimits;
 use milena_runtime::metadata::MetadataCache;
@@ -93,7 +92,6 @@ pub(super) fn new_broker(
         audit.export_to(export.clone());
     }
     let authorizer = Authorizer::new(config.authorizer_rules(), &metadata, &audit);
-    let sessions = config.get(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let tracer = tracer(config);
     let zookeeper = ZooKeeperService::new(node_id, config, coordinators.clone());
     let share = ShareGroups::new(node_id, config, &coordinators, tiering.clone());
@@ -122,7 +120,6 @@ pub(super) fn new_broker(
         share,
         zookeeper,
         registry,
-        fetch_sessions: FetchSessionCache::new(sessions),
         endpoints: AdvertisedEndpoints::new(node_id, config.advertised_listeners.clone()),
         security: SecurityState {
             authorizer,

@@ -139,7 +139,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         throttle_totals: broker.limits.quotas().totals(),
         throttled_clients: broker.limits.quotas().throttled(),
         client_series: broker.resolver(&image).broker(broker_keys::MILENA_CLIENT_METRICS_SERIES),
-        fetch_sessions: broker.fetch_sessions.count(),
+        fetch_sessions: broker.replicas.fetch_sessions().count(),
         request_bytes_held: broker.limits.requests().held_bytes(),
     }
 }

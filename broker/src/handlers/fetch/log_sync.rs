@@ -12,22 +12,28 @@ use super::*;
 /// The pause between two looks at logs that wait for their periodic sync.
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
-impl FetchOperation {
+impl FetchOperation<'_> {
     /// Waits until the logs whose sync a position query requests are on the disk, and starts the
     /// syncs that are left at `deadline`. A log that fails gets the error.
-    pub(super) async fn sync_targets(&self, targets: &mut [FetchTarget], deadline: Instant) {
+    pub(super) async fn sync_logs(&self, session: &mut FetchSession, deadline: Instant) {
         if !self.is_node() {
             return;
         }
         let mut unsynced = Vec::new();
-        for target in targets.iter_mut().filter(|it| it.wanted.params.fetch_offset == SYNC_OFFSET) {
-            let Ok(partition) = target.partition.as_ref().map(Arc::clone) else { continue };
-            match self.check(&partition, target.wanted.params) {
+        for position in 0..session.active().len() {
+            let id = session.active()[position];
+            let FetchSlot { partition: Ok(partition), params, .. } = session.slot(id) else {
+                continue;
+            };
+            if params.fetch_offset != SYNC_OFFSET {
+                continue;
+            }
+            match self.check(partition, params) {
                 Ok(()) => {
                     let end = partition.reader().offsets().log_end_offset;
-                    unsynced.push((target, partition, end));
+                    unsynced.push((id, Arc::clone(partition), end));
                 }
-                Err(code) => target.partition = Err(code),
+                Err(code) => session.set_partition(id, Err(code)),
             }
         }
         loop {
@@ -38,13 +44,11 @@ impl FetchOperation {
             sleep(POLL_PAUSE).await;
         }
         let mut syncs = Vec::new();
-        for (target, partition, end) in unsynced {
-            syncs.push(async move {
-                if let Err(code) = partition.sync_below(end).await {
-                    target.partition = Err(code);
-                }
-            });
+        for (id, partition, end) in unsynced {
+            syncs.push(async move { Some((id, partition.sync_below(end).await.err()?)) });
         }
-        join_all(syncs).await;
+        for (id, code) in join_all(syncs).await.into_iter().flatten() {
+            session.set_partition(id, Err(code));
+        }
     }
 }

@@ -8,7 +8,6 @@
 //! leader. Only nodes may be followers. A consumer may read from a follower, up to the high
 //! watermark that the follower knows (KIP-392).
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,10 +18,11 @@ use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchResponse};
 use milena_protocol::api::node_fetch::FetchRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_replication::replicas::fetch_session::{
-    FetchContext, FetchPartitionKey, FetchSessionRequest, IdlePartitions, PartitionFetchParams,
-    WantedPartition,
+    FetchAccess, FetchInterest, FetchSession, FetchSessionRequest, FetchSlot, FetchTopicKey,
+    PartitionFetchParams, SentOffsets, SlotId,
 };
 use milena_replication::replicas::partition::Partition;
 use milena_replication::replicas::sweep::max_follower_sweep_interval;
@@ -36,11 +36,12 @@ use tokio::time::Instant;
 
 use super::quorum;
 use crate::broker::Broker;
-use crate::request_steps::resolve::{self, ResolvedTopic, TopicKey};
 use crate::request_steps::throttle;
 
 mod follower_logs;
 mod log_sync;
+mod lookup;
+mod pass;
 mod read;
 mod remote;
 mod response;
@@ -83,115 +84,66 @@ impl From<FetchResponse> for FetchOutcome {
 /// Reads records, for consumers, followers and the metadata quorum. A consumer that has exceeded
 /// its quota gets none.
 pub async fn handle(
-    broker: Arc<Broker>,
-    context: RequestContext,
+    broker: &Arc<Broker>,
+    context: &RequestContext,
     request: FetchRequest,
 ) -> FetchOutcome {
     if quorum::is_of_the_quorum(&request) {
-        let response = quorum::relay(broker, context, request, QuorumRequest::Fetch).await;
+        let (broker, context) = (Arc::clone(broker), context.clone());
+        let response =
+            Box::pin(quorum::relay(broker, context, request, QuorumRequest::Fetch)).await;
         // Any other sender gets only an error.
         let accounting = ResponseAccounting { mapped_bytes: 0, is_for_node: true };
         return FetchOutcome { accounting, ..FetchOutcome::from(response) };
     }
-    let by_id = context.version >= 13;
-    let max_wait = full_wait(request.max_wait_ms);
     let fault = |error_code| FetchResponse { error_code, ..Default::default() }.into();
-    // A controller listener serves only the metadata log, and may be less protected than others.
-    if context.peer.scope == ListenerScope::Controllers && !context.peer.is_forwarded {
-        return fault(ErrorCode::INVALID_REQUEST);
-    }
-    let fetcher = match fetcher(context.version, &request) {
-        Ok(fetcher) => fetcher,
+    let (operation, quota) = match FetchOperation::new(broker, context, &request) {
+        Ok(begun) => begun,
         Err(code) => return fault(code),
     };
-    let quota = match fetcher {
-        FetcherKind::Follower(..) => None,
-        FetcherKind::Consumer | FetcherKind::Tool => {
-            broker.limits.quotas().find(QuotaKind::Fetch, &context)
+    let now = Instant::now();
+    let deadline = now + full_wait(request.max_wait_ms);
+    let former_ends = operation.report_follower_logs(&request);
+    let sessions = broker.replicas.fetch_sessions();
+    let (mut session, unanswered) =
+        match sessions.begin_fetch(operation.session_request(request), now.into_std()) {
+            Ok(begun) => begun,
+            Err(code) => return fault(code),
+        };
+    if let Some(wait) = quota.as_ref().map(ClientQuota::wait).filter(|it| !it.is_zero()) {
+        // A throttled client gets an empty response (KIP-219), and no new session.
+        let mut response =
+            FetchResponse { throttle_time_ms: throttle::millis(wait), ..Default::default() };
+        if session.is_incremental() {
+            response.session_id = session.id();
+            unanswered.complete(session);
         }
-    };
-    // The cast saturates.
-    let quota_bytes = quota.as_ref().map_or(usize::MAX, |quota| quota.allowance() as usize);
-    let max_bytes = request.max_bytes.min(broker.config.fetch_max_bytes).max(0) as usize;
-    let max_bytes = max_bytes.min(quota_bytes);
-    let limits = FetchLimits {
-        max_bytes,
-        min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
-        committed_only: request.isolation_level == 1,
-    };
-    let rack = request.rack_id.detach();
-    let deadline = Instant::now() + max_wait;
-    let security_version = broker.metadata.security_version();
-    let mut former_ends = Vec::new();
-    if let FetcherKind::Follower(follower, broker_epoch) = fetcher
-        && broker.replicas.may_compare_logs()
-        && !is_impostor(&broker, &context, fetcher)
-    {
-        former_ends = follower_logs::report(&broker, (follower, broker_epoch), &request, by_id);
+        return response.into();
     }
-    let mut session_request = session_request(&broker, request, by_id, security_version);
-    if let FetcherKind::Follower(..) = fetcher {
-        let max_lag = broker.replicas.max_lag();
-        session_request.max_sweep_interval = max_follower_sweep_interval(max_lag, max_wait);
-    }
-    remove_repeats(&broker, &mut session_request.wanted);
-    let session = match broker.fetch_sessions.resolve(session_request, Instant::now().into_std()) {
-        Ok(session) => session,
-        Err(code) => return fault(code),
-    };
-    let wait = quota.as_ref().map_or(Duration::ZERO, ClientQuota::wait);
-    if !wait.is_zero() {
-        return throttled_response(&broker, &session, wait).into();
-    }
-    let (session, wanted, only_changes, idle) = match session {
-        FetchContext::Sessionless(wanted) => (None, wanted, false, None),
-        FetchContext::Full(session, wanted) => (Some(session), wanted, false, None),
-        FetchContext::Incremental(session, wanted, idle) => (Some(session), wanted, true, idle),
-    };
-    let operation = FetchOperation { broker, context, by_id, limits, fetcher, rack };
-    let session_id = session.as_ref().map_or(0, |session| session.lock().id());
-    let unanswered = operation.broker.fetch_sessions.begin_fetch(session_id);
-    let mut targets = Vec::new();
-    operation.add_targets(&mut targets, wanted);
+    operation.resolve_active(&mut session);
     if operation.is_position_query() {
-        Box::pin(operation.sync_targets(&mut targets, deadline)).await;
+        Box::pin(operation.sync_logs(&mut session, deadline)).await;
     }
-    let mut times = operation.broker.tracer.as_ref().map(|_| FetchTimes::resolved());
-    let mut results = operation.read_or_wait(&mut targets, idle, deadline, &mut times).await;
-    unanswered.complete();
-    operation.report_failing_store(&mut results);
-    if operation.broker.metadata.security_version() != security_version {
-        operation.withhold_denied(&targets, &mut results);
-    }
-    let span = times.and_then(|times| operation.span(times, &targets, &results));
+    let mut times = broker.tracer.as_ref().map(|_| FetchTimes::resolved());
+    let Some(mut pass) = operation.read_or_wait(session, now..deadline, &mut times).await else {
+        return fault(operation.downgraded(ErrorCode::KAFKA_STORAGE_ERROR));
+    };
     if let Some(quota) = quota {
         // One response may exceed the quota, or large batches would never be read. The client waits
         // before the next one.
-        let bytes: usize = results.iter().map(|found| found.records.len()).sum();
-        quota.charge_ahead(bytes as f64);
+        quota.charge_ahead(pass.bytes as f64);
     }
-    let files = operation.file_views(&targets, &results);
-    let accounting = operation.accounting(&targets, &results);
-    let mut response = operation.respond(session, only_changes, &targets, results);
+    let mut outcome = operation.respond(&mut pass.session, pass.results, times);
+    unanswered.complete(pass.session);
     if !former_ends.is_empty() {
-        follower_logs::add_former_ends(&operation.broker, &former_ends, &mut response, by_id);
+        follower_logs::add_former_ends(
+            broker,
+            &former_ends,
+            &mut outcome.response,
+            operation.by_id(),
+        );
     }
-    FetchOutcome { response, span, files, accounting }
-}
-
-/// Builds an empty response for a throttled client (KIP-219). Any session that the request would
-/// have opened is not opened.
-fn throttled_response(broker: &Broker, session: &FetchContext, wait: Duration) -> FetchResponse {
-    let session_id = match session {
-        FetchContext::Sessionless(_) => 0,
-        FetchContext::Full(session, _) => {
-            let id = session.lock().id();
-            broker.fetch_sessions.close(id);
-            0
-        }
-        FetchContext::Incremental(session, ..) => session.lock().id(),
-    };
-    FetchResponse { throttle_time_ms: throttle::millis(wait), session_id, ..Default::default() }
+    outcome
 }
 
 /// Returns the kind of fetcher that the request claims to come from.
@@ -229,75 +181,13 @@ fn full_wait(max_wait_ms: i32) -> Duration {
     Duration::from_millis(if wait_ms > 0 { wait_ms + 1 } else { 0 })
 }
 
-/// Removes duplicate partitions, so that a fetch costs no more than one for all of the broker's
-/// partitions. Only a fetch that names more than those pays for the search.
-fn remove_repeats(broker: &Broker, wanted: &mut Vec<WantedPartition>) {
-    if wanted.len() > FEW_PARTITIONS && wanted.len() > broker.replicas.count() {
-        let mut seen = HashSet::new();
-        wanted.retain(|partition| seen.insert(partition.key.clone()));
-    }
-}
-
-fn session_request(
-    broker: &Broker,
-    request: FetchRequest,
-    by_id: bool,
-    security_version: u64,
-) -> FetchSessionRequest {
-    let key = |topic: &Text, topic_id: Uuid, partition: PartitionIndex| FetchPartitionKey {
-        topic_id: if by_id { topic_id } else { Uuid::ZERO },
-        topic: if by_id { Text::default() } else { topic.clone() },
-        partition,
-    };
-    // Otherwise a follower's new high watermark would be a reason to visit the partition.
-    let uses_high_watermark = broker.config.is_read_by_rack;
-    let wanted = request
-        .topics
-        .iter()
-        .flat_map(|topic| {
-            topic.partitions.iter().map(move |partition| {
-                let params = PartitionFetchParams {
-                    fetch_offset: partition.fetch_offset,
-                    current_leader_epoch: partition.current_leader_epoch,
-                    last_fetched_epoch: partition.last_fetched_epoch,
-                    followed_epoch: partition.replica_log.reported_epoch(),
-                    is_full: partition.replica_log.is_full,
-                    max_bytes: partition.partition_max_bytes,
-                    log_start_offset: partition.log_start_offset,
-                    high_watermark: match uses_high_watermark {
-                        true => partition.high_watermark,
-                        false => Offset(i64::MAX),
-                    },
-                };
-                let key = key(&topic.topic, topic.topic_id, partition.partition);
-                WantedPartition { key, params, slot: 0 }
-            })
-        })
-        .collect();
-    let forgotten = request
-        .forgotten_topics_data
-        .iter()
-        .flat_map(|topic| {
-            topic.partitions.iter().map(move |p| key(&topic.topic, topic.topic_id, *p))
-        })
-        .collect();
-    FetchSessionRequest {
-        id: request.session_id,
-        epoch: request.session_epoch,
-        by_id,
-        wanted,
-        forgotten,
-        may_wait: request.max_wait_ms > 0 && request.min_bytes > 0,
-        max_sweep_interval: Duration::MAX,
-        security_version,
-    }
-}
-
 #[derive(Clone, Copy)]
 struct FetchLimits {
     max_bytes: usize,
     min_bytes: usize,
     committed_only: bool,
+    /// Whether the client wants to wait for records.
+    may_wait: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -308,13 +198,6 @@ enum FetcherKind {
     Follower(NodeId, Option<BrokerEpoch>),
     /// A tool that may read any replica up to the end of its log.
     Tool,
-}
-
-/// A partition to read, or the error that prevents it.
-#[derive(Clone)]
-struct FetchTarget {
-    wanted: WantedPartition,
-    partition: Result<Arc<Partition>, ErrorCode>,
 }
 
 /// How far a read from the remote tier has got.
@@ -347,6 +230,8 @@ struct PartitionReadResult {
     withheld_until: Option<Instant>,
     /// Nothing was read: the records may have to be read from the disk.
     is_on_disk: bool,
+    /// There is nothing to read, and a signal will announce when there is.
+    may_idle: bool,
     /// The state of a read from the remote tier.
     remote: Option<RemoteProgress>,
 }
@@ -362,6 +247,10 @@ impl PartitionReadResult {
         }
     }
 
+    fn offsets(&self) -> SentOffsets {
+        SentOffsets { high_watermark: self.high_watermark, log_start_offset: self.log_start_offset }
+    }
+
     /// Whether the partition must be in the response even without records.
     fn must_include(&self) -> bool {
         !self.error_code.is_none()
@@ -371,66 +260,106 @@ impl PartitionReadResult {
     }
 }
 
-#[derive(Clone)]
-struct FetchOperation {
-    broker: Arc<Broker>,
-    context: RequestContext,
-    by_id: bool,
+/// The results of the partitions that did not become idle, in the order of reading.
+type ReadResults = Vec<(SlotId, PartitionReadResult)>;
+
+struct FetchOperation<'a> {
+    broker: &'a Arc<Broker>,
+    context: &'a RequestContext,
     limits: FetchLimits,
     fetcher: FetcherKind,
-    /// The consumer's rack; empty if not provided.
-    rack: Text,
+    access: FetchAccess,
+    /// The rack of a consumer that may be redirected.
+    rack: Option<Text>,
 }
 
-impl FetchOperation {
-    fn span(
-        &self,
-        times: FetchTimes,
-        targets: &[FetchTarget],
-        results: &[PartitionReadResult],
-    ) -> Option<OpenSpan> {
-        let follower = match self.fetcher {
-            FetcherKind::Follower(follower, _) => Some(follower),
-            FetcherKind::Consumer | FetcherKind::Tool => None,
-        };
-        let read = targets.iter().zip(results).filter_map(|(target, found)| {
-            Some((target.partition.as_ref().ok()?.topic().as_ref(), found.records.as_ref()))
-        });
-        self.broker.tracer.as_ref()?.fetch(&self.context, times, follower, read)
-    }
-
-    /// Resolves partitions and adds them to `targets`. A topic is looked up and authorized
-    /// once per run of consecutive partitions.
-    fn add_targets(&self, targets: &mut Vec<FetchTarget>, wanted: Vec<WantedPartition>) {
-        let is_impostor = is_impostor(&self.broker, &self.context, self.fetcher);
-        targets.reserve(wanted.len());
-        let mut wanted = wanted.into_iter();
-        while let Some(run) = wanted.as_slice().chunk_by(|a, b| a.key.has_topic_of(&b.key)).next() {
-            let topic = match run.first() {
-                Some(first) if !is_impostor => self.topic(&first.key),
-                _ => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
-            };
-            let count = run.len();
-            targets.extend(wanted.by_ref().take(count).map(|wanted| {
-                let topic = topic.as_ref().map_err(|code| *code);
-                let partition = topic.and_then(|topic| self.partition(topic, wanted.key.partition));
-                FetchTarget { wanted, partition }
-            }));
+impl<'a> FetchOperation<'a> {
+    /// Returns the operation and the client's quota, or the top-level error code.
+    fn new(
+        broker: &'a Arc<Broker>,
+        context: &'a RequestContext,
+        request: &FetchRequest,
+    ) -> Result<(Self, Option<ClientQuota>), ErrorCode> {
+        // A controller listener serves only the metadata log, and may be less protected.
+        if context.peer.scope == ListenerScope::Controllers && !context.peer.is_forwarded {
+            return Err(ErrorCode::INVALID_REQUEST);
         }
-    }
-
-    /// Drops the records of topics whose ACLs were revoked while the fetch waited.
-    #[cold]
-    fn withhold_denied(&self, targets: &[FetchTarget], results: &mut [PartitionReadResult]) {
-        const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-        let is_impostor = is_impostor(&self.broker, &self.context, self.fetcher);
-        for (target, result) in targets.iter().zip(results) {
-            if target.partition.is_ok()
-                && (is_impostor || self.topic(&target.wanted.key).is_err_and(|code| code == DENIED))
-            {
-                *result = PartitionReadResult::fault(DENIED);
+        let (fetcher, config) = (fetcher(context.version, request)?, &broker.config);
+        let quota = match fetcher {
+            FetcherKind::Follower(..) => None,
+            FetcherKind::Consumer | FetcherKind::Tool => {
+                broker.limits.quotas().find(QuotaKind::Fetch, context)
             }
+        };
+        // The cast saturates.
+        let quota_bytes = quota.as_ref().map_or(usize::MAX, |quota| quota.allowance() as usize);
+        let max_bytes = request.max_bytes.min(config.fetch_max_bytes).max(0) as usize;
+        let max_bytes = max_bytes.min(quota_bytes);
+        let limits = FetchLimits {
+            max_bytes,
+            min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
+            committed_only: request.isolation_level == 1,
+            may_wait: request.max_wait_ms > 0 && request.min_bytes > 0,
+        };
+        let access = FetchAccess {
+            replica: replica_id(request, context.version),
+            security_version: broker.metadata.security_version(),
+            is_impostor: is_impostor(broker, context, fetcher),
+            interest: match fetcher {
+                FetcherKind::Consumer => FetchInterest::Committed,
+                FetcherKind::Follower(..) if !config.is_read_by_rack => FetchInterest::LogEnd,
+                // The consumers of a follower wait for its high watermark.
+                FetcherKind::Follower(..) | FetcherKind::Tool => FetchInterest::Both,
+            },
+        };
+        let may_redirect = fetcher == FetcherKind::Consumer && config.is_read_by_rack;
+        let rack = (may_redirect && !request.rack_id.is_empty()).then(|| request.rack_id.detach());
+        Ok((Self { broker, context, limits, fetcher, access, rack }, quota))
+    }
+
+    fn report_follower_logs(&self, request: &FetchRequest) -> Vec<(TopicIdPartition, Offset)> {
+        match self.fetcher {
+            FetcherKind::Follower(follower, epoch)
+                if self.broker.replicas.may_compare_logs() && !self.access.is_impostor =>
+            {
+                follower_logs::report(self.broker, (follower, epoch), request, self.by_id())
+            }
+            _ => Vec::new(),
         }
+    }
+
+    fn session_request(&self, request: FetchRequest) -> FetchSessionRequest<'a> {
+        let replicas = &self.broker.replicas;
+        let count: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+        FetchSessionRequest {
+            id: request.session_id,
+            epoch: request.session_epoch,
+            by_id: self.by_id(),
+            wanted: request.topics,
+            forgotten: request.forgotten_topics_data,
+            // A fetch must cost no more than one for all of the broker's partitions. One that
+            // waits has an entry in a partition's list for each repeat, and searches for each.
+            merges_repeats: count > FEW_PARTITIONS
+                && (request.max_wait_ms > 0 || count > replicas.count()),
+            may_wait: self.limits.may_wait,
+            max_sweep_interval: match self.is_follower() {
+                true => {
+                    max_follower_sweep_interval(replicas.max_lag(), full_wait(request.max_wait_ms))
+                }
+                false => Duration::MAX,
+            },
+            requester: self.context.origin().requester,
+            access: self.access,
+        }
+    }
+
+    /// Whether the request has topics by id.
+    fn by_id(&self) -> bool {
+        self.context.version >= 13
+    }
+
+    fn is_follower(&self) -> bool {
+        matches!(self.fetcher, FetcherKind::Follower(..))
     }
 
     /// Whether it is a tool's fetch of no bytes, as the log cleaner of another replica sends it.
@@ -447,30 +376,6 @@ impl FetchOperation {
             AclOperation::ClusterAction,
             AclResource::Cluster,
         )
-    }
-
-    /// The topic, if the fetcher may read it. Nodes may read all.
-    fn topic(&self, key: &FetchPartitionKey) -> Result<ResolvedTopic, ErrorCode> {
-        let topic = TopicKey::new(self.by_id, &key.topic, key.topic_id);
-        match self.fetcher {
-            FetcherKind::Tool if self.is_node() => resolve::existing_topic(&self.broker, topic),
-            FetcherKind::Consumer | FetcherKind::Tool => {
-                resolve::topic(&self.broker, &self.context, AclOperation::Read, topic)
-            }
-            FetcherKind::Follower(..) => resolve::existing_topic(&self.broker, topic),
-        }
-    }
-
-    fn partition(
-        &self,
-        topic: &ResolvedTopic,
-        index: PartitionIndex,
-    ) -> Result<Arc<Partition>, ErrorCode> {
-        if self.needs_leader() {
-            self.broker.replicas.leading(&topic.id, index)
-        } else {
-            self.broker.replicas.hosting(&topic.id, index)
-        }
     }
 
     /// Whether only the leader may respond. Consumers before version 11 expect that (KIP-392).

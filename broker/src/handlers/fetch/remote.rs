@@ -10,10 +10,11 @@ use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_replication::replicas::error_codes::read_code;
 use milena_storage::{LogOffsets, ReadLimit};
 
+use super::pass::ReadPass;
 use super::*;
 use crate::services::tiering::{RemoteRead, TieredSlice};
 
-impl FetchOperation {
+impl FetchOperation<'_> {
     /// Completes `found` from the remote tier, without waiting for it. Returns the local start if
     /// the fetch continues there instead.
     pub(super) fn read_remote(
@@ -27,7 +28,7 @@ impl FetchOperation {
             log_start_offset: found.log_start_offset,
             ..PartitionReadResult::fault(code)
         };
-        if matches!(self.fetcher, FetcherKind::Follower(..)) {
+        if self.is_follower() {
             // The field is otherwise unused with this error, and saves the follower a request.
             let last_stable_offset = match self.lets_followers_skip(partition) {
                 true => Offset::NONE,
@@ -61,20 +62,22 @@ impl FetchOperation {
 
     /// Whether the fetcher is a new replica that should skip what is uploaded. While the store is
     /// away it copies from the disk instead.
+    #[inline]
     pub(super) fn should_skip_uploaded(
         &self,
         partition: &Partition,
-        wanted: PartitionFetchParams,
+        wanted: &PartitionFetchParams,
         offsets: LogOffsets,
     ) -> bool {
         let FetcherKind::Follower(follower, _) = self.fetcher else { return false };
         wanted.last_fetched_epoch == LeaderEpoch::NONE
             && wanted.fetch_offset >= offsets.log_start_offset
-            && self
-                .broker
-                .tiering
-                .tiered_end(partition)
-                .is_some_and(|it| wanted.fetch_offset < it.0)
+            && self.may_skip_from(partition, follower, wanted.fetch_offset)
+    }
+
+    #[cold]
+    fn may_skip_from(&self, partition: &Partition, follower: NodeId, from: Offset) -> bool {
+        self.broker.tiering.tiered_end(partition).is_some_and(|it| from < it.0)
             && self.lets_followers_skip(partition)
             && self.broker.tiering.is_store_reachable(partition)
             && !partition.gates_high_watermark(follower)
@@ -88,11 +91,7 @@ impl FetchOperation {
     }
 
     /// Gives a fetch that has only pending remote reads at least `remote.fetch.max.wait.ms`.
-    pub(super) fn remote_deadline(
-        &self,
-        results: &[PartitionReadResult],
-        deadline: Instant,
-    ) -> Instant {
+    pub(super) fn remote_deadline(&self, results: &ReadResults, deadline: Instant) -> Instant {
         if !awaits_remote(results) {
             return deadline;
         }
@@ -102,18 +101,19 @@ impl FetchOperation {
     }
 
     /// Reports the failing store to a fetch that has waited in vain. Clients retry this error.
-    pub(super) fn report_failing_store(&self, results: &mut [PartitionReadResult]) {
-        if !awaits_remote(results) {
+    pub(super) fn report_failing_store(&self, pass: &mut ReadPass) {
+        if pass.bytes > 0 {
             return;
         }
-        for found in results.iter_mut().filter(|it| it.remote == Some(RemoteProgress::Failing)) {
+        let results = pass.results.iter_mut().map(|(_, found)| found);
+        for found in results.filter(|it| it.remote == Some(RemoteProgress::Failing)) {
             found.error_code = self.downgraded(ErrorCode::KAFKA_STORAGE_ERROR);
         }
     }
 }
 
 /// Whether a remote read is pending, and there are no other records to respond with.
-pub(super) fn awaits_remote(results: &[PartitionReadResult]) -> bool {
-    results.iter().any(|found| found.remote.is_some_and(|it| it != RemoteProgress::Done))
-        && results.iter().all(|found| found.records.is_empty())
+pub(super) fn awaits_remote(results: &ReadResults) -> bool {
+    results.iter().any(|(_, found)| found.remote.is_some_and(|it| it != RemoteProgress::Done))
+        && results.iter().all(|(_, found)| found.records.is_empty())
 }

@@ -5,7 +5,9 @@ use milena_protocol::api::fetch::{
     FetchTopicResponse,
 };
 use milena_protocol::codec::Records;
-use milena_replication::replicas::fetch_session::{FetchSession, PartitionUpdate, SentOffsets};
+use milena_protocol::ids::PartitionIndex;
+use milena_replication::replicas::fetch_session::PartitionUpdate;
+use milena_runtime::telemetry::metrics::Metrics;
 
 use super::*;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
@@ -14,119 +16,121 @@ use crate::request_steps::leader_hint::LeaderHints;
 /// Copying fewer bytes costs less than the system call that sends them from their file.
 const MIN_FILE_VIEW_BYTES: usize = 128 * 1024;
 
-impl FetchOperation {
-    /// Returns the records to send from their files. Only reads that start below the high
-    /// watermark get any, because uncommitted records may soon be truncated.
-    pub(super) fn file_views(
-        &self,
-        targets: &[FetchTarget],
-        results: &[PartitionReadResult],
-    ) -> Vec<FileView> {
-        let reads = targets.iter().zip(results);
-        let large = reads.filter(|(target, found)| {
-            found.records.len() >= MIN_FILE_VIEW_BYTES
-                && target.wanted.params.fetch_offset < found.high_watermark
-        });
-        let views = large.filter_map(|(target, found)| {
-            let reader = Arc::clone(target.partition.as_ref().ok()?.reader());
-            Some(FileView::new(reader, target.wanted.params.fetch_offset, found.records.clone()))
-        });
-        views.collect()
-    }
-
-    /// Describes the response to the memory budgets.
-    pub(super) fn accounting(
-        &self,
-        targets: &[FetchTarget],
-        results: &[PartitionReadResult],
-    ) -> ResponseAccounting {
-        // A client that only claims to be a follower is denied every partition.
-        let is_for_node = matches!(self.fetcher, FetcherKind::Follower(..))
-            && targets.iter().any(|target| target.partition.is_ok());
-        let local = results.iter().filter(|found| found.remote.is_none());
-        ResponseAccounting::of_views(local.map(|found| found.records.len()), is_for_node)
-    }
-
+impl FetchOperation<'_> {
     pub(super) fn respond(
         &self,
-        session: Option<Arc<parking_lot::Mutex<FetchSession>>>,
-        only_changes: bool,
-        targets: &[FetchTarget],
-        results: Vec<PartitionReadResult>,
-    ) -> FetchResponse {
-        let mut session = session.as_ref().map(|session| session.lock());
-        let mut responses: Vec<FetchTopicResponse> = Vec::new();
-        let mut hints = LeaderHints::new(&self.broker, &self.context.peer);
-        for (target, found) in targets.iter().zip(results) {
-            let update = PartitionUpdate {
-                offsets: SentOffsets {
-                    high_watermark: found.high_watermark,
-                    log_start_offset: found.log_start_offset,
-                },
-                has_records: !found.records.is_empty(),
-                must_include: found.must_include(),
-            };
-            let has_changed =
-                session.as_mut().is_none_or(|session| session.update(&target.wanted, update));
-            if let Some(session) = session.as_mut().filter(|_| !update.has_records) {
-                self.mark_idle(session, target);
-            }
-            if only_changes && !has_changed {
-                continue;
-            }
-            if let (Ok(partition), FetcherKind::Follower(..)) = (&target.partition, self.fetcher) {
-                partition.throttle().record_sent(found.records.len());
-            }
-            if let Ok(partition) = &target.partition
-                && self.fetcher == FetcherKind::Consumer
-            {
-                let metrics = &self.broker.metrics;
-                if found.error_code.is_none() {
-                    metrics.fetched(partition.counters(metrics), found.records.len());
-                } else {
-                    metrics.failed_fetch(partition.counters(metrics));
-                }
-            }
-            let key = &target.wanted.key;
-            let hint = self.hint(&mut hints, key, found.error_code);
-            let mut partition = partition_response(key.partition, found);
-            if let Some((leader_id, leader_epoch)) = hint {
-                partition.current_leader = FetchCurrentLeader { leader_id, leader_epoch };
-            }
-            match responses.last_mut() {
-                Some(last) if key.has_topic(last.topic_id, &last.topic) => {
-                    last.partitions.push(partition);
-                }
-                _ => responses.push(FetchTopicResponse {
-                    topic: key.topic.clone(),
-                    topic_id: key.topic_id,
-                    partitions: vec![partition],
-                }),
-            }
+        session: &mut FetchSession,
+        mut results: ReadResults,
+        times: Option<FetchTimes>,
+    ) -> FetchOutcome {
+        if self.broker.metadata.security_version() != self.access.security_version {
+            self.withhold_denied(session, &mut results);
         }
-        FetchResponse {
-            session_id: session.as_ref().map_or(0, |session| session.id()),
-            responses,
-            node_endpoints: hints.endpoints().map(node_endpoint).collect(),
-            ..Default::default()
+        let span = times.and_then(|times| self.span(times, session, &results));
+        let local = results.iter().filter(|(_, found)| found.remote.is_none());
+        let is_for_node = self.is_follower() && !self.access.is_impostor;
+        let accounting =
+            ResponseAccounting::of_views(local.map(|(_, it)| it.records.len()), is_for_node);
+        if session.id() != 0 {
+            retain_changes(session, &mut results);
+        }
+        let mut response = FetchResponse { session_id: session.id(), ..Default::default() };
+        let (metrics, mut files, mut has_errors) = (&self.broker.metrics, Vec::new(), false);
+        let mut results = results.into_iter();
+        while let Some((first, _)) = results.as_slice().first() {
+            let topic = &session.slot(*first).topic;
+            let rest = results.as_slice().iter();
+            let count = rest.take_while(|(id, _)| session.slot(*id).topic == *topic).count();
+            let mut partitions = Vec::with_capacity(count);
+            for (id, found) in results.by_ref().take(count) {
+                let slot = session.slot(id);
+                if let Ok(partition) = &slot.partition {
+                    self.count_sent(metrics, partition, &found);
+                    if found.records.len() >= MIN_FILE_VIEW_BYTES {
+                        files.extend(file_view(partition, slot.params.fetch_offset, &found));
+                    }
+                }
+                has_errors |= found.error_code != ErrorCode::NONE;
+                partitions.push(partition_response(slot.index, found));
+            }
+            let (topic, topic_id) = match &**topic {
+                FetchTopicKey::Name(name) => (name.clone(), Uuid::ZERO),
+                FetchTopicKey::Id(id) => (Text::default(), *id),
+            };
+            response.responses.push(FetchTopicResponse { topic, topic_id, partitions });
+        }
+        if has_errors && self.context.version >= 16 {
+            self.add_leader_hints(&mut response);
+        }
+        FetchOutcome { response, span, files, accounting }
+    }
+
+    fn count_sent(&self, metrics: &Metrics, partition: &Partition, found: &PartitionReadResult) {
+        match self.fetcher {
+            FetcherKind::Follower(..) => partition.throttle().record_sent(found.records.len()),
+            FetcherKind::Consumer if found.error_code.is_none() => {
+                metrics.fetched(partition.counters(metrics), found.records.len());
+            }
+            FetcherKind::Consumer => metrics.failed_fetch(partition.counters(metrics)),
+            FetcherKind::Tool => {}
         }
     }
 
-    /// Provides the current leader to a client that fetched from a non-leader. This requires
-    /// version 16 or later (KIP-951).
-    fn hint(
+    #[inline(never)]
+    fn span(
         &self,
-        hints: &mut LeaderHints<'_>,
-        key: &FetchPartitionKey,
-        code: ErrorCode,
-    ) -> Option<(NodeId, LeaderEpoch)> {
-        let is_elsewhere =
-            matches!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH);
-        if !is_elsewhere || self.context.version < 16 {
-            return None;
-        }
-        hints.leader(key.topic_id, key.partition)
+        times: FetchTimes,
+        session: &FetchSession,
+        results: &ReadResults,
+    ) -> Option<OpenSpan> {
+        let follower = self.is_follower().then_some(self.access.replica);
+        let read = results.iter().filter_map(|(id, found)| {
+            let partition = session.slot(*id).partition.as_ref().ok()?;
+            Some((partition.topic().as_str(), found.records.as_ref()))
+        });
+        self.broker.tracer.as_ref()?.fetch(self.context, times, follower, read)
     }
+
+    /// Provides the current leaders to a client that fetched from a non-leader (KIP-951).
+    #[cold]
+    fn add_leader_hints(&self, response: &mut FetchResponse) {
+        let mut hints = LeaderHints::new(self.broker, &self.context.peer);
+        for FetchTopicResponse { topic_id, partitions, .. } in &mut response.responses {
+            for partition in partitions {
+                let (code, index) = (partition.error_code, partition.partition_index);
+                if matches!(
+                    code,
+                    ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH
+                ) && let Some((leader_id, leader_epoch)) = hints.leader(*topic_id, index)
+                {
+                    partition.current_leader = FetchCurrentLeader { leader_id, leader_epoch };
+                }
+            }
+        }
+        response.node_endpoints = hints.endpoints().map(node_endpoint).collect();
+    }
+}
+
+/// Records the results in the session, and removes those that the client already knows.
+fn retain_changes(session: &mut FetchSession, results: &mut ReadResults) {
+    let mut has_idle = false;
+    results.retain(|(id, found)| {
+        let (offsets, has_records) = (found.offsets(), !found.records.is_empty());
+        let update = PartitionUpdate { offsets, has_records, must_include: found.must_include() };
+        let has_changed = session.update(*id, update);
+        has_idle |= found.may_idle && session.mark_idle(*id, offsets);
+        has_changed
+    });
+    if has_idle {
+        session.remove_idle();
+    }
+}
+
+/// Returns records to send from their file. Only a read that starts below the high watermark gets
+/// any, because uncommitted records may soon be truncated.
+fn file_view(partition: &Partition, from: Offset, found: &PartitionReadResult) -> Option<FileView> {
+    let view = || FileView::new(Arc::clone(partition.reader()), from, found.records.clone());
+    (from < found.high_watermark).then(view)
 }
 
 fn node_endpoint(endpoint: AdvertisedEndpoint) -> FetchNodeEndpoint {

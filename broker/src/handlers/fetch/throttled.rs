@@ -46,18 +46,15 @@ impl ResponseBudget {
     }
 }
 
-impl FetchOperation {
+impl FetchOperation<'_> {
     /// Returns the replication quota's allowance for a follower. All partitions of this broker
     /// share the quota; it is read once per response, and only if a partition is throttled.
-    pub(super) fn throttle_allowance(&self, targets: &[FetchTarget]) -> QuotaAllowance {
-        let is_throttled = |target: &FetchTarget| {
-            target
-                .partition
-                .as_ref()
-                .is_ok_and(|partition| partition.throttle().is_leader_throttled())
+    pub(super) fn throttle_allowance(&self, session: &FetchSession) -> QuotaAllowance {
+        let is_throttled = |id: &SlotId| {
+            session.slot(*id).partition.as_ref().is_ok_and(|it| it.throttle().is_leader_throttled())
         };
         match self.fetcher {
-            FetcherKind::Follower(..) if targets.iter().any(is_throttled) => {
+            FetcherKind::Follower(..) if session.active().iter().any(is_throttled) => {
                 let shared = self.broker.replicas.shared();
                 shared.throttles().leader.allowance(shared.clock().now())
             }
@@ -67,24 +64,14 @@ impl FetchOperation {
         }
     }
 
-    /// Whether a partition has to wait while the quota is used up.
-    pub(super) fn is_withheld(&self, partition: &Partition) -> bool {
-        match self.fetcher {
-            FetcherKind::Follower(follower, _) => {
-                partition.throttle().is_leader_throttled()
-                    && !partition.gates_high_watermark(follower)
-            }
-            FetcherKind::Consumer | FetcherKind::Tool => false,
-        }
-    }
-
     /// Applies the replication quota to a read. A batch that exceeds the allowance is read whole,
     /// because it would never fit.
+    #[inline]
     pub(super) fn throttle(
         &self,
         partition: &Partition,
         limit: ReadLimit,
-        left: ResponseBudget,
+        left: &ResponseBudget,
     ) -> ThrottleDecision {
         let FetcherKind::Follower(follower, _) = self.fetcher else {
             return ThrottleDecision::Unlimited;

@@ -329,7 +329,7 @@ async fn read_local(
     from: Offset,
     limit: ReadLimit,
 ) -> Result<ReadSlice, ReadError> {
-    if let Some(slice) = partition.read_in_memory(from, limit)? {
+    if let Some(slice) = partition.read_in_memory(from, limit, None)? {
         return Ok(slice);
     }
     let reader = Arc::clone(partition.reader());

@@ -254,7 +254,7 @@ impl HttpRequestContext {
     async fn fetch_here(&self, wanted: &ReadRequest) -> Result<FetchPartitionResponse, Failure> {
         loop {
             let context = self.context::<FetchRequest>();
-            let fetched = fetch::handle(self.broker.clone(), context, wanted.request()).await;
+            let fetched = fetch::handle(&self.broker, &context, wanted.request()).await;
             let answer = fetched.response;
             match throttled(&answer) {
                 Some(wait) => tokio::time::sleep(wait).await,

@@ -22,6 +22,7 @@ pub mod replica_positions;
 mod replica_state;
 pub mod replica_syncs;
 pub mod role;
+mod slot_signals;
 pub mod sweep;
 pub mod throttle;
 pub mod tier_link;

@@ -1,87 +1,114 @@
 //! Wakes requests that wait for a partition's progress.
 //!
-//! A fetch that found too little waits on all its partitions with one [`Notify`]. It registers
-//! before its final check, so a wake-up between the check and the wait is not lost. A fetch session
-//! that skips an idle partition leaves a [`ProgressWatcher`] there instead.
+//! A request registers before its final check, so a wake-up between the check and the wait is not
+//! lost. A fetch session stays registered between its requests.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
-use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A receiver of one notification about a partition's progress.
-pub trait ProgressWatcher: Send + Sync {
-    /// Called with the list locked, so it must not block or use the list.
-    fn notify(&self);
-}
+use super::slot_signals::{SignalSender, SlotSignals};
+
+/// An empty list keeps the memory of at most this many waiters.
+const KEPT_WAITERS: usize = 4;
 
 /// The requests that wait for one partition.
 #[derive(Debug, Default)]
 pub struct PartitionWaiters {
-    /// The length of the lists, so that an append takes no lock if no request waits.
+    /// The length of the list, so that an append takes no lock if no request waits.
     count: AtomicUsize,
-    lists: Mutex<WaiterLists>,
+    waiters: Mutex<Vec<Waiter>>,
 }
 
-#[derive(Debug, Default)]
-struct WaiterLists {
-    waiters: Vec<Arc<Notify>>,
-    watchers: Vec<Weak<dyn ProgressWatcher>>,
+#[derive(Debug)]
+enum Waiter {
+    Request(Arc<Notify>),
+    Fetch(SignalSender),
 }
 
 impl PartitionWaiters {
     /// Adds a waiter; it stays until [`PartitionWaiters::leave`].
     pub fn join(&self, waiter: &Arc<Notify>) {
-        self.change(|lists| lists.waiters.push(waiter.clone()));
+        self.add(Waiter::Request(Arc::clone(waiter)));
     }
 
     pub fn leave(&self, waiter: &Arc<Notify>) {
-        self.change(|WaiterLists { waiters, .. }| {
-            if let Some(index) = waiters.iter().position(|other| Arc::ptr_eq(other, waiter)) {
-                waiters.swap_remove(index);
-            }
-            if waiters.is_empty() {
-                *waiters = Vec::new();
-            }
-        });
+        self.remove(|other| matches!(other, Waiter::Request(it) if Arc::ptr_eq(it, waiter)));
     }
 
-    /// Notifies `watcher` of the next wake-up, unless it has been dropped by then. The caller must
-    /// check for earlier progress after this call.
-    pub fn watch(&self, watcher: Weak<dyn ProgressWatcher>) {
-        self.change(|WaiterLists { watchers, .. }| {
-            if watchers.len() == watchers.capacity() {
-                watchers.retain(|watcher| watcher.strong_count() > 0);
-            }
-            watchers.push(watcher);
-        });
+    /// Sends a signal at each wake-up, until [`Self::unwatch`] or until the sender lapses.
+    pub(super) fn watch(&self, sender: SignalSender) {
+        self.add(Waiter::Fetch(sender));
+    }
+
+    pub(super) fn unwatch(&self, signals: &SlotSignals, slot: u32) {
+        self.remove(|other| matches!(other, Waiter::Fetch(it) if signals.is_sender_of(slot, it)));
+    }
+
+    fn add(&self, waiter: Waiter) {
+        self.change(|waiters| waiters.push(waiter));
         fence(Ordering::SeqCst);
     }
 
-    fn change(&self, change: impl FnOnce(&mut WaiterLists)) {
-        let mut lists = self.lists.lock();
-        change(&mut lists);
-        self.count.store(lists.waiters.len() + lists.watchers.len(), Ordering::SeqCst);
+    fn remove(&self, is_leaving: impl Fn(&Waiter) -> bool) {
+        self.change(|waiters| {
+            if let Some(index) = waiters.iter().position(is_leaving) {
+                waiters.swap_remove(index);
+            }
+            if waiters.is_empty() {
+                waiters.shrink_to(KEPT_WAITERS);
+            }
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Vec<Waiter>)) {
+        let mut waiters = self.waiters.lock();
+        change(&mut waiters);
+        self.count.store(waiters.len(), Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(super) fn count(&self) -> usize {
+        self.count.load(Ordering::Relaxed)
     }
 
     /// Wakes all waiters. Each checks again, and keeps waiting if it must.
+    #[inline]
     pub fn wake(&self) {
         Self::wake_all([self]);
     }
 
+    #[inline]
     pub fn wake_all<const N: usize>(lists: [&Self; N]) {
-        // Pairs with the store in join: either the waiter sees the new offsets in its final check,
-        // or we see the waiter here.
-        fence(Ordering::SeqCst);
+        // Either a new waiter sees the progress in its final check, or we see the waiter. The
+        // list's lock ensures that if we take it, and otherwise this fence and the one in `add`.
+        let mut is_fenced = false;
         for list in lists {
-            if list.count.load(Ordering::SeqCst) > 0 {
-                list.change(|WaiterLists { waiters, watchers }| {
-                    waiters.iter().for_each(|waiter| waiter.notify_one());
-                    watchers.drain(..).filter_map(|it| it.upgrade()).for_each(|it| it.notify());
-                });
+            if list.count() == 0 {
+                if !std::mem::replace(&mut is_fenced, true) {
+                    fence(Ordering::SeqCst);
+                }
+                if list.count() == 0 {
+                    continue;
+                }
             }
+            list.notify();
         }
+    }
+
+    #[inline(never)]
+    fn notify(&self) {
+        self.change(|waiters| {
+            waiters.retain_mut(|waiter| match waiter {
+                Waiter::Request(request) => {
+                    request.notify_one();
+                    true
+                }
+                Waiter::Fetch(sender) => sender.send(),
+            });
+        });
     }
 }
 
@@ -132,17 +159,6 @@ mod tests {
         let progress = PartitionWaiters::default();
         drop(WaiterRegistration::on(std::iter::once(&progress)));
         assert_eq!(progress.count.load(Ordering::SeqCst), 0);
-        assert!(progress.lists.lock().waiters.is_empty());
-    }
-
-    #[test]
-    fn dropped_watchers_do_not_accumulate() {
-        struct Dropped;
-        impl ProgressWatcher for Dropped {
-            fn notify(&self) {}
-        }
-        let progress = PartitionWaiters::default();
-        (0..100).for_each(|_| progress.watch(Weak::<Dropped>::new()));
-        assert!(progress.count.load(Ordering::SeqCst) <= 4);
+        assert!(progress.waiters.lock().is_empty());
     }
 }

@@ -197,8 +197,8 @@ impl InProcessLink {
             usize::from(request.session_epoch == 0);
         let context = context(ApiKey::Fetch, FETCH_VERSION);
         let peer = Arc::clone(&context.peer);
-        let mut handled =
-            Box::pin(handlers::fetch::handle(self.broker()?, context, request.clone()));
+        let broker = self.broker()?;
+        let mut handled = Box::pin(handlers::fetch::handle(&broker, &context, request.clone()));
         let mut response = loop {
             tokio::select! {
                 biased;
@@ -247,7 +247,7 @@ impl LeaderChannel for InProcessChannel {
 
 /// Runs a fetch as if it came from a connection.
 pub async fn fetch(broker: Arc<Broker>, request: FetchRequest) -> FetchResponse {
-    handlers::fetch::handle(broker, context(ApiKey::Fetch, FETCH_VERSION), request).await.response
+    handlers::fetch::handle(&broker, &context(ApiKey::Fetch, FETCH_VERSION), request).await.response
 }
 
 pub fn context(api: ApiKey, version: i16) -> RequestContext {

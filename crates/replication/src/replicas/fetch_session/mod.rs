@@ -4,92 +4,57 @@
 //! Session epochs: −1 no session; 0 a new session, which closes the one that is named; n ≥ 1 the
 //! n-th request of a session, wrapping from 2³¹−1 to 1. The cache is bounded: when it is full, new
 //! clients get no session.
+//!
+//! A fetch takes its session out of the cache and returns it with the response, so it needs no lock
+//! in between. The next epoch is valid only from then on.
 
-use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use milena_base::collections::OrdMap;
+use milena_protocol::api::fetch::FetchForgottenTopic;
+use milena_protocol::api::node_fetch::FetchTopic;
 use milena_protocol::error_code::ErrorCode;
+use milena_runtime::security::Requester;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
-use session::OFFSETS_DELAY;
-pub use session::{
-    FetchPartitionKey, FetchSession, PartitionFetchParams, PartitionUpdate, SentOffsets,
-    WantedPartition, WatchedLists,
+use super::partition::Partition;
+pub use session::{FetchAccess, FetchSession, PartitionUpdate};
+pub use slot::{
+    FetchInterest, FetchSlot, FetchTopicKey, PartitionFetchParams, SentOffsets, SlotId,
 };
 
 mod session;
+mod slot;
 
 /// A session that is idle for this long may be dropped for a new one.
 const EVICT_AFTER: Duration = Duration::from_secs(120);
-/// Upper bound on the partitions of all sessions together, some 80 MB.
+/// Upper bound on the partitions of all sessions together: some 30 MB, or 100 if each has a topic
+/// of its own.
 const MAX_PARTITIONS: usize = 200_000;
 /// Fetches find their sessions under this many different locks.
 const SHARDS: usize = 32;
 
-/// The partitions that a waiting fetch skips.
-#[derive(Debug)]
-pub struct IdlePartitions {
-    pub session: Arc<Mutex<FetchSession>>,
-    progress: Arc<Notify>,
-}
-
-impl IdlePartitions {
-    /// Waits until some of them have made progress, and returns those. Cancel-safe.
-    pub async fn changed(&self) -> Vec<WantedPartition> {
-        loop {
-            self.progress.notified().await;
-            let activated = self.activate(OFFSETS_DELAY);
-            if !activated.is_empty() {
-                return activated;
-            }
-        }
-    }
-
-    /// Returns those that have changed by now, including those whose report was deferred.
-    pub fn take_all_changed(&self) -> Vec<WantedPartition> {
-        self.activate(Duration::ZERO)
-    }
-
-    fn activate(&self, delay: Duration) -> Vec<WantedPartition> {
-        let (mut activated, now) = (Vec::new(), tokio::time::Instant::now().into_std());
-        self.session.lock().activate_changed(delay, now, |it| activated.push(it.clone()));
-        activated
-    }
-}
-
-/// The session of a fetch, and the partitions to read.
-#[derive(Debug)]
-pub enum FetchContext {
-    /// No session. The response has all partitions, and session id 0.
-    Sessionless(Vec<WantedPartition>),
-    /// A new session. The response has all partitions.
-    Full(Arc<Mutex<FetchSession>>, Vec<WantedPartition>),
-    /// An existing session. The response has only the partitions that have changed. Idle ones may
-    /// be skipped.
-    Incremental(Arc<Mutex<FetchSession>>, Vec<WantedPartition>, Option<IdlePartitions>),
-}
-
 /// The session fields of a request.
 #[derive(Debug)]
-pub struct FetchSessionRequest {
+pub struct FetchSessionRequest<'a> {
     /// The session's id; 0 for none.
     pub id: i32,
     pub epoch: i32,
     /// Whether the request has topics by id.
     pub by_id: bool,
     /// Partitions that are new or have changed; all of them for a new session.
-    pub wanted: Vec<WantedPartition>,
+    pub wanted: Vec<FetchTopic>,
     /// Partitions that leave the session.
-    pub forgotten: Vec<FetchPartitionKey>,
+    pub forgotten: Vec<FetchForgottenTopic>,
+    /// Whether a repeated partition must be read only once even without a session.
+    pub merges_repeats: bool,
     /// Whether the fetch waits for records. One that does not skips no partition, because a record
     /// may be acknowledged just before its partition signals it.
     pub may_wait: bool,
     /// The longest time in which a sweep visits all partitions.
     pub max_sweep_interval: Duration,
-    /// The current version of the ACLs.
-    pub security_version: u64,
+    pub requester: &'a Requester,
+    pub access: FetchAccess,
 }
 
 /// Closes a session if its fetch is cancelled. Without the response, the client cannot continue the
@@ -101,9 +66,23 @@ pub struct UnansweredFetch<'a> {
 }
 
 impl UnansweredFetch<'_> {
-    /// Keeps the session, because the response is ready.
-    pub fn complete(mut self) {
-        self.id = 0;
+    /// Returns the session to the cache, because the response is ready.
+    pub fn complete(mut self, mut session: Box<FetchSession>) {
+        let id = std::mem::take(&mut self.id);
+        if id == 0 {
+            return;
+        }
+        loop {
+            let mut shard = self.cache.shard(id).lock();
+            let Some(entry) = shard.get_mut(&id) else { return };
+            if !std::mem::take(&mut entry.may_hold_retired) {
+                entry.session = Some(session);
+                return;
+            }
+            // The last reference to a partition closes its files.
+            drop(shard);
+            session.release(Partition::is_retired);
+        }
     }
 }
 
@@ -126,7 +105,7 @@ pub struct FetchSessionCache {
 
 #[derive(Debug, Default)]
 #[repr(align(64))]
-struct Shard(Mutex<HashMap<i32, CachedFetchSession>>);
+struct Shard(Mutex<OrdMap<i32, CachedFetchSession>>);
 
 #[derive(Debug, Default)]
 struct CacheUsage {
@@ -136,9 +115,15 @@ struct CacheUsage {
     last_id: i32,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct CachedFetchSession {
-    session: Arc<Mutex<FetchSession>>,
+    /// `None` while a fetch has it.
+    session: Option<Box<FetchSession>>,
+    /// Whether partitions were retired during that fetch.
+    may_hold_retired: bool,
+    by_id: bool,
+    next_epoch: i32,
+    used_at: Instant,
     /// Its share of [`CacheUsage::partitions`].
     partitions: usize,
 }
@@ -154,101 +139,123 @@ impl FetchSessionCache {
         self.usage.lock().sessions
     }
 
-    /// Finds the session of a request, or opens one.
+    /// Takes the session of a request, or opens one.
     ///
     /// # Errors
     /// The top-level error code for the response.
-    pub fn resolve(
+    pub fn begin_fetch(
         &self,
-        requested: FetchSessionRequest,
+        requested: FetchSessionRequest<'_>,
         now: Instant,
-    ) -> Result<FetchContext, ErrorCode> {
-        match requested.epoch {
-            ..=0 => Ok(self.full(requested, now)),
-            _ => self.incremental(requested, now),
+    ) -> Result<(Box<FetchSession>, UnansweredFetch<'_>), ErrorCode> {
+        let session = match requested.epoch {
+            ..=0 => self.full(requested, now),
+            _ => self.incremental(requested, now)?,
+        };
+        let id = session.id;
+        Ok((session, UnansweredFetch { cache: self, id }))
+    }
+
+    /// Makes all sessions drop the retired partitions, whose logs they would keep open. Call it
+    /// once no fetch can look those up any more.
+    pub(super) fn release_retired(&self) {
+        for Shard(shard) in self.shards.iter() {
+            for entry in shard.lock().values_mut() {
+                match &mut entry.session {
+                    Some(session) => session.release(Partition::is_retired),
+                    None => entry.may_hold_retired = true,
+                }
+            }
         }
     }
 
-    pub fn close(&self, id: i32) {
-        self.remove(&mut self.usage.lock(), id);
+    fn close(&self, id: i32) {
+        let removed = self.remove(&mut self.usage.lock(), id);
+        // Without the lock, because it visits all its partitions.
+        drop(removed);
     }
 
-    /// Returns the guard for a fetch in a session; id 0 stands for none.
-    pub fn begin_fetch(&self, id: i32) -> UnansweredFetch<'_> {
-        UnansweredFetch { cache: self, id }
-    }
-
-    fn shard(&self, id: i32) -> &Mutex<HashMap<i32, CachedFetchSession>> {
+    fn shard(&self, id: i32) -> &Mutex<OrdMap<i32, CachedFetchSession>> {
         &self.shards[id.unsigned_abs() as usize % SHARDS].0
     }
 
-    fn full(&self, mut requested: FetchSessionRequest, now: Instant) -> FetchContext {
+    fn full(&self, requested: FetchSessionRequest<'_>, now: Instant) -> Box<FetchSession> {
+        let FetchSessionRequest { by_id, access, wanted, merges_repeats, .. } = requested;
         if requested.id != 0 {
             self.close(requested.id);
         }
-        let partitions = requested.wanted.len();
-        if requested.epoch < 0 || partitions == 0 {
-            return FetchContext::Sessionless(requested.wanted);
+        let count = wanted.iter().map(|topic| topic.partitions.len()).sum();
+        let capacity = if merges_repeats { 0 } else { count };
+        let mut session = Box::new(FetchSession::new(by_id, access, capacity, now));
+        if requested.epoch == 0 && count > 0 {
+            session.id = self.reserve(by_id, count, now).unwrap_or(0);
+            session.set_access(requested.requester, access);
         }
+        for topic in wanted {
+            match session.id != 0 || merges_repeats {
+                true => session.want(topic),
+                false => session.want_once(topic),
+            }
+        }
+        session
+    }
+
+    /// Adds the entry of a new session and returns its id, unless the cache is full.
+    fn reserve(&self, by_id: bool, partitions: usize, now: Instant) -> Option<i32> {
         let mut usage = self.usage.lock();
         if !self.has_capacity(&mut usage, partitions, now) {
-            return FetchContext::Sessionless(requested.wanted);
+            return None;
         }
         let id = self.fresh_id(&mut usage);
-        let mut session = FetchSession::new(id, requested.by_id, requested.security_version, now);
-        session.want_all(&mut requested.wanted);
-        let session = Arc::new(Mutex::new(session));
         usage.sessions += 1;
         usage.partitions += partitions;
-        let cached = CachedFetchSession { session: Arc::clone(&session), partitions };
+        let cached = CachedFetchSession {
+            session: None,
+            may_hold_retired: false,
+            by_id,
+            next_epoch: 1,
+            used_at: now,
+            partitions,
+        };
         let replaced = self.shard(id).lock().insert(id, cached);
         assert!(replaced.is_none(), "two sessions have one id");
         assert!(usage.sessions <= self.slots, "the cache has too many sessions");
-        FetchContext::Full(session, requested.wanted)
+        Some(id)
     }
 
     fn incremental(
         &self,
-        mut requested: FetchSessionRequest,
+        requested: FetchSessionRequest<'_>,
         now: Instant,
-    ) -> Result<FetchContext, ErrorCode> {
-        let FetchSessionRequest { id, epoch, may_wait, security_version, .. } = requested;
-        let known = self.shard(id).lock().get(&id).cloned();
-        let CachedFetchSession { session: shared, partitions: counted } =
-            known.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
-        let mut session = shared.lock();
-        if session.by_id != requested.by_id {
+    ) -> Result<Box<FetchSession>, ErrorCode> {
+        let FetchSessionRequest { id, epoch, may_wait, max_sweep_interval, .. } = requested;
+        let mut shard = self.shard(id).lock();
+        let entry = shard.get_mut(&id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
+        if entry.by_id != requested.by_id {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
-        if session.next_epoch != epoch {
-            return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
+        let session = entry.session.take_if(|_| entry.next_epoch == epoch);
+        let mut session = session.ok_or(ErrorCode::INVALID_FETCH_SESSION_EPOCH)?;
+        entry.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
+        entry.used_at = now;
+        let counted = entry.partitions;
+        drop(shard);
+        session.is_incremental = true;
+        session.set_access(requested.requester, requested.access);
+        requested.wanted.into_iter().for_each(|topic| session.want(topic));
+        if !requested.forgotten.is_empty() {
+            session.forget_all(requested.forgotten);
         }
-        session.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
-        session.used_at = now;
-        session.want_all(&mut requested.wanted);
-        session.forget_all(&requested.forgotten);
-        // Deferred changes cost less when a waiting fetch takes them, so that comes first.
-        session.activate_changed(2 * OFFSETS_DELAY, now, |_| ());
-        session.activate_swept(requested.max_sweep_interval, now);
-        let checked_version = std::mem::replace(&mut session.security_version, security_version);
-        if !may_wait || checked_version != security_version {
-            session.activate_all();
-        }
-        let wanted = session.active_partitions();
-        let idle = may_wait
-            .then(|| IdlePartitions { session: Arc::clone(&shared), progress: session.progress() });
-        let (is_empty, partitions) = (session.partition_count() == 0, session.slot_count());
-        drop(session);
-        if is_empty {
+        session.activate_unnamed(if may_wait { max_sweep_interval } else { Duration::ZERO }, now);
+        if session.partition_count() == 0 {
             self.close(id);
-            return Ok(FetchContext::Sessionless(wanted));
-        }
-        if partitions != counted && !self.resize(id, partitions) {
+            session.id = 0;
+        } else if session.slot_count() != counted && !self.resize(id, session.slot_count()) {
             // The client continues without a session.
             self.close(id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
-        Ok(FetchContext::Incremental(shared, wanted, idle))
+        Ok(session)
     }
 
     fn has_capacity(&self, usage: &mut CacheUsage, partitions: usize, now: Instant) -> bool {
@@ -258,29 +265,24 @@ impl FetchSessionCache {
         if fits(usage) {
             return true;
         }
-        let is_idle = |entry: &CachedFetchSession| {
-            // A locked session is in use.
-            entry.session.try_lock().is_some_and(|known| now - known.used_at >= EVICT_AFTER)
-        };
+        let is_idle = |entry: &CachedFetchSession| now - entry.used_at >= EVICT_AFTER;
         let mut idle = Vec::new();
         for Shard(shard) in self.shards.iter() {
             idle.extend(shard.lock().iter().filter(|(_, it)| is_idle(it)).map(|(id, _)| *id));
         }
-        idle.into_iter().for_each(|id| self.remove(usage, id));
+        for id in idle {
+            self.remove(usage, id);
+        }
         fits(usage)
     }
 
-    fn remove(&self, usage: &mut CacheUsage, id: i32) {
-        let removed = self.shard(id).lock().remove(&id);
-        if let Some(entry) = removed {
-            assert!(
-                usage.sessions > 0 && usage.partitions >= entry.partitions,
-                "an uncounted session"
-            );
-            usage.sessions -= 1;
-            usage.partitions -= entry.partitions;
-            assert!(usage.sessions > 0 || usage.partitions == 0, "partitions without a session");
-        }
+    fn remove(&self, usage: &mut CacheUsage, id: i32) -> Option<CachedFetchSession> {
+        let entry = self.shard(id).lock().remove(&id)?;
+        assert!(usage.sessions > 0 && usage.partitions >= entry.partitions, "an uncounted session");
+        usage.sessions -= 1;
+        usage.partitions -= entry.partitions;
+        assert!(usage.sessions > 0 || usage.partitions == 0, "partitions without a session");
+        Some(entry)
     }
 
     /// Updates the size of a session. False if all of them together are too large.

@@ -1,25 +1,34 @@
-//! The partitions of one fetch session, and which of them a fetch must visit.
+//! The partitions of one fetch session, and which of them a fetch must visit. A fetch without a
+//! session has one of its own, which ends with it.
 //!
 //! A fetch skips the *idle* partitions: those that had nothing to report, and that neither the
 //! client nor the partition has signalled a change for. So its cost depends on the traffic, not on
-//! the size of the session.
+//! the size of the session. A slot becomes idle only by a visit that began while it was watched,
+//! after its signals were taken. Progress is therefore either seen by that visit or signalled.
 //!
 //! A follower rarely needs a new high watermark at once, and usually gets it with the partition's
 //! next records. Such a change is therefore *deferred*: it wakes no fetch, and is reported with
-//! others once the partition has had no records for a short time, or when a fetch times out.
+//! others once the partition has had no records for a short time, or when a fetch times out. It
+//! needs no signal, because the high watermark can move only while it is below the log end.
 
-use std::collections::HashMap;
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use milena_protocol::codec::Text;
-use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
-use parking_lot::Mutex;
-use tokio::sync::Notify;
+use milena_base::collections::OrdMap;
+use milena_protocol::api::fetch::FetchForgottenTopic;
+use milena_protocol::api::node_fetch::FetchTopic;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_runtime::security::Requester;
 
-use super::super::partition_waiters::{PartitionWaiters, ProgressWatcher};
+use super::super::partition::Partition;
+use super::super::slot_signals::SlotSignals;
 use super::super::sweep::{Sweep, sweep_interval};
+use super::slot::{
+    Deferral, FetchInterest, FetchSlot, FetchTopicKey, PartitionFetchParams, SentOffsets, SlotId,
+    UNRESOLVED,
+};
 
 /// How often deferred changes are reviewed while responses are being sent. A change is reported at
 /// the first review that no records have preceded.
@@ -30,85 +39,16 @@ const MAX_DUE: usize = 128;
 /// A session may keep this many free slots for later partitions.
 const KEPT_FREE_SLOTS: usize = 256;
 
-/// A partition as a request names it: by name up to version 12, by id from 13 on.
-#[derive(Clone, Debug, Eq)]
-pub struct FetchPartitionKey {
-    /// The topic's id; zero if the request has its name.
-    pub topic_id: Uuid,
-    /// The topic's name; empty if the request has its id.
-    pub topic: Text,
-    pub partition: PartitionIndex,
-}
-
-impl FetchPartitionKey {
-    /// Whether it names this topic.
-    #[inline]
-    pub fn has_topic(&self, topic_id: Uuid, name: &str) -> bool {
-        // An empty name has no valid address, for which `memcmp` takes a slow path.
-        self.topic_id == topic_id
-            && self.topic.len() == name.len()
-            && (name.is_empty() || self.topic == name)
-    }
-
-    /// Whether both name the same topic.
-    #[inline]
-    pub fn has_topic_of(&self, other: &Self) -> bool {
-        self.has_topic(other.topic_id, &other.topic)
-    }
-}
-
-impl PartialEq for FetchPartitionKey {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        self.partition == other.partition && self.has_topic_of(other)
-    }
-}
-
-impl Hash for FetchPartitionKey {
-    fn hash<H: Hasher>(&self, hasher: &mut H) {
-        match self.topic.is_empty() {
-            true => self.topic_id.hash(hasher),
-            false => self.topic.hash(hasher),
-        }
-        self.partition.hash(hasher);
-    }
-}
-
-/// A client's fetch parameters for a partition.
+/// What decides, besides the requester, which partitions a fetch may read and how it watches them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionFetchParams {
-    pub fetch_offset: Offset,
-    /// The leader epoch that the client knows; −1 if not provided.
-    pub current_leader_epoch: LeaderEpoch,
-    /// The epoch of the record before the fetch offset; −1 if unknown.
-    pub last_fetched_epoch: LeaderEpoch,
-    /// The newest epoch whose leader has accepted a follower's log, if the follower reports it.
-    pub followed_epoch: Option<LeaderEpoch>,
-    /// Whether a follower has no space for records.
-    pub is_full: bool,
-    /// At most this many bytes.
-    pub max_bytes: i32,
-    /// The start of a follower's log.
-    pub log_start_offset: Offset,
-    /// The high watermark that a follower knows; the largest offset if not provided (KIP-1166), or
-    /// if this broker has no use for it.
-    pub high_watermark: Offset,
-}
-
-/// A partition that a fetch reads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WantedPartition {
-    pub key: FetchPartitionKey,
-    pub params: PartitionFetchParams,
-    /// Where its session keeps it. Set by the session, and meaningless without one.
-    pub slot: usize,
-}
-
-/// The offsets that a response reports for a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SentOffsets {
-    pub high_watermark: Offset,
-    pub log_start_offset: Offset,
+pub struct FetchAccess {
+    /// The replica id of the request.
+    pub replica: NodeId,
+    /// Whether it claims to be a follower without that permission.
+    pub is_impostor: bool,
+    /// The version of the ACLs, read before any authorization.
+    pub security_version: u64,
+    pub interest: FetchInterest,
 }
 
 /// A partition's state in a response.
@@ -121,221 +61,181 @@ pub struct PartitionUpdate {
     pub must_include: bool,
 }
 
-/// The wake-ups that end a partition's idleness.
-#[derive(Clone, Copy)]
-pub struct WatchedLists<'a> {
-    /// These wake the fetch.
-    pub urgent: &'a [&'a PartitionWaiters],
-    /// This one signals a change of offsets, which is deferred. Without it, none is deferred.
-    pub deferred: Option<&'a PartitionWaiters>,
-}
-
-/// The slots whose partitions have signalled progress.
-#[derive(Debug, Default)]
-struct Signals {
-    urgent: Mutex<Vec<usize>>,
-    deferred: Mutex<Vec<usize>>,
-    added: Arc<Notify>,
-}
-
-#[derive(Debug)]
-struct SlotWatcher {
-    slot: usize,
-    is_urgent: bool,
-    signals: Arc<Signals>,
-}
-
-impl ProgressWatcher for SlotWatcher {
-    fn notify(&self) {
-        if self.is_urgent {
-            let mut urgent = self.signals.urgent.lock();
-            urgent.push(self.slot);
-            let is_first = urgent.len() == 1;
-            drop(urgent);
-            // The fetch takes all slots at once.
-            if is_first {
-                self.signals.added.notify_one();
-            }
-        } else {
-            self.signals.deferred.lock().push(self.slot);
-        }
-    }
-}
-
-/// A watcher that is reused, so that becoming idle allocates nothing.
-#[derive(Debug, Default)]
-struct Watch {
-    watcher: Option<Arc<SlotWatcher>>,
-    /// The watcher is in the partition's lists, or its signal has not been taken yet.
-    is_armed: bool,
-}
-
-impl Watch {
-    fn arm(&mut self, lists: &[&PartitionWaiters], create: impl FnOnce() -> SlotWatcher) {
-        if !std::mem::replace(&mut self.is_armed, true) {
-            // Only one list has fired, and the others must not accumulate entries.
-            if lists.len() > 1 {
-                self.watcher = None;
-            }
-            let watcher = self.watcher.get_or_insert_with(|| Arc::new(create()));
-            lists.iter().for_each(|list| list.watch(Arc::<SlotWatcher>::downgrade(watcher)));
-        }
-    }
-}
-
-#[derive(Debug)]
-struct CachedPartition {
-    wanted: WantedPartition,
-    /// `None` forces the partition into the next response.
-    sent: Option<SentOffsets>,
-    /// Partitions are read in this order. One whose records were sent goes last, so none starves.
-    turn: u64,
-    is_idle: bool,
-    /// Whether records were sent since its deferred changes were last reviewed.
-    has_sent_records: bool,
-    deferral: Deferral,
-    urgent: Watch,
-    deferred: Watch,
-}
-
-/// The state of a partition's changed offsets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Deferral {
-    None,
-    Queued,
-    /// They must not be deferred again before a response has considered them.
-    Due,
-}
-
 /// The partitions that one client fetches.
 #[derive(Debug)]
 pub struct FetchSession {
-    id: i32,
-    pub(super) next_epoch: i32,
-    pub(super) by_id: bool,
-    pub(super) used_at: Instant,
-    /// The version of the ACLs when all partitions were last visited.
-    pub(super) security_version: u64,
-    slots: Vec<Option<CachedPartition>>,
-    free_slots: Vec<usize>,
-    slot_of: HashMap<FetchPartitionKey, usize>,
+    pub(super) id: i32,
+    pub(super) is_incremental: bool,
+    by_id: bool,
+    /// For whom the partitions were resolved. Only a cached session needs it.
+    requester: Option<Requester>,
+    access: FetchAccess,
+    slots: Vec<Option<FetchSlot>>,
+    free_slots: Vec<SlotId>,
+    /// Ordered, so that no choice of keys makes a lookup slow.
+    topics: OrdMap<Arc<FetchTopicKey>, TopicSlots>,
     next_turn: u64,
-    /// Includes every slot that is not idle, possibly more than once.
-    active: Vec<usize>,
-    signals: Arc<Signals>,
-    /// An empty list to exchange for that of the signals, so that neither is allocated again.
-    spare: Vec<usize>,
+    /// Each slot that is not idle, once. Until [`Self::remove_idle`], also those that just became
+    /// idle.
+    active: Vec<SlotId>,
+    signals: SlotSignals,
+    /// The slots whose deferred changes the next review considers.
+    deferred: Vec<SlotId>,
     /// The slots whose deferred changes the next responses report.
-    due: Vec<usize>,
+    due: Vec<SlotId>,
     reviewed_at: Instant,
     sweep: Sweep,
 }
 
-impl FetchSession {
-    pub(super) fn new(id: i32, by_id: bool, security_version: u64, now: Instant) -> Self {
-        Self {
-            id,
-            next_epoch: 1,
-            by_id,
-            used_at: now,
-            security_version,
-            slots: Vec::new(),
-            free_slots: Vec::new(),
-            slot_of: HashMap::new(),
-            next_turn: 0,
-            active: Vec::new(),
-            signals: Arc::default(),
-            spare: Vec::new(),
-            due: Vec::new(),
-            reviewed_at: now,
-            sweep: Sweep::new(now),
-        }
-    }
+#[derive(Debug)]
+struct TopicSlots {
+    key: Arc<FetchTopicKey>,
+    by_index: OrdMap<PartitionIndex, SlotId>,
+}
 
+#[inline]
+fn find(slots: &mut [Option<FetchSlot>], id: SlotId) -> Option<&mut FetchSlot> {
+    slots.get_mut(id.0 as usize)?.as_mut()
+}
+
+/// The steps of a fetch.
+impl FetchSession {
+    /// Its id; 0 if it ends with this fetch.
+    #[inline]
     pub fn id(&self) -> i32 {
         self.id
     }
 
-    pub(super) fn partition_count(&self) -> usize {
-        self.slot_of.len()
+    /// Whether the response has only the partitions that have changed.
+    #[inline]
+    pub fn is_incremental(&self) -> bool {
+        self.is_incremental
     }
 
-    /// Notified when an idle partition has made progress that a fetch must see.
-    pub(super) fn progress(&self) -> Arc<Notify> {
-        Arc::clone(&self.signals.added)
+    #[inline]
+    pub fn partition_count(&self) -> usize {
+        self.slots.len() - self.free_slots.len()
     }
 
-    /// Adds or updates the partitions of a request, and sets their slots.
-    pub(super) fn want_all(&mut self, partitions: &mut [WantedPartition]) {
-        // New partitions of a topic share one copy of its name.
-        let mut topic = Text::default();
-        for wanted in partitions {
-            if let Some(&slot) = self.slot_of.get(&wanted.key) {
-                wanted.slot = slot;
-                if let Some(cached) = self.cached(slot)
-                    && std::mem::replace(&mut cached.wanted.params, wanted.params) != wanted.params
-                {
-                    self.activate(slot);
-                }
-                continue;
-            }
-            if wanted.key.topic != topic {
-                topic = wanted.key.topic.detach();
-            }
-            let key = FetchPartitionKey { topic: topic.clone(), ..wanted.key };
-            wanted.slot = self.add(key, wanted.params);
+    /// The slots to visit, in order.
+    #[inline]
+    pub fn active(&self) -> &[SlotId] {
+        &self.active
+    }
+
+    /// A slot that has been active during this fetch.
+    #[inline]
+    pub fn slot(&self, id: SlotId) -> &FetchSlot {
+        self.slots[id.0 as usize].as_ref().expect("only a new request frees a slot")
+    }
+
+    /// Sets the result of looking up a slot's partition.
+    pub fn set_partition(&mut self, id: SlotId, partition: Result<Arc<Partition>, ErrorCode>) {
+        let Some(slot) = find(&mut self.slots, id) else { return };
+        slot.unwatch(id, &self.signals);
+        (slot.partition, slot.is_in_sync) = (partition, false);
+        slot.activate(id, &mut self.active);
+    }
+
+    /// Sets [`FetchSlot::is_in_sync`].
+    #[inline]
+    pub fn set_in_sync(&mut self, id: SlotId, is_in_sync: bool) {
+        if let Some(slot) = find(&mut self.slots, id) {
+            slot.is_in_sync = is_in_sync;
         }
     }
 
-    fn add(&mut self, key: FetchPartitionKey, params: PartitionFetchParams) -> usize {
-        let slot = self.free_slots.pop().unwrap_or(self.slots.len());
-        let known = self.slot_of.insert(key.clone(), slot);
-        assert!(known.is_none(), "a partition has two slots");
-        assert!(self.cached(slot).is_none(), "a free slot has a partition");
-        self.next_turn += 1;
-        let cached = Some(CachedPartition {
-            wanted: WantedPartition { key, params, slot },
-            sent: None,
-            turn: self.next_turn,
-            is_idle: false,
-            has_sent_records: false,
-            deferral: Deferral::None,
-            urgent: Watch::default(),
-            deferred: Watch::default(),
-        });
-        match self.slots.get_mut(slot) {
-            Some(free) => *free = cached,
-            None => self.slots.push(cached),
-        }
-        self.active.push(slot);
-        slot
-    }
-
-    pub(super) fn forget_all(&mut self, keys: &[FetchPartitionKey]) {
-        for key in keys {
-            if let Some(slot) = self.slot_of.remove(key)
-                && let Some(cached) = self.slots.get_mut(slot)
-            {
-                *cached = None;
-                self.free_slots.push(slot);
+    /// Makes all active partitions signal their later progress. Returns whether some did not yet.
+    pub fn watch_active(&mut self) -> bool {
+        let mut has_added = false;
+        for &id in &self.active {
+            if let Some(slot) = find(&mut self.slots, id).filter(|it| it.watched.is_none()) {
+                slot.watch(id, self.access.interest, &mut self.signals);
+                has_added = true;
             }
         }
-        // A follower's session outlives large topics.
-        if !keys.is_empty() && self.free_slots.len() > self.slot_of.len().max(KEPT_FREE_SLOTS) {
-            self.release_free_slots();
-        }
-        assert_eq!(self.slot_of.len() + self.free_slots.len(), self.slots.len(), "a slot is lost");
+        has_added
     }
 
-    /// Releases the memory of the slots after the last partition.
-    fn release_free_slots(&mut self) {
-        let end = self.slots.iter().rposition(Option::is_some).map_or(0, |last| last + 1);
-        if end <= self.slots.len() / 2 {
-            self.slots.truncate(end);
-            self.free_slots.retain(|slot| *slot < end);
-            self.slots.shrink_to_fit();
-            self.free_slots.shrink_to_fit();
-            self.slot_of.shrink_to_fit();
+    /// Ready if a watched partition may have made progress since the last [`Self::resume`].
+    pub fn poll_progress(&self, context: &Context<'_>) -> Poll<()> {
+        self.signals.poll(context)
+    }
+
+    /// Activates the partitions that have changed during a wait. After the last wait, that includes
+    /// all whose report was deferred.
+    pub fn resume(&mut self, is_last: bool, now: Instant) {
+        if is_last {
+            self.signals.stop_waiting();
+        }
+        self.activate_changed(if is_last { Duration::ZERO } else { OFFSETS_DELAY }, now);
+    }
+
+    /// Makes fetches skip a partition in which a visit has found nothing to read, until it signals
+    /// or the client changes its parameters. Returns false if it must stay active.
+    /// Call [`Self::remove_idle`] before anything that activates slots.
+    #[inline]
+    pub fn mark_idle(&mut self, id: SlotId, offsets: SentOffsets) -> bool {
+        let Some(slot) = find(&mut self.slots, id) else { return false };
+        let (Some(sent), Some(interest)) = (slot.sent, slot.watched) else { return false };
+        let (has_changed, defers) = (offsets != sent, interest == FetchInterest::LogEnd);
+        if has_changed && (!defers || slot.deferral == Deferral::Due) {
+            return false;
+        }
+        if defers && slot.deferral != Deferral::Queued {
+            slot.deferral = Deferral::None;
+            if has_changed || offsets.high_watermark < slot.params.fetch_offset {
+                slot.deferral = Deferral::Queued;
+                self.deferred.push(id);
+            }
+        }
+        slot.is_idle = true;
+        true
+    }
+
+    /// Removes the slots that have become idle from [`Self::active`].
+    pub fn remove_idle(&mut self) {
+        self.active.retain(|id| find(&mut self.slots, *id).is_some_and(|slot| !slot.is_idle));
+    }
+
+    /// Records a partition's state for a response. Returns true if it has changed since the last
+    /// response, so that the partition must be included.
+    #[inline]
+    pub fn update(&mut self, id: SlotId, update: PartitionUpdate) -> bool {
+        let Some(slot) = find(&mut self.slots, id) else { return true };
+        // The client must also learn when the error or the divergence is over.
+        let sent = (!update.must_include).then_some(update.offsets);
+        let before = std::mem::replace(&mut slot.sent, sent);
+        if slot.deferral == Deferral::Due {
+            slot.deferral = Deferral::None;
+        }
+        if update.has_records {
+            self.next_turn += 1;
+            (slot.turn, slot.has_sent_records) = (self.next_turn, true);
+        }
+        update.has_records || update.must_include || before != sent
+    }
+}
+
+/// The changes between two fetches.
+impl FetchSession {
+    pub(super) fn new(by_id: bool, access: FetchAccess, capacity: usize, now: Instant) -> Self {
+        Self {
+            id: 0,
+            is_incremental: false,
+            by_id,
+            requester: None,
+            access,
+            slots: Vec::with_capacity(capacity),
+            free_slots: Vec::new(),
+            topics: OrdMap::new(),
+            next_turn: 0,
+            active: Vec::with_capacity(capacity),
+            signals: SlotSignals::default(),
+            deferred: Vec::new(),
+            due: Vec::new(),
+            reviewed_at: now,
+            sweep: Sweep::new(now),
         }
     }
 
@@ -344,155 +244,163 @@ impl FetchSession {
         self.slots.len()
     }
 
-    fn cached(&mut self, slot: usize) -> Option<&mut CachedPartition> {
-        self.slots.get_mut(slot)?.as_mut()
-    }
-
-    /// Makes fetches visit a slot's partition. Returns it if it was idle.
-    fn activate(&mut self, slot: usize) -> Option<&WantedPartition> {
-        let cached = self.slots.get_mut(slot)?.as_mut().filter(|cached| cached.is_idle)?;
-        cached.is_idle = false;
-        self.active.push(slot);
-        Some(&cached.wanted)
-    }
-
-    pub(super) fn activate_all(&mut self) {
-        for slot in 0..self.slots.len() {
-            self.activate(slot);
+    /// Releases all partitions, unless they were resolved with the same permissions. Any client can
+    /// name any session.
+    pub(super) fn set_access(&mut self, requester: &Requester, access: FetchAccess) {
+        if self.access != access || self.requester.as_ref() != Some(requester) {
+            self.release(|_| true);
+            (self.requester, self.access) = (Some(requester.clone()), access);
         }
     }
 
-    /// Activates the partitions that the periodic sweep is due to visit.
-    pub(super) fn activate_swept(&mut self, max_interval: Duration, now: Instant) {
+    /// Drops some partitions, so that the next request looks them up again.
+    #[cold]
+    pub(super) fn release(&mut self, is_released: fn(&Partition) -> bool) {
+        for id in (0..self.slots.len() as u32).map(SlotId) {
+            let slot = find(&mut self.slots, id);
+            if slot.is_some_and(|slot| slot.partition.as_deref().is_ok_and(is_released)) {
+                self.set_partition(id, Err(UNRESOLVED));
+            }
+        }
+    }
+
+    /// Adds partitions that no later request refers to. A repeated one is read again.
+    pub(super) fn want_once(&mut self, topic: FetchTopic) {
+        let key = FetchTopicKey::new(self.by_id, topic.topic, topic.topic_id).detach();
+        for wanted in &topic.partitions {
+            let params = PartitionFetchParams::new(wanted, self.access.interest);
+            self.active.push(SlotId(self.slots.len() as u32));
+            self.slots.push(Some(FetchSlot::new(Arc::clone(&key), wanted.partition, params, 0)));
+        }
+    }
+
+    /// Adds or updates the partitions of a topic.
+    pub(super) fn want(&mut self, topic: FetchTopic) {
+        let key = FetchTopicKey::new(self.by_id, topic.topic, topic.topic_id);
+        let known = match self.topics.get_mut(&key) {
+            Some(known) => known,
+            None if topic.partitions.is_empty() => return,
+            None => {
+                let key = key.detach();
+                let entry = self.topics.entry(Arc::clone(&key));
+                entry.or_insert(TopicSlots { key, by_index: OrdMap::new() })
+            }
+        };
+        for wanted in &topic.partitions {
+            let params = PartitionFetchParams::new(wanted, self.access.interest);
+            if let Some(&id) = known.by_index.get(&wanted.partition) {
+                if let Some(slot) = find(&mut self.slots, id).filter(|it| it.params != params) {
+                    slot.params = params;
+                    slot.activate(id, &mut self.active);
+                }
+                continue;
+            }
+            let id = self.free_slots.pop().unwrap_or_else(|| {
+                self.slots.push(None);
+                SlotId(self.slots.len() as u32 - 1)
+            });
+            self.next_turn += 1;
+            let slot = FetchSlot::new(known.key.clone(), wanted.partition, params, self.next_turn);
+            let replaced = self.slots[id.0 as usize].replace(slot);
+            assert!(replaced.is_none(), "a free slot has a partition");
+            known.by_index.insert(wanted.partition, id);
+            self.active.push(id);
+        }
+    }
+
+    pub(super) fn forget_all(&mut self, topics: Vec<FetchForgottenTopic>) {
+        for topic in topics {
+            let key = FetchTopicKey::new(self.by_id, topic.topic, topic.topic_id);
+            let Some(known) = self.topics.get_mut(&key) else { continue };
+            for id in topic.partitions.iter().filter_map(|index| known.by_index.remove(index)) {
+                let mut slot = self.slots[id.0 as usize].take().expect("a known slot is not free");
+                slot.unwatch(id, &self.signals);
+                self.free_slots.push(id);
+            }
+            if known.by_index.is_empty() {
+                self.topics.remove(&key);
+            }
+        }
+        for list in [&mut self.active, &mut self.deferred, &mut self.due] {
+            list.retain(|id| find(&mut self.slots, *id).is_some());
+        }
+        // A follower's session outlives large topics.
+        if self.free_slots.len() > self.partition_count().max(KEPT_FREE_SLOTS) {
+            self.release_free_slots();
+        }
+    }
+
+    /// Releases the memory of the slots after the last partition.
+    fn release_free_slots(&mut self) {
+        let end = self.slots.iter().rposition(Option::is_some).map_or(0, |last| last + 1);
+        if end <= self.slots.len() / 2 {
+            self.slots.truncate(end);
+            self.free_slots.retain(|id| (id.0 as usize) < end);
+            self.slots.shrink_to_fit();
+            self.free_slots.shrink_to_fit();
+        }
+    }
+
+    /// Activates the partitions that a request visits although it does not name them. A sweep
+    /// visits each within `max_sweep_interval`.
+    pub(super) fn activate_unnamed(&mut self, max_sweep_interval: Duration, now: Instant) {
+        // Deferred changes cost less when a waiting fetch takes them, so that comes first.
+        self.activate_changed(2 * OFFSETS_DELAY, now);
         let count = self.slots.len();
-        for slot in self.sweep.step(count, sweep_interval(count).min(max_interval), now) {
-            self.activate(slot);
+        for index in self.sweep.step(count, sweep_interval(count).min(max_sweep_interval), now) {
+            if let Some(slot) = &mut self.slots[index] {
+                slot.activate(SlotId(index as u32), &mut self.active);
+            }
         }
+        assert!(self.active.len() <= self.partition_count(), "a partition would be read twice");
+        self.active.sort_unstable_by_key(|id| find(&mut self.slots, *id).map_or(0, |it| it.turn));
     }
 
-    /// Activates the idle partitions that have made progress, and passes them to `activated`.
-    /// Deferred changes are reviewed if that was last done `delay` ago; zero takes them all.
-    pub(super) fn activate_changed(
-        &mut self,
-        delay: Duration,
-        now: Instant,
-        mut activated: impl FnMut(&WantedPartition),
-    ) {
-        let mut urgent = std::mem::take(&mut self.spare);
-        std::mem::swap(&mut urgent, &mut *self.signals.urgent.lock());
-        for slot in urgent.drain(..) {
-            let Some(cached) = self.cached(slot) else { continue };
-            cached.urgent.is_armed = false;
-            self.activate(slot).into_iter().for_each(&mut activated);
+    /// Activates the idle partitions that have made progress. Deferred changes are reviewed if that
+    /// was last done `delay` ago; zero takes them all.
+    fn activate_changed(&mut self, delay: Duration, now: Instant) {
+        self.signals.take(|slot, has_lapsed| {
+            let id = SlotId(slot);
+            let Some(slot) = find(&mut self.slots, id) else { return };
+            if has_lapsed {
+                slot.unwatch(id, &self.signals);
+            }
+            slot.is_in_sync = false;
+            slot.activate(id, &mut self.active);
+        });
+        if self.access.interest != FetchInterest::LogEnd {
+            return;
         }
-        self.spare = urgent;
-        if delay.is_zero()
-            || self.due.is_empty() && now.saturating_duration_since(self.reviewed_at) >= delay
-        {
-            self.reviewed_at = now;
+        let mut is_late = now.saturating_duration_since(self.reviewed_at) >= delay;
+        if delay.is_zero() || self.due.is_empty() && is_late {
+            (self.reviewed_at, is_late) = (now, delay.is_zero());
             self.review_deferred(delay.is_zero());
         }
-        let is_late = now.saturating_duration_since(self.reviewed_at) >= delay;
         let left = if is_late { 0 } else { self.due.len().saturating_sub(MAX_DUE) };
-        for slot in self.due.split_off(left) {
-            let Some(cached) = self.cached(slot) else { continue };
-            // The slot may have been queued without its watcher, which must not be listed twice.
-            (cached.deferred, cached.deferral) = (Watch::default(), Deferral::Due);
-            self.activate(slot).into_iter().for_each(&mut activated);
+        for id in self.due.drain(left..) {
+            let Some(slot) = find(&mut self.slots, id) else { continue };
+            slot.deferral = Deferral::Due;
+            slot.activate(id, &mut self.active);
         }
     }
 
     /// Makes deferred changes due, unless their partition's next records will probably carry them.
     fn review_deferred(&mut self, takes_all: bool) {
-        let mut queue = std::mem::take(&mut *self.signals.deferred.lock());
-        queue.sort_unstable();
-        queue.dedup();
-        queue.retain(|slot| {
-            let Some(cached) = self.slots.get_mut(*slot).and_then(Option::as_mut) else {
-                return false;
-            };
-            let stays = std::mem::take(&mut cached.has_sent_records) && !takes_all;
-            cached.deferral = Deferral::Queued;
+        self.deferred.retain(|id| {
+            let Some(slot) = find(&mut self.slots, *id) else { return false };
+            let stays = std::mem::take(&mut slot.has_sent_records) && !takes_all;
             if !stays {
-                self.due.push(*slot);
+                self.due.push(*id);
             }
             stays
         });
-        self.signals.deferred.lock().append(&mut queue);
     }
+}
 
-    /// The partitions that are not idle, in the order of reading.
-    pub(super) fn active_partitions(&mut self) -> Vec<WantedPartition> {
-        let slots = &self.slots;
-        let active = |slot: &usize| slots.get(*slot)?.as_ref().filter(|cached| !cached.is_idle);
-        self.active.retain(|slot| active(slot).is_some());
-        self.active.sort_unstable_by_key(|slot| active(slot).map(|cached| cached.turn));
-        self.active.dedup();
-        assert!(self.active.len() <= self.slot_of.len(), "a partition would be read twice");
-        self.active.iter().filter_map(active).map(|cached| cached.wanted.clone()).collect()
-    }
-
-    /// Makes fetches skip a partition until one of `lists` is woken or the client changes its
-    /// parameters. Returns false if it has something to report.
-    ///
-    /// `current_offsets` returns the partition's offsets, or `None` if it must be read again.
-    pub fn mark_idle(
-        &mut self,
-        wanted: &WantedPartition,
-        lists: WatchedLists<'_>,
-        current_offsets: impl FnOnce() -> Option<SentOffsets>,
-    ) -> bool {
-        let (slot, signals) = (wanted.slot, &self.signals);
-        // Another request of the session may have changed the slot since the partition was read.
-        let cached = self.slots.get_mut(slot).and_then(Option::as_mut);
-        let Some(cached) = cached.filter(|cached| cached.wanted == *wanted) else { return false };
-        let Some(sent) = cached.sent.filter(|_| cached.deferral != Deferral::Due) else {
-            return false;
-        };
-        let watcher = |is_urgent| SlotWatcher { slot, is_urgent, signals: Arc::clone(signals) };
-        cached.urgent.arm(lists.urgent, || watcher(true));
-        if let Some(list) = lists.deferred.filter(|_| cached.deferral == Deferral::None) {
-            cached.deferred.arm(&[list], || watcher(false));
+impl Drop for FetchSession {
+    fn drop(&mut self) {
+        for (id, slot) in (0..).map(SlotId).zip(&mut self.slots) {
+            slot.iter_mut().for_each(|slot| slot.unwatch(id, &self.signals));
         }
-        // Only now, so that progress is either seen here or reported to a watcher.
-        let Some(offsets) = current_offsets() else {
-            // The partition may have been replaced, and its lists would never be woken again.
-            (cached.urgent, cached.deferred) = Default::default();
-            return false;
-        };
-        if offsets != sent {
-            if lists.deferred.is_none() {
-                return false;
-            }
-            if std::mem::replace(&mut cached.deferral, Deferral::Queued) == Deferral::None {
-                signals.deferred.lock().push(slot);
-            }
-        }
-        cached.is_idle = true;
-        true
-    }
-
-    /// Records a partition's state for a response. Returns true if it has changed since the last
-    /// response, so that the partition must be included.
-    pub fn update(&mut self, wanted: &WantedPartition, update: PartitionUpdate) -> bool {
-        self.next_turn += 1;
-        let turn = self.next_turn;
-        let Some(cached) = self.cached(wanted.slot).filter(|it| it.wanted.key == wanted.key) else {
-            return true;
-        };
-        // The client must also learn when the error or the divergence is over.
-        let sent = (!update.must_include).then_some(update.offsets);
-        let before = std::mem::replace(&mut cached.sent, sent);
-        if cached.deferral == Deferral::Due {
-            cached.deferral = Deferral::None;
-        }
-        if update.has_records {
-            (cached.turn, cached.has_sent_records) = (turn, true);
-        }
-        let has_changed = update.has_records || update.must_include || before != sent;
-        if has_changed {
-            self.activate(wanted.slot);
-        }
-        has_changed
     }
 }

@@ -1,313 +1,433 @@
-use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use std::future::poll_fn;
+use std::net::{IpAddr, Ipv4Addr};
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
 
-use super::super::partition_waiters::PartitionWaiters;
+use milena_protocol::api::node_fetch::FetchPartition;
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
+use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
+
 use super::super::sweep::{max_follower_sweep_interval, sweep_interval};
+use super::session::OFFSETS_DELAY;
 use super::*;
 
-fn key(partition: i32) -> FetchPartitionKey {
-    FetchPartitionKey {
-        topic_id: Uuid::ZERO,
-        topic: "t".into(),
-        partition: PartitionIndex(partition),
+type Request = FetchSessionRequest<'static>;
+
+static REQUESTERS: LazyLock<[Requester; 2]> = LazyLock::new(|| {
+    [1, 2].map(|host| Requester::anonymous(IpAddr::V4(Ipv4Addr::new(127, 0, 0, host))))
+});
+
+/// Partitions and their fetch offsets.
+fn wanted(partitions: impl IntoIterator<Item = (i32, i64)>) -> Vec<FetchTopic> {
+    let partitions = partitions.into_iter().map(|(index, offset)| FetchPartition {
+        partition: PartitionIndex(index),
+        fetch_offset: Offset(offset),
+        ..Default::default()
+    });
+    vec![FetchTopic { topic: "t".into(), partitions: partitions.collect(), ..Default::default() }]
+}
+
+fn forgotten(partitions: Range<i32>) -> Vec<FetchForgottenTopic> {
+    let partitions = partitions.map(PartitionIndex).collect();
+    vec![FetchForgottenTopic { topic: "t".into(), partitions, ..Default::default() }]
+}
+
+/// A follower's request.
+fn requested(id: i32, epoch: i32, partitions: impl IntoIterator<Item = i32>) -> Request {
+    let (replica, interest) = (NodeId(2), FetchInterest::LogEnd);
+    Request {
+        id,
+        epoch,
+        by_id: false,
+        wanted: wanted(partitions.into_iter().map(|index| (index, 0))),
+        forgotten: vec![],
+        merges_repeats: false,
+        may_wait: true,
+        max_sweep_interval: Duration::MAX,
+        requester: &REQUESTERS[0],
+        access: FetchAccess { replica, is_impostor: false, security_version: 0, interest },
     }
 }
 
-/// A partition of a session that was opened with partitions from 0 on.
-fn wanted(partition: i32, offset: i64) -> WantedPartition {
-    let params = PartitionFetchParams {
-        is_full: false,
-        fetch_offset: Offset(offset),
-        current_leader_epoch: LeaderEpoch::NONE,
-        last_fetched_epoch: LeaderEpoch::NONE,
-        followed_epoch: None,
-        max_bytes: 100,
-        log_start_offset: Offset::NONE,
-        high_watermark: Offset(i64::MAX),
-    };
-    WantedPartition { key: key(partition), params, slot: partition as usize }
+/// Runs a whole fetch.
+fn fetch<T>(
+    sessions: &FetchSessionCache,
+    request: Request,
+    now: Instant,
+    work: impl FnOnce(&mut FetchSession) -> T,
+) -> Result<T, ErrorCode> {
+    let (mut session, unanswered) = sessions.begin_fetch(request, now)?;
+    let result = work(&mut session);
+    session.remove_idle();
+    unanswered.complete(session);
+    Ok(result)
+}
+
+/// The session id of a request's response.
+fn id_for(sessions: &FetchSessionCache, request: Request) -> Result<i32, ErrorCode> {
+    fetch(sessions, request, Instant::now(), |session| session.id())
+}
+
+fn open(sessions: &FetchSessionCache, count: i32) -> i32 {
+    id_for(sessions, requested(0, 0, 0..count)).unwrap()
+}
+
+fn active(session: &mut FetchSession) -> Vec<i32> {
+    session.remove_idle();
+    session.active().iter().map(|id| session.slot(*id).index.0).collect()
+}
+
+fn offsets(high_watermark: i64) -> SentOffsets {
+    SentOffsets { high_watermark: Offset(high_watermark), log_start_offset: Offset::ZERO }
+}
+
+fn without_records(high_watermark: i64) -> PartitionUpdate {
+    PartitionUpdate { offsets: offsets(high_watermark), has_records: false, must_include: false }
+}
+
+fn with_records(high_watermark: i64) -> PartitionUpdate {
+    PartitionUpdate { has_records: true, ..without_records(high_watermark) }
 }
 
 /// A client must not be able to exhaust memory with partitions, which need not even exist.
 #[test]
 fn all_sessions_together_have_a_bound_of_partitions() {
-    let sessions = FetchSessionCache::new(10);
-    let now = Instant::now();
-    let half: Vec<i32> = (0..MAX_PARTITIONS as i32 / 2).collect();
-    let first = sessions.resolve(requested(0, 0, &half), now).unwrap();
-    let FetchContext::Full(first, _) = first else { panic!("{first:?}") };
-    let id = first.lock().id();
-    assert!(matches!(sessions.resolve(requested(0, 0, &half), now), Ok(FetchContext::Full(..))));
-    let one_more = sessions.resolve(requested(0, 0, &[1]), now);
-    assert!(matches!(one_more, Ok(FetchContext::Sessionless(_))));
-    let grown = sessions.resolve(requested(id, 1, &[-1]), now).map(|_| ());
+    let (sessions, half) = (FetchSessionCache::new(10), MAX_PARTITIONS as i32 / 2);
+    assert_eq!([half, half, 1].map(|count| open(&sessions, count)), [1, 2, 0]);
+    let grown = id_for(&sessions, requested(1, 1, [-1]));
     assert_eq!(grown, Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
-    assert!(matches!(sessions.resolve(requested(0, 0, &[1]), now), Ok(FetchContext::Full(..))));
+    assert_ne!(open(&sessions, 1), 0);
 }
 
 #[test]
 fn a_session_releases_the_memory_of_many_forgotten_partitions() {
     let sessions = FetchSessionCache::new(1);
-    let session = open(&sessions, &(0..1_000).collect::<Vec<_>>());
-    let (id, forgotten) = (session.lock().id(), (2..1_000).map(key).collect());
-    let request = FetchSessionRequest { forgotten, ..requested(id, 1, &[]) };
-    sessions.resolve(request, Instant::now()).unwrap();
-    sessions.resolve(requested(id, 2, &[7]), Instant::now()).unwrap();
+    let id = open(&sessions, 1_000);
+    id_for(&sessions, Request { forgotten: forgotten(2..1_000), ..requested(id, 1, []) }).unwrap();
+    assert_eq!(fetch(&sessions, requested(id, 2, [7]), Instant::now(), active), Ok(vec![0, 1, 7]));
     assert_eq!(sessions.usage.lock().partitions, 3);
-    assert_eq!(indexes(&session.lock().active_partitions()), [0, 1, 7]);
-}
-
-fn requested(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionRequest {
-    let wanted = partitions.iter().map(|p| wanted(*p, 0)).collect();
-    FetchSessionRequest {
-        id,
-        epoch,
-        by_id: false,
-        wanted,
-        forgotten: vec![],
-        may_wait: true,
-        max_sweep_interval: Duration::MAX,
-        security_version: 0,
-    }
-}
-
-fn open(sessions: &FetchSessionCache, partitions: &[i32]) -> Arc<Mutex<FetchSession>> {
-    match sessions.resolve(requested(0, 0, partitions), Instant::now()) {
-        Ok(FetchContext::Full(session, _)) => session,
-        other => panic!("{other:?}"),
-    }
-}
-
-fn indexes(partitions: &[WantedPartition]) -> Vec<i32> {
-    partitions.iter().map(|wanted| wanted.key.partition.0).collect()
-}
-
-fn without_records(high_watermark: i64) -> PartitionUpdate {
-    let offsets =
-        SentOffsets { high_watermark: Offset(high_watermark), log_start_offset: Offset::ZERO };
-    PartitionUpdate { offsets, has_records: false, must_include: false }
 }
 
 /// A wrong id or epoch must not give access to another client's session.
 #[test]
 fn ids_and_epochs_are_checked() {
     let sessions = FetchSessionCache::new(10);
-    let session = open(&sessions, &[0, 1]);
-    let id = session.lock().id();
-    let now = Instant::now();
-    let code = |requested| sessions.resolve(requested, now).err();
-    assert_eq!(code(requested(id + 1, 1, &[])), Some(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
-    assert_eq!(code(requested(id, 2, &[])), Some(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
-    assert_eq!(code(requested(id, 1, &[])), None);
-    assert_eq!(code(requested(id, 1, &[])), Some(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
-    let by_id = FetchSessionRequest { by_id: true, ..requested(id, 2, &[]) };
+    let id = open(&sessions, 2);
+    let code = |requested| id_for(&sessions, requested).err();
+    assert_eq!(code(requested(id + 1, 1, [])), Some(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
+    assert_eq!(code(requested(id, 2, [])), Some(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
+    assert_eq!(code(requested(id, 1, [])), None);
+    assert_eq!(code(requested(id, 1, [])), Some(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
+    let by_id = Request { by_id: true, ..requested(id, 2, []) };
     assert_eq!(code(by_id), Some(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR));
+}
+
+#[test]
+fn the_next_epoch_is_valid_only_after_the_response() {
+    let sessions = FetchSessionCache::new(10);
+    let id = open(&sessions, 1);
+    let next = || id_for(&sessions, requested(id, 2, []));
+    let early = fetch(&sessions, requested(id, 1, []), Instant::now(), |_| next()).unwrap();
+    assert_eq!((early, next()), (Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH), Ok(id)));
 }
 
 #[test]
 fn an_update_returns_whether_a_partition_has_changed() {
     let sessions = FetchSessionCache::new(10);
-    let session = open(&sessions, &[0]);
-    let mut session = session.lock();
-    assert!(session.update(&wanted(0, 0), without_records(5)));
-    assert!(!session.update(&wanted(0, 0), without_records(5)));
-    assert!(session.update(&wanted(0, 0), without_records(6)));
+    let (mut session, _fetch) = sessions.begin_fetch(requested(0, 0, [0]), Instant::now()).unwrap();
+    assert!(session.update(SlotId(0), without_records(5)));
+    assert!(!session.update(SlotId(0), without_records(5)));
+    assert!(session.update(SlotId(0), without_records(6)));
+    assert!(session.update(SlotId(0), with_records(6)));
     assert!(
-        session.update(&wanted(0, 0), PartitionUpdate { has_records: true, ..without_records(6) })
-    );
-    assert!(
-        session.update(&wanted(0, 0), PartitionUpdate { must_include: true, ..without_records(6) })
+        session.update(SlotId(0), PartitionUpdate { must_include: true, ..without_records(6) })
     );
     // The client must learn that the error is over, although the offsets are the same.
-    assert!(session.update(&wanted(0, 0), without_records(6)));
-    assert!(!session.update(&wanted(0, 0), without_records(6)));
+    assert!(session.update(SlotId(0), without_records(6)));
+    assert!(!session.update(SlotId(0), without_records(6)));
 }
 
 /// This keeps a busy partition from starving the others.
 #[test]
 fn partitions_with_sent_records_move_to_the_end() {
-    let sessions = FetchSessionCache::new(10);
-    let session = open(&sessions, &[0, 1, 2]);
-    session
-        .lock()
-        .update(&wanted(0, 0), PartitionUpdate { has_records: true, ..without_records(1) });
-    assert_eq!(indexes(&session.lock().active_partitions()), [1, 2, 0]);
+    let (sessions, now) = (FetchSessionCache::new(10), Instant::now());
+    let id = open(&sessions, 3);
+    fetch(&sessions, requested(id, 1, []), now, |it| it.update(SlotId(0), with_records(1)))
+        .unwrap();
+    assert_eq!(fetch(&sessions, requested(id, 2, []), now, active), Ok(vec![1, 2, 0]));
 }
 
 #[test]
 fn forgetting_the_last_partition_closes_the_session() {
     let sessions = FetchSessionCache::new(10);
-    let session = open(&sessions, &[0]);
-    let id = session.lock().id();
-    let ask = FetchSessionRequest { forgotten: vec![key(0)], ..requested(id, 1, &[]) };
-    assert!(matches!(sessions.resolve(ask, Instant::now()), Ok(FetchContext::Sessionless(_))));
+    let request = Request { forgotten: forgotten(0..1), ..requested(open(&sessions, 1), 1, []) };
+    assert_eq!(id_for(&sessions, request), Ok(0));
     assert_eq!(sessions.count(), 0);
 }
 
 #[test]
 fn the_cache_is_bounded_and_evicts_the_idle() {
     let sessions = FetchSessionCache::new(1);
-    let _first = open(&sessions, &[0]);
-    let full = sessions.resolve(requested(0, 0, &[1]), Instant::now());
-    assert!(matches!(full, Ok(FetchContext::Sessionless(_))));
+    assert_eq!([open(&sessions, 1), open(&sessions, 1)], [1, 0]);
     let later = Instant::now() + EVICT_AFTER * 2;
-    assert!(matches!(sessions.resolve(requested(0, 0, &[1]), later), Ok(FetchContext::Full(..))));
+    assert_eq!(fetch(&sessions, requested(0, 0, [1]), later, |it| it.id()), Ok(2));
 }
 
 #[test]
 fn a_cancelled_fetch_closes_its_session() {
     let sessions = FetchSessionCache::new(10);
-    let id = open(&sessions, &[0]).lock().id();
-    sessions.begin_fetch(id).complete();
+    let id = open(&sessions, 1);
     assert_eq!(sessions.count(), 1);
-    drop(sessions.begin_fetch(id));
+    drop(sessions.begin_fetch(requested(id, 1, []), Instant::now()));
     assert_eq!(sessions.count(), 0);
 }
 
-/// A session whose 600 partitions are all idle, at high watermark 0.
+/// A follower's session whose 600 slots are all idle, at high watermark 0.
 struct IdleSession {
     sessions: FetchSessionCache,
-    session: Arc<Mutex<FetchSession>>,
     opened_at: Instant,
-    /// The urgent and the deferred list of each partition.
-    lists: Vec<[PartitionWaiters; 2]>,
+    /// Those of the first slots. The other slots share the last one.
+    partitions: [Arc<Partition>; 3],
+    _disk: (LogDirectory, tempfile::TempDir),
 }
 
 impl IdleSession {
     fn new() -> Self {
-        let sessions = FetchSessionCache::new(1);
-        let session = open(&sessions, &(0..600).collect::<Vec<_>>());
-        let opened_at = session.lock().used_at;
-        let lists = (0..600).map(|_| Default::default()).collect();
-        let idle = Self { sessions, session, opened_at, lists };
-        for partition in 0..600 {
-            idle.session.lock().update(&wanted(partition, 0), without_records(0));
-            assert!(idle.mark_idle(&wanted(partition, 0), Some(0)));
-        }
+        let root = tempfile::tempdir().unwrap();
+        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+        let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
+        let partitions = [0, 1, 2].map(PartitionIndex).map(|index| {
+            let log =
+                directory.open_log("t", Uuid::from_u128(9 << 64), index, LogConfig::default());
+            Arc::new(Partition::led_alone(directory.id(), log.unwrap()))
+        });
+        let (sessions, opened_at) = (FetchSessionCache::new(1), Instant::now());
+        let idle = Self { sessions, opened_at, partitions, _disk: (directory, root) };
+        idle.fetch(requested(0, 0, 0..600), Duration::ZERO, |session| {
+            for id in (0..600).map(SlotId) {
+                session.set_partition(id, Ok(Arc::clone(&idle.partitions[id.0.min(2) as usize])));
+                session.update(id, without_records(0));
+            }
+            session.watch_active();
+            assert!((0..600).all(|slot| session.mark_idle(SlotId(slot), offsets(0))));
+        });
         idle
     }
 
-    fn mark_idle(&self, wanted: &WantedPartition, high_watermark: Option<i64>) -> bool {
-        let [urgent, deferred] = &self.lists[wanted.slot];
-        let lists = WatchedLists { urgent: &[urgent], deferred: Some(deferred) };
-        let offsets = high_watermark.map(|offset| without_records(offset).offsets);
-        self.session.lock().mark_idle(wanted, lists, || offsets)
+    fn request(&self, partitions: impl IntoIterator<Item = (i32, i64)>) -> Request {
+        let epoch = self.sessions.shard(1).lock().get(&1).unwrap().next_epoch;
+        Request { wanted: wanted(partitions), ..requested(1, epoch, []) }
     }
 
-    fn request(&self, wanted: &[WantedPartition]) -> FetchSessionRequest {
-        let session = self.session.lock();
-        let request = requested(session.id(), session.next_epoch, &[]);
-        FetchSessionRequest { wanted: wanted.to_vec(), ..request }
-    }
-
-    /// Returns the partitions that a request visits, `after` the session was opened.
-    fn visit(
+    /// Runs a fetch, `after` the session was opened.
+    fn fetch<T>(
         &self,
-        request: FetchSessionRequest,
+        request: Request,
         after: Duration,
-    ) -> (Vec<i32>, Option<IdlePartitions>) {
-        match self.sessions.resolve(request, self.opened_at + after) {
-            Ok(FetchContext::Incremental(_, wanted, idle)) => (indexes(&wanted), idle),
-            other => panic!("{other:?}"),
-        }
+        work: impl FnOnce(&mut FetchSession) -> T,
+    ) -> T {
+        fetch(&self.sessions, request, self.opened_at + after, work).unwrap()
+    }
+
+    /// Begins a fetch that names no partition.
+    fn begin(&self) -> (Box<FetchSession>, UnansweredFetch<'_>) {
+        self.sessions.begin_fetch(self.request([]), self.opened_at).unwrap()
+    }
+
+    fn visited_after(&self, after: Duration) -> Vec<i32> {
+        self.fetch(self.request([]), after, active)
+    }
+
+    /// Acknowledges a record of some partitions, which is not committed yet.
+    fn acknowledge(&self, partitions: Range<i32>) {
+        self.fetch(self.request(partitions.clone().map(|it| (it, 1))), Duration::ZERO, |session| {
+            partitions.for_each(|it| assert!(session.mark_idle(SlotId(it as u32), offsets(0))));
+        });
+    }
+
+    fn wake(&self, partition: usize) {
+        self.partitions[partition].log_end_waiters().wake();
+    }
+
+    /// The session's references to a partition, and its entries in that partition's list.
+    fn ties(&self, partition: usize) -> (usize, usize) {
+        let partition = &self.partitions[partition];
+        (Arc::strong_count(partition) - 1, partition.log_end_waiters().count())
     }
 }
 
 #[test]
 fn a_fetch_visits_only_partitions_with_new_parameters_or_progress() {
     let idle = IdleSession::new();
-    assert!(idle.visit(idle.request(&[]), Duration::ZERO).0.is_empty());
-    idle.lists[7][0].wake();
-    assert_eq!(idle.visit(idle.request(&[wanted(3, 1), wanted(4, 0)]), Duration::ZERO).0, [3, 7]);
+    assert!(idle.visited_after(Duration::ZERO).is_empty());
+    idle.wake(1);
+    assert_eq!(idle.fetch(idle.request([(3, 1), (4, 0)]), Duration::ZERO, active), [1, 3]);
 }
 
 #[tokio::test]
 async fn a_waiting_fetch_learns_of_progress_in_a_skipped_partition_once() {
     let idle = IdleSession::new();
-    let skipped = idle.visit(idle.request(&[]), Duration::ZERO).1.unwrap();
-    for partition in [7, 7, 9] {
-        idle.lists[partition][0].wake();
+    let (mut session, _fetch) = idle.begin();
+    for woken in [&[0, 0, 1][..], &[1]] {
+        woken.iter().for_each(|partition| idle.wake(*partition));
+        poll_fn(|context| session.poll_progress(context)).await;
+        session.resume(false, idle.opened_at);
+        assert_eq!(active(&mut session), [0, 1]);
+        assert!(session.mark_idle(SlotId(1), offsets(0)));
+        assert_eq!(active(&mut session), [0]);
     }
-    assert_eq!(skipped.changed().await, [wanted(7, 0), wanted(9, 0)]);
-    assert!(idle.mark_idle(&wanted(9, 0), Some(0)));
-    idle.lists[9][0].wake();
-    assert_eq!(skipped.changed().await, [wanted(9, 0)], "its watcher was not armed again");
-    assert_eq!(idle.visit(idle.request(&[]), Duration::ZERO).0, [7, 9]);
 }
 
 #[test]
-fn a_partition_that_changed_since_its_read_stays_active() {
+fn a_partition_that_changed_during_its_visit_is_visited_again() {
     let idle = IdleSession::new();
-    idle.visit(idle.request(&[wanted(1, 1), wanted(2, 1)]), Duration::ZERO);
-    assert!(!idle.mark_idle(&wanted(1, 1), None));
-    assert!(!idle.mark_idle(&wanted(2, 0), Some(0)));
-    assert_eq!(idle.visit(idle.request(&[]), Duration::ZERO).0, [1, 2]);
+    idle.fetch(idle.request([(1, 1)]), Duration::ZERO, |session| {
+        idle.wake(1);
+        assert!(session.mark_idle(SlotId(1), offsets(0)));
+    });
+    assert_eq!(idle.visited_after(Duration::ZERO), [1]);
+}
+
+/// A follower that has left the ISR can return only if its fetches are recorded.
+#[test]
+fn a_signal_puts_a_followers_membership_in_doubt() {
+    let idle = IdleSession::new();
+    let (mut session, _fetch) = idle.begin();
+    session.set_in_sync(SlotId(1), true);
+    idle.wake(1);
+    session.resume(false, idle.opened_at);
+    assert!(!session.slot(SlotId(1)).is_in_sync);
+}
+
+#[test]
+fn a_busy_partition_stops_signalling_a_session_until_that_returns() {
+    let idle = IdleSession::new();
+    (0..10).for_each(|_| idle.wake(1));
+    assert_eq!(idle.ties(1), (1, 0));
+    let (mut session, _fetch) = idle.begin();
+    assert!(!session.mark_idle(SlotId(1), offsets(0)), "nothing would signal it");
+    assert!(session.watch_active());
+    assert_eq!(idle.ties(1), (1, 1));
+}
+
+#[test]
+fn forgotten_partitions_and_closed_sessions_leave_no_waiters() {
+    let idle = IdleSession::new();
+    idle.fetch(Request { forgotten: forgotten(0..1), ..idle.request([]) }, Duration::ZERO, active);
+    assert_eq!([idle.ties(0), idle.ties(1)], [(0, 0), (1, 1)]);
+    idle.sessions.close(1);
+    assert_eq!([idle.ties(1), idle.ties(2)], [(0, 0); 2]);
+}
+
+#[test]
+fn a_session_releases_a_partition_that_is_retired_between_or_during_fetches() {
+    let idle = IdleSession::new();
+    let retire = |partition: usize| {
+        idle.partitions[partition].retire();
+        idle.sessions.release_retired();
+    };
+    retire(0);
+    assert_eq!([idle.ties(0), idle.ties(1)], [(0, 0), (1, 1)]);
+    idle.fetch(idle.request([]), Duration::ZERO, |_| retire(1));
+    assert_eq!(idle.ties(1), (0, 0));
+    assert_eq!(idle.visited_after(Duration::ZERO), [0, 1]);
+}
+
+#[test]
+fn a_request_with_other_permissions_gets_no_resolved_partition() {
+    let changes: [fn(&mut Request); 4] = [
+        |request| request.requester = &REQUESTERS[1],
+        |request| request.access.security_version = 1,
+        |request| request.access.replica = NodeId::NONE,
+        |request| request.access.is_impostor = true,
+    ];
+    for change in changes {
+        let idle = IdleSession::new();
+        let mut request = idle.request([]);
+        change(&mut request);
+        assert_eq!(idle.fetch(request, Duration::ZERO, |_| idle.ties(2)), (0, 0));
+    }
 }
 
 #[test]
 fn changed_offsets_are_deferred_once_and_reported_at_the_timeout() {
     let idle = IdleSession::new();
-    idle.lists[5][1].wake();
-    assert!(idle.mark_idle(&wanted(6, 0), Some(1)));
-    let (visited, skipped) = idle.visit(idle.request(&[]), Duration::ZERO);
-    assert!(visited.is_empty(), "{visited:?}");
-    assert_eq!(indexes(&skipped.unwrap().take_all_changed()), [5, 6]);
-    assert!(!idle.mark_idle(&wanted(6, 0), Some(1)));
-    assert!(idle.session.lock().update(&wanted(6, 0), without_records(1)));
-    assert!(idle.mark_idle(&wanted(6, 0), Some(1)));
+    idle.acknowledge(5..6);
+    let (mut session, _fetch) = idle.begin();
+    assert!(session.mark_idle(SlotId(6), offsets(1)));
+    assert!(active(&mut session).is_empty());
+    session.resume(true, idle.opened_at);
+    assert_eq!(active(&mut session), [5, 6]);
+    assert!(!session.mark_idle(SlotId(6), offsets(1)));
+    assert!(session.update(SlotId(6), without_records(1)));
+    assert!(session.mark_idle(SlotId(6), offsets(1)));
+}
+
+#[test]
+fn a_partition_is_reviewed_until_its_high_watermark_has_reached_the_end() {
+    let idle = IdleSession::new();
+    idle.acknowledge(5..6);
+    let (mut session, _fetch) = idle.begin();
+    let counts = [0, 0, 1, 1].map(|high_watermark| {
+        session.resume(true, idle.opened_at);
+        let count = session.active().len();
+        session.update(SlotId(5), without_records(high_watermark));
+        assert!(session.mark_idle(SlotId(5), offsets(high_watermark)));
+        session.remove_idle();
+        count
+    });
+    assert_eq!(counts, [1, 1, 1, 0]);
 }
 
 #[test]
 fn deferred_offsets_are_reported_to_a_session_that_never_waits() {
     let idle = IdleSession::new();
-    idle.lists[599][1].wake();
-    assert!(idle.visit(idle.request(&[]), 2 * OFFSETS_DELAY).0.contains(&599));
+    idle.acknowledge(599..600);
+    assert!(idle.visited_after(2 * OFFSETS_DELAY).contains(&599));
 }
 
 #[test]
 fn deferred_offsets_wait_for_the_next_records_of_a_partition_with_traffic() {
     let idle = IdleSession::new();
-    let with_records = PartitionUpdate { has_records: true, ..without_records(0) };
-    idle.session.lock().update(&wanted(599, 0), with_records);
-    assert!(idle.mark_idle(&wanted(599, 0), Some(1)));
-    assert!(!idle.visit(idle.request(&[]), 2 * OFFSETS_DELAY).0.contains(&599));
-    assert!(idle.visit(idle.request(&[]), 4 * OFFSETS_DELAY).0.contains(&599));
+    idle.fetch(idle.request([]), Duration::ZERO, |it| it.update(SlotId(599), with_records(0)));
+    idle.acknowledge(599..600);
+    assert!(!idle.visited_after(2 * OFFSETS_DELAY).contains(&599));
+    assert!(idle.visited_after(4 * OFFSETS_DELAY).contains(&599));
+}
+
+/// How many of 600 deferred changes become active at each of these multiples of the delay.
+fn deferred_counts<const N: usize>(steps: [u32; N]) -> [usize; N] {
+    let idle = IdleSession::new();
+    idle.acknowledge(0..600);
+    let (mut session, _fetch) = idle.begin();
+    steps.map(|step| {
+        let before = session.active().len();
+        session.resume(false, idle.opened_at + OFFSETS_DELAY * step);
+        session.active().len() - before
+    })
 }
 
 #[test]
 fn many_deferred_offsets_are_spread_over_responses() {
-    let idle = IdleSession::new();
-    idle.lists.iter().for_each(|[_, deferred]| deferred.wake());
-    let mut counts = [0; 6];
-    for count in &mut counts {
-        let now = idle.opened_at + OFFSETS_DELAY;
-        idle.session.lock().activate_changed(OFFSETS_DELAY, now, |_| *count += 1);
-    }
-    assert_eq!(counts, [128, 128, 128, 128, 88, 0]);
+    assert_eq!(deferred_counts([1; 6]), [128, 128, 128, 128, 88, 0]);
 }
 
 #[test]
 fn rare_responses_do_not_hold_back_deferred_offsets() {
-    let idle = IdleSession::new();
-    idle.lists.iter().for_each(|[_, deferred]| deferred.wake());
-    let mut counts = [0; 2];
-    for (step, count) in (1..).zip(&mut counts) {
-        let now = idle.opened_at + OFFSETS_DELAY * step;
-        idle.session.lock().activate_changed(OFFSETS_DELAY, now, |_| *count += 1);
-    }
-    assert_eq!(counts, [128, 472]);
+    assert_eq!(deferred_counts([1, 2]), [128, 472]);
 }
 
 #[test]
 fn all_partitions_are_visited_periodically_after_acl_changes_and_without_a_wait() {
-    let count = |change: fn(&mut FetchSessionRequest), after| {
+    let count = |change: fn(&mut Request), after| {
         let idle = IdleSession::new();
-        let mut request = idle.request(&[]);
+        let mut request = idle.request([]);
         change(&mut request);
-        idle.visit(request, after).0.len()
+        idle.fetch(request, after, active).len()
     };
     assert_eq!(count(|_| {}, sweep_interval(600) / 2), 300);
     assert_eq!(count(|_| {}, sweep_interval(600)), 600);
-    assert_eq!(count(|request| request.security_version = 1, Duration::ZERO), 600);
+    assert_eq!(count(|request| request.access.security_version = 1, Duration::ZERO), 600);
     assert_eq!(count(|request| request.may_wait = false, Duration::ZERO), 600);
 }
 
@@ -317,6 +437,6 @@ fn a_short_lag_time_makes_a_follower_sweep_in_time() {
     let idle = IdleSession::new();
     let (max_lag, max_wait) = (Duration::from_millis(600), Duration::from_millis(500));
     let max_sweep_interval = max_follower_sweep_interval(max_lag, max_wait);
-    let request = FetchSessionRequest { max_sweep_interval, ..idle.request(&[]) };
-    assert_eq!(idle.visit(request, (max_lag - max_wait) / 2).0.len(), 600);
+    let request = Request { max_sweep_interval, ..idle.request([]) };
+    assert_eq!(idle.fetch(request, (max_lag - max_wait) / 2, active).len(), 600);
 }

@@ -45,7 +45,7 @@ impl Partition {
         let log_start = LeaderInput::LogStart(self.reader.offsets().log_start_offset);
         self.state.lock(Work::Delete).step(&self.context, log_start);
         self.free_space(&start);
-        self.progress.wake();
+        self.wake_all();
         Ok(self.reader.offsets().log_start_offset)
     }
 
@@ -106,7 +106,7 @@ impl Partition {
         }
         let removed = start.apply_retention(now)?.len();
         if removed > 0 {
-            self.progress.wake();
+            self.wake_all();
         }
         Ok(removed)
     }

@@ -126,7 +126,7 @@ impl Partition {
         let log_start = self.reader.offsets().log_start_offset;
         self.state.lock(Work::Delete).step(&self.context, LeaderInput::LogStart(log_start));
         if log_start != offsets.log_start_offset {
-            self.progress.wake();
+            self.wake_all();
         }
         Ok(())
     }

@@ -19,6 +19,7 @@ use milena_storage::{LogDirectory, RecordValidation, StorageError};
 use parking_lot::{Mutex, RwLock};
 
 use super::context::ReplicaContext;
+use super::fetch_session::FetchSessionCache;
 use super::fetcher::{FetcherManager, LaneSizing};
 use super::incomplete_replicas::IncompleteReplicas;
 use super::log_config::TopicConfigs;
@@ -53,6 +54,7 @@ pub struct ReplicaManager {
     /// The targets of the moves, persisted for the next start.
     move_targets: RequestedDirectories,
     registry: PartitionRegistry,
+    fetch_sessions: FetchSessionCache,
     shared: Arc<ReplicaContext>,
     lanes: Arc<FetcherManager>,
     lane_sizing: LaneSizing,
@@ -112,6 +114,7 @@ impl ReplicaManager {
         let max_lag = resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS);
         let lane_sizing = LaneSizing::new(directories.len());
         let fetchers = lane_sizing.count(&resolver, 0);
+        let sessions = resolver.broker(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
         let ids = directories.iter().map(|directory| directory.id()).collect();
         let shared = ReplicaContext::new(node, quota_windows(&resolver), ids);
         shared.throttles().set_limits(throttled_rates(&resolver));
@@ -130,6 +133,7 @@ impl ReplicaManager {
             move_targets: RequestedDirectories::of_moves(&directories),
             directories: DataDirectories::new(directories),
             registry: PartitionRegistry::default(),
+            fetch_sessions: FetchSessionCache::new(sessions),
             shared: Arc::new(shared),
             lanes: Arc::new(FetcherManager::new(fetchers)),
             lane_sizing,
@@ -227,6 +231,12 @@ impl ReplicaManager {
     /// `replica.lag.time.max.ms`.
     pub fn max_lag(&self) -> Duration {
         self.max_lag
+    }
+
+    /// The sessions of those that fetch from this broker.
+    #[inline]
+    pub fn fetch_sessions(&self) -> &FetchSessionCache {
+        &self.fetch_sessions
     }
 
     /// The lanes in which this broker fetches from its leaders.

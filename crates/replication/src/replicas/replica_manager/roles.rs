@@ -336,6 +336,7 @@ impl ReplicaManager {
         }
         // Only now, so that they can be fenced if the disk holds up their retirement.
         self.registry.remove(partitions.iter().map(|hosted| hosted.key()));
+        self.fetch_sessions.release_retired();
         partitions.into_iter().for_each(|hosted| self.queues[directory].removed.add(hosted));
     }
 
@@ -352,6 +353,7 @@ impl ReplicaManager {
         warn!(partition = %hosted, "opening the offline log again, to fetch what it lost");
         self.registry.remove([hosted.key()]);
         self.retire(hosted);
+        self.fetch_sessions.release_retired();
         hosted.mark_incomplete();
         self.incomplete.with(|replicas| replicas.remove(&hosted.key()));
         if let Some(directory) = self.directories.find(hosted.directory_id()) {
