@@ -2,8 +2,8 @@
 //!
 //! | thread | when | work |
 //! |---|---|---|
-//! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records, or journals them (`slow_logs`); writes the checkpoints every fifth second |
-//! | save | every second, or on a log's request | measures the free space, unlinks, bounds recovery, parks and releases idle logs |
+//! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records, or journals them (`slow_logs`); parks unchanged logs; writes the checkpoints every 5 to 60 seconds, by their size |
+//! | save | every second, or on a log's request | measures the free space, unlinks, bounds recovery, shrinks and releases idle logs |
 //! | write | when a chunk of the write buffer is full | writes it to its segment |
 //! | pages | when a log grows | allocates space, populates pages and creates the next segment's file ahead of the writer |
 //! | read | when a reader is sequential | loads and verifies the batches ahead of it |
@@ -18,12 +18,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use milena_base::collections::OrdSet;
 use milena_base::sort::StableSort;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};
 
-use super::idle_logs::{self, IdleBudget};
+use super::idle_logs::{self, IDLE_SECONDS, IdleBudget, UNCHANGED_SECONDS};
 use crate::directory::slow_logs::SlowLogs;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::map::budget::excess_maps;
@@ -36,11 +37,11 @@ use crate::environment::{
 };
 use crate::error::StorageError;
 use crate::log::state::{LogState, URGENT_BYTES};
-use crate::log::tail_checkpoint::SaveScope;
+use crate::log::tail_checkpoint::{SaveScope, WORTH_SAVING_BYTES};
 use crate::space::Purpose;
 use crate::space::SpaceState;
 
-/// Ticks between two writes of the synced checkpoint files.
+/// The fewest ticks between two writes of the synced checkpoint files.
 const CHECKPOINT_TICKS: u32 = 5;
 /// The number of unsynced logs from which one `syncfs` is cheaper than syncing each.
 const SYNC_ALL_LOGS: usize = 32;
@@ -53,8 +54,10 @@ const SWEEP_TIME: Duration = Duration::from_millis(250);
 const UNLINK_TIME: Duration = Duration::from_secs(1);
 /// The part of a file that leaves the page cache in one step.
 const EVICT_STEP_BYTES: u64 = 4 << 20;
-/// Unsaved bytes that are worth saving at a tick.
-const WORTH_SAVING_BYTES: u64 = 256 << 10;
+/// The unsaved bytes that recovery reads from memory in about the time that a save takes.
+const WORTH_SAVING_CACHED_BYTES: u64 = 1 << 20;
+/// The unsaved bytes of all logs from which a tick saves fewer than that.
+const MAX_UNSAVED_BYTES: u64 = 1 << 30;
 
 #[derive(Debug)]
 pub(crate) struct LogRegistry {
@@ -62,6 +65,15 @@ pub(crate) struct LogRegistry {
     logs: Mutex<OpenLogs>,
     unlinks: Mutex<PendingUnlinks>,
     slow_logs: SlowLogs,
+    saved: Mutex<SavedLogs>,
+}
+
+/// The logs whose newest tail marks may not be in the tail checkpoint.
+#[derive(Debug, Default)]
+struct SavedLogs {
+    logs: OrdSet<LogNumber>,
+    /// When the file was last written for such logs, in seconds of the environment's clock.
+    written_at: u32,
 }
 
 #[derive(Debug, Default)]
@@ -81,8 +93,8 @@ struct PendingUnlinks {
 
 impl LogRegistry {
     pub(crate) fn new(environment: Arc<DirectoryEnvironment>) -> Self {
-        let (logs, unlinks, slow_logs) = Default::default();
-        Self { environment, logs, unlinks, slow_logs }
+        let (logs, unlinks, slow_logs, saved) = Default::default();
+        Self { environment, logs, unlinks, slow_logs, saved }
     }
 
     pub(crate) fn find(&self, key: &TopicPartition) -> Option<Arc<LogState>> {
@@ -135,7 +147,7 @@ impl LogRegistry {
         numbers.iter().filter_map(of).filter(is_usable).collect()
     }
 
-    fn active_logs(&self) -> Vec<Arc<LogState>> {
+    pub(super) fn active_logs(&self) -> Vec<Arc<LogState>> {
         let numbers = self.environment.maintenance.active_logs();
         let states = self.by_numbers(&numbers);
         if states.len() < numbers.len() {
@@ -148,10 +160,13 @@ impl LogRegistry {
         states
     }
 
-    /// One round of the sync thread.
+    /// Makes the records of all logs durable.
     pub(crate) fn sync(&self, writes_ledger: bool) -> Result<(), StorageError> {
-        let awake = self.active_logs();
-        for state in &awake {
+        self.sync_logs(&self.active_logs(), writes_ledger)
+    }
+
+    fn sync_logs(&self, awake: &[Arc<LogState>], writes_ledger: bool) -> Result<(), StorageError> {
+        for state in awake {
             state.active().age();
             state.reads.tick();
             // Appends read no clock, and get their time from this call.
@@ -177,7 +192,7 @@ impl LogRegistry {
         }
         // A link may lead to another file system, which `syncfs` does not cover.
         let flushed = flush_each(dirty.into_iter().chain(linked));
-        let written = if writes_ledger { self.write_checkpoints(&awake) } else { Ok(()) };
+        let written = if writes_ledger { self.write_checkpoints(awake) } else { Ok(()) };
         // Also if a full disk has failed one of those, because the marks need no space.
         self.environment.sync_marks().and(flushed).and(written)
     }
@@ -185,12 +200,16 @@ impl LogRegistry {
     fn write_checkpoints(&self, awake: &[Arc<LogState>]) -> Result<(), StorageError> {
         self.write_outdated_checkpoints()?;
         self.write_changed_log_starts()?;
-        if !awake.is_empty() {
-            awake.iter().for_each(|state| state.record_checkpoints());
-            self.write_checkpoint(CheckpointFile::RecoveryPoint, DurabilityLevel::PowerLoss)?;
-            self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)?;
+        awake.iter().for_each(|state| state.record_checkpoints());
+        let checkpoints = &self.environment.checkpoints;
+        if !checkpoints.take_progress() {
+            return Ok(());
         }
-        Ok(())
+        self.write_checkpoint(CheckpointFile::RecoveryPoint, DurabilityLevel::PowerLoss)
+            .and_then(|()| {
+                self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)
+            })
+            .inspect_err(|_| checkpoints.mark_progress())
     }
 
     fn write_changed_log_starts(&self) -> Result<(), StorageError> {
@@ -204,11 +223,13 @@ impl LogRegistry {
     }
 
     /// Frees space in the sync journal, and creates or removes it. Call it after a round of syncs.
-    pub(crate) fn maintain_journal(&self, sweep_time: Duration) -> Result<(), StorageError> {
+    pub(crate) fn maintain_journal(
+        &self,
+        awake: &[Arc<LogState>],
+        sweep_time: Duration,
+    ) -> Result<(), StorageError> {
         let environment = &self.environment;
-        if self.slow_logs.are_journaled() {
-            self.slow_logs.sweep(environment, &self.active_logs(), sweep_time)?;
-        }
+        self.slow_logs.sweep(environment, awake, sweep_time)?;
         environment.sync_journal.tick(&environment.marks, self.slow_logs.are_journaled())
     }
 
@@ -280,14 +301,15 @@ impl LogRegistry {
         // What is left is for the metadata and for deletions. A start reads more instead.
         let environment = &self.environment;
         if environment.space.is_full() && environment.available_bytes(Purpose::Compaction)? == 0 {
-            self.release_parked();
+            self.retire_parked(false);
             self.unmap_idle();
             return Ok(());
         }
-        let mut saved: Vec<Arc<LogState>> = Vec::new();
+        let mut has_saved = false;
         let mut save = |state: &Arc<LogState>, scope| match state.save_as(scope) {
             Ok(()) => {
-                saved.push(Arc::clone(state));
+                self.saved.lock().logs.insert(state.number);
+                has_saved = true;
                 Ok(())
             }
             Err(StorageError::Deleted | StorageError::Full) => Ok(()),
@@ -300,19 +322,36 @@ impl LogRegistry {
             // together have as much to recover as a single one may have.
             let worth_saving =
                 || awake.iter().filter(|it| it.unsaved_bytes() >= WORTH_SAVING_BYTES);
-            let is_due = worth_saving().map(|it| it.unsaved_bytes()).sum::<u64>() >= URGENT_BYTES;
+            let due_bytes = match worth_saving().map(|it| it.unsaved_bytes()).sum::<u64>() {
+                0..URGENT_BYTES => u64::MAX,
+                URGENT_BYTES..MAX_UNSAVED_BYTES => WORTH_SAVING_CACHED_BYTES,
+                _ => WORTH_SAVING_BYTES,
+            };
             // Recovery reads what went through the write buffer from the disk, which is slower.
-            worth_saving()
-                .filter(|state| is_due || state.active().has_bypassed_cache(state.unsaved_bytes()))
-                .try_for_each(|state| save(state, SaveScope::Recovery))?;
-            self.release_parked();
-            saved.extend(idle_logs::retire(&awake, excess_maps()));
+            let is_due = |state: &&Arc<LogState>| {
+                let bytes = state.unsaved_bytes();
+                bytes >= due_bytes || state.active().has_bypassed_cache(bytes)
+            };
+            worth_saving().filter(is_due).try_for_each(|state| save(state, SaveScope::Recovery))?;
+            self.retire_parked(true);
             self.unmap_idle();
         }
-        if !saved.is_empty() {
-            self.write_checkpoint(CheckpointFile::Tail, DurabilityLevel::ProcessCrash)?;
+        self.write_tail_marks(has_saved)
+    }
+
+    /// Writes the tail checkpoint for the saved logs, and removes the files of their older saves.
+    /// Idle logs can wait for that, because what they have to recover does not grow.
+    fn write_tail_marks(&self, is_urgent: bool) -> Result<(), StorageError> {
+        let (mut saved, now) = (self.saved.lock(), self.environment.seconds());
+        let due_at = saved.written_at + self.environment.checkpoints.write_interval_seconds();
+        if saved.logs.is_empty() || !is_urgent && now < due_at {
+            return Ok(());
         }
-        for state in saved {
+        self.write_checkpoint(CheckpointFile::Tail, DurabilityLevel::ProcessCrash)?;
+        saved.written_at = now;
+        let numbers = Vec::from_iter(std::mem::take(&mut saved.logs));
+        drop(saved);
+        for state in self.by_numbers(&numbers) {
             match state.forget_older_saves() {
                 Ok(()) | Err(StorageError::Deleted | StorageError::Full) => {}
                 Err(error) => return Err(error),
@@ -327,31 +366,41 @@ impl LogRegistry {
         self.unlink_due(Instant::now());
     }
 
-    /// Releases the parked logs that are too old, or whose maps or space are needed.
-    fn release_parked(&self) {
-        let environment = &self.environment;
-        let parked = environment.maintenance.parked_logs();
+    /// Takes from the parked logs what they have kept for too long, or what others need.
+    fn retire_parked(&self, may_save: bool) {
+        let (environment, space) = (&self.environment, &self.environment.space);
+        let (parked, now) = (environment.maintenance.parked_logs(), environment.seconds());
         if parked.is_empty() {
             return;
         }
-        let free_bytes = environment.space.available_bytes(Purpose::Records).unwrap_or(u64::MAX);
+        let unmapped = idle_logs::select_for_unmapping(&parked, excess_maps());
+        self.retire(unmapped, |state| state.unmap_if_parked().map(|()| false));
+        let shrunk = idle_logs::select_for_shrinking(&parked, now);
+        let free_bytes = space.available_bytes(Purpose::Records).unwrap_or(u64::MAX);
         let budget =
-            IdleBudget { now: environment.seconds(), excess_maps: excess_maps(), free_bytes };
-        self.release(idle_logs::select_for_release(parked, budget));
+            IdleBudget { now, free_bytes, is_short: space.current().state != SpaceState::Fine };
+        self.retire(idle_logs::select_for_release(parked, budget), |state| {
+            state.release_if_idle(0)
+        });
+        if may_save {
+            self.retire(shrunk, |state| state.shrink_if_idle(IDLE_SECONDS));
+        }
     }
 
     /// Trims the parked logs with the most unused space, which a copy of the directory would have.
     pub(super) fn release_largest_parked(&self) {
-        self.release(idle_logs::select_for_stop(self.environment.maintenance.parked_logs()));
+        let largest = idle_logs::select_for_stop(self.environment.maintenance.parked_logs());
+        self.retire(largest, |state| state.release_if_idle(0));
     }
 
-    fn release(&self, parked: Vec<LogNumber>) {
-        let environment = &self.environment;
+    /// Applies `step` to parked logs. It returns whether it may have saved the log.
+    fn retire(&self, parked: Vec<LogNumber>, step: fn(&LogState) -> Result<bool, StorageError>) {
         for number in parked {
-            match self.by_numbers(&[number]).first() {
+            match self.by_numbers(&[number]).first().map(|state| step(state)) {
+                Some(Ok(true)) => _ = self.saved.lock().logs.insert(number),
                 // After a failure the log is still parked, and is selected again.
-                Some(state) => drop(state.release_if_idle(0)),
-                None => environment.maintenance.mark_idle(number),
+                Some(_) => {}
+                None => self.environment.maintenance.mark_idle(number),
             }
         }
     }
@@ -438,14 +487,14 @@ impl LogRegistry {
     }
 
     /// Notes whether background work has to yield. The metadata log grows on an idle node too.
-    pub(super) fn sample_appends(&self) {
-        let logs = self.active_logs().into_iter().filter(|log| !log.topic_id.is_reserved());
+    pub(super) fn sample_appends(&self, awake: &[Arc<LogState>]) {
+        let logs = awake.iter().filter(|log| !log.topic_id.is_reserved());
         self.environment.appends.sample(logs.map(|log| log.log_end().0).fold(0, i64::wrapping_add));
     }
 
     pub(crate) fn run_sync(&self) {
         self.environment.space.replenish();
-        let mut ticks = 0u32;
+        let (mut ticks, mut checkpoint_tick) = (0u32, 0u32);
         let mut tick_at = Instant::now() + SYNC_INTERVAL;
         loop {
             match self.environment.maintenance.wait_for_sync(tick_at) {
@@ -456,11 +505,24 @@ impl LogRegistry {
                 SyncCall::Tick => {
                     ticks = ticks.wrapping_add(1);
                     let is_ledgers = ticks.is_multiple_of(CHECKPOINT_TICKS);
-                    self.sample_appends();
-                    let _ = self.sync(is_ledgers);
+                    let interval = || self.environment.checkpoints.write_interval_seconds();
+                    let writes_all =
+                        is_ledgers && ticks.wrapping_sub(checkpoint_tick) >= interval();
+                    let awake = self.active_logs();
+                    self.sample_appends(&awake);
+                    if writes_all {
+                        checkpoint_tick = ticks;
+                    } else if is_ledgers {
+                        // Until the checkpoints follow, only the marks have the high watermarks.
+                        awake.iter().for_each(|state| state.refresh_durable_mark());
+                    }
+                    let _ = self.sync_logs(&awake, writes_all);
                     tick_at = Instant::now() + SYNC_INTERVAL;
-                    let _ = self.maintain_journal(SWEEP_TIME);
+                    let _ = self.maintain_journal(&awake, SWEEP_TIME);
+                    idle_logs::park(&awake, UNCHANGED_SECONDS, excess_maps());
                     if is_ledgers {
+                        let _ = self.write_outdated_checkpoints();
+                        let _ = self.write_changed_log_starts();
                         self.environment.probe();
                         self.environment.space.replenish();
                     }

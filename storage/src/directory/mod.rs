@@ -43,6 +43,7 @@ use crate::directory::names::{
 use crate::directory::previous_process::LossWitness;
 use crate::directory::replay::undelivered::UndeliveredFiles;
 use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::map::budget::excess_maps;
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::background::BackgroundPacer;
@@ -460,8 +461,10 @@ impl LogDirectory {
         let awake = maintenance.active_logs();
         self.registry.environment.write_buffer.maintain()?;
         self.registry.sync(false)?;
-        self.registry.maintain_journal(Duration::MAX)?;
+        self.registry.maintain_journal(&self.registry.active_logs(), Duration::MAX)?;
         self.registry.save(&awake)?;
+        // No sooner, so that the speed of a simulation does not change its steps.
+        idle_logs::park(&self.registry.active_logs(), idle_logs::IDLE_SECONDS, excess_maps());
         self.registry.save(&[])?;
         self.registry.sync(true)?;
         self.registry.write_checkpoint(CheckpointFile::Tail, DurabilityLevel::ProcessCrash)?;

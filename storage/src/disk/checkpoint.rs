@@ -11,7 +11,6 @@
 //! every instant either the old or the new file exists in full. A file that cannot be parsed counts
 //! as absent, because everything in a checkpoint can be rebuilt from the log.
 
-use std::fmt::Write;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -20,6 +19,8 @@ use std::path::Path;
 use crate::disk::paths::with_suffix;
 use crate::disk::verified_writes::is_full;
 use crate::disk::{Disk, OpenMode};
+
+const READ_BACK_BYTES: usize = 64 << 10;
 
 /// The kind of failure that a replaced file must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,10 +65,10 @@ pub fn replace_atomically(
 /// about to be replaced.
 fn check_written(file: &File, content: &[u8]) -> io::Result<()> {
     let mut is_same = usize::try_from(file.metadata()?.len()).is_ok_and(|len| len == content.len());
-    let mut found = [0; 4096];
-    for (index, expected) in content.chunks(found.len()).enumerate() {
+    let mut found = vec![0; content.len().min(READ_BACK_BYTES)];
+    for (index, expected) in content.chunks(READ_BACK_BYTES).enumerate() {
         let Some(found) = found.get_mut(..expected.len()).filter(|_| is_same) else { break };
-        file.read_exact_at(found, (index * 4096) as u64)?;
+        file.read_exact_at(found, (index * READ_BACK_BYTES) as u64)?;
         is_same = found == expected;
     }
     let error = || io::Error::other("a checkpoint file does not read back as it was written");
@@ -76,17 +77,12 @@ fn check_written(file: &File, content: &[u8]) -> io::Result<()> {
 
 /// Formats lines as a checkpoint.
 pub fn render(lines: impl Iterator<Item = String>) -> String {
-    let mut body = String::new();
-    let mut count = 0usize;
-    for line in lines {
-        count += 1;
-        body.push_str(&line);
-        body.push('\n');
-    }
-    let mut text = String::with_capacity(body.len() + 16);
-    let _ = write!(text, "0\n{count}\n");
-    text.push_str(&body);
-    text
+    with_header(&lines.map(|line| line + "\n").collect::<String>())
+}
+
+/// As [`render`], for lines that end in a newline each.
+pub(crate) fn with_header(lines: &str) -> String {
+    format!("0\n{}\n{lines}", lines.matches('\n').count())
 }
 
 /// Returns the fields of each line, or `None` if the text is not a complete checkpoint.

@@ -27,6 +27,7 @@
 //! may accept records only after the earlier log's lines are gone from the files: see
 //! [`CheckpointStore::purge_stale_entries`].
 
+use std::fmt::{self, Write as _};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -43,6 +44,9 @@ use crate::disk::checkpoint::{self, DurabilityLevel};
 const CHECKSUM_TOPIC: &str = "__milena_checksum";
 /// The line that only releases which maintain the logs' marks write.
 const MARKS_LINE: &str = "__milena_marks 0 -1";
+/// The rate at which periodic writes render a file, up to Kafka's interval for recovery points.
+const LINES_PER_SECOND: usize = 500;
+const MAX_INTERVAL_SECONDS: usize = 60;
 
 /// Identifies the kernel and mount that hold the directory's page cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,6 +147,8 @@ pub(crate) struct CheckpointStore {
     writing: Mutex<()>,
     /// Whether log start offsets were written but not yet made durable.
     log_start_changed: AtomicBool,
+    /// Whether recovery points or high watermarks were recorded since their periodic write.
+    has_progress: AtomicBool,
     /// Whether the files have lines of deleted or truncated logs, which would count as losses.
     is_outdated: AtomicBool,
     /// Whether Kafka or an earlier release was the last to write the recovery points.
@@ -196,6 +202,7 @@ impl CheckpointStore {
             settling: Mutex::new(()),
             writing: Mutex::new(()),
             log_start_changed: AtomicBool::new(false),
+            has_progress: AtomicBool::new(false),
             is_outdated: AtomicBool::new(false),
             is_inherited,
             outdates_marks,
@@ -245,6 +252,21 @@ impl CheckpointStore {
     /// Returns whether log start offsets need to be made durable, and clears the flag.
     pub(crate) fn take_log_start_changed(&self) -> bool {
         self.log_start_changed.swap(false, Ordering::AcqRel)
+    }
+
+    pub(crate) fn mark_progress(&self) {
+        self.has_progress.store(true, Ordering::Release);
+    }
+
+    /// Returns whether recovery points or high watermarks were recorded, and clears the flag.
+    pub(crate) fn take_progress(&self) -> bool {
+        self.has_progress.swap(false, Ordering::AcqRel)
+    }
+
+    /// The least time between two writes of a file on which nothing relies, in seconds. It grows
+    /// with the file, which is written whole for one changed line.
+    pub(crate) fn write_interval_seconds(&self) -> u32 {
+        (self.marks.lock().len() / LINES_PER_SECOND).min(MAX_INTERVAL_SECONDS) as u32
     }
 
     pub(crate) fn mark_outdated(&self) {
@@ -308,24 +330,20 @@ impl CheckpointStore {
         let replaces_foreign_tails =
             page == CheckpointFile::Tail && self.has_foreign_tails.load(Ordering::Acquire);
         let survives = if replaces_foreign_tails { DurabilityLevel::PowerLoss } else { survives };
-        let mut lines = Vec::new();
         let lowerings = self.lowerings(page);
         let included = lowerings.count.load(Ordering::SeqCst);
-        for (TopicPartition { topic, partition }, marks) in self.marks.lock().iter() {
-            lines.extend(write_line(page, marks).map(|line| format!("{topic} {partition} {line}")));
-            if page == CheckpointFile::Tail
-                && let Some(checksum) = marks.tail.and_then(|tail| tail.epochs_checksum)
-            {
-                lines.push(format!("{topic} {partition} epochs {checksum}"));
-            }
+        let mut lines = String::new();
+        for (log, marks) in self.marks.lock().iter() {
+            write_lines(&mut lines, page, log, marks).map_err(io::Error::other)?;
         }
         if page == CheckpointFile::RecoveryPoint {
-            lines.push(MARKS_LINE.to_owned());
+            lines.extend([MARKS_LINE, "\n"]);
         }
         if !matches!(page, CheckpointFile::FirstDirty | CheckpointFile::Tail) {
-            lines.push(checksum_line(lines.iter()));
+            let checksum = checksum_line(&lines);
+            lines.extend([checksum.as_str(), "\n"]);
         }
-        let body = checkpoint::render(lines.into_iter());
+        let body = checkpoint::with_header(&lines);
         let text = if page == CheckpointFile::Tail {
             let KernelIdentity { boot, mount } = &self.kernel;
             format!("milena 1 {boot} {mount} {:08x}\n{body}", crc32fast::hash(body.as_bytes()))
@@ -348,13 +366,8 @@ impl CheckpointStore {
     }
 }
 
-fn checksum_line(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
-    let mut hasher = crc32fast::Hasher::new();
-    for line in lines {
-        hasher.update(line.as_ref().as_bytes());
-        hasher.update(b"\n");
-    }
-    format!("{CHECKSUM_TOPIC} 0 -{}", u64::from(hasher.finalize()) + 1)
+fn checksum_line(lines: &str) -> String {
+    format!("{CHECKSUM_TOPIC} 0 -{}", u64::from(crc32fast::hash(lines.as_bytes())) + 1)
 }
 
 /// Returns the rows of a file without its checksum row, or `None` if the checksum does not match.
@@ -362,7 +375,9 @@ fn verify_rows(mut rows: Vec<Vec<&str>>) -> Option<Vec<Vec<&str>>> {
     let is_checksum =
         |row: &mut Vec<&str>| matches!(row[..], [CHECKSUM_TOPIC, _, crc] if crc.starts_with('-'));
     let Some(stored) = rows.pop_if(is_checksum) else { return Some(rows) };
-    (stored.join(" ") == checksum_line(rows.iter().map(|row| row.join(" ")))).then_some(rows)
+    let mut lines = String::new();
+    rows.iter().for_each(|row| lines.extend([row.join(" ").as_str(), "\n"]));
+    (stored.join(" ") == checksum_line(&lines)).then_some(rows)
 }
 
 /// Returns the lines of an intact tail checkpoint, and whether `kernel` wrote them.
@@ -409,25 +424,20 @@ fn read_line(page: CheckpointFile, fields: &[&str], marks: &mut LogCheckpoints) 
     Some(())
 }
 
-fn write_line(page: CheckpointFile, marks: &LogCheckpoints) -> Option<String> {
-    match page {
-        CheckpointFile::RecoveryPoint => marks.recovery_point.map(|offset| offset.to_string()),
-        CheckpointFile::LogStart => marks.log_start.map(|offset| offset.to_string()),
-        CheckpointFile::HighWatermark => marks.high_watermark.map(|offset| offset.to_string()),
-        CheckpointFile::FirstDirty => marks.first_dirty.map(|offset| offset.to_string()),
-        CheckpointFile::Tail => marks.tail.map(|tail| {
-            format!(
-                "{} {} {} {} {} {} {}",
-                tail.topic_id,
-                tail.offset,
-                tail.segment,
-                tail.position,
-                u8::from(tail.has_producers),
-                tail.largest_timestamp,
-                tail.largest_offset,
-            )
-        }),
-    }
+fn write_lines(
+    lines: &mut String,
+    page: CheckpointFile,
+    TopicPartition { topic, partition }: &TopicPartition,
+    marks: &LogCheckpoints,
+) -> fmt::Result {
+    let Some(offset) = marks.offset_in(page) else { return Ok(()) };
+    let Some(tail) = marks.tail.as_ref().filter(|_| page == CheckpointFile::Tail) else {
+        return writeln!(lines, "{topic} {partition} {offset}");
+    };
+    let TailMark { topic_id, segment, position, largest_timestamp, largest_offset, .. } = tail;
+    write!(lines, "{topic} {partition} {topic_id} {offset} {segment} {position} ")?;
+    writeln!(lines, "{} {largest_timestamp} {largest_offset}", u8::from(tail.has_producers))?;
+    tail.epochs_checksum.map_or(Ok(()), |crc| writeln!(lines, "{topic} {partition} epochs {crc}"))
 }
 
 #[cfg(test)]

@@ -120,6 +120,11 @@ impl DirectoryEnvironment {
         LogNumber(self.next_log.fetch_add(1, Ordering::Relaxed))
     }
 
+    /// The number of logs that this process has opened here, including deleted ones.
+    pub(crate) fn opened_log_count(&self) -> u64 {
+        self.next_log.load(Ordering::Relaxed)
+    }
+
     /// Moves a log's bytes from the write buffer and the sync journal to its segments, so that the
     /// next process copies none back. Call it before the log's files are changed in any way other
     /// than by an append. Blocks.
@@ -204,8 +209,8 @@ pub(crate) struct MaintenanceQueue {
 #[derive(Debug, Default)]
 struct MaintenanceRequests {
     /// Logs that are synced and saved every second.
-    awake: HashSet<LogNumber>,
-    /// Idle logs with an attached writer.
+    awake: OrdSet<LogNumber>,
+    /// Idle logs that are not released.
     parked: HashMap<LogNumber, ParkedLog>,
     /// Logs with mapped segments that could be unmapped.
     mapped: HashSet<LogNumber>,
@@ -216,14 +221,25 @@ struct MaintenanceRequests {
     stopping: bool,
 }
 
-/// An idle log that keeps its map and its allocated space.
+/// An idle log that keeps its allocated space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ParkedLog {
     pub(crate) log: LogNumber,
     /// In seconds of the environment's clock.
     pub(crate) appended_at: u32,
-    /// The space that releasing it frees.
+    /// The space that releasing it frees, as far as that is known.
     pub(crate) spare_bytes: u64,
+    /// Whether it still has its writer's map.
+    pub(crate) is_mapped: bool,
+    pub(crate) shrinking: Shrinking,
+}
+
+/// Whether a parked log has been saved, and has given back what only a busy one needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shrinking {
+    Needless,
+    Pending,
+    Done,
 }
 
 /// Logs that must be synced before the next periodic sync, with their deadlines.
@@ -273,6 +289,14 @@ impl MaintenanceQueue {
         let mut requests = self.requests.lock();
         requests.awake.remove(&parked.log);
         requests.parked.insert(parked.log, parked);
+    }
+
+    /// Notes that a parked log is about to lose its map. Returns false if it is not parked.
+    pub(crate) fn mark_unmapped(&self, log: LogNumber) -> bool {
+        let mut requests = self.requests.lock();
+        let Some(parked) = requests.parked.get_mut(&log) else { return false };
+        parked.is_mapped = false;
+        true
     }
 
     /// The parked logs, in any order.
@@ -354,11 +378,9 @@ impl MaintenanceQueue {
         self.requests.lock().stopping
     }
 
-    /// Logs that are neither parked nor released.
+    /// Logs that are neither parked nor released, sorted by number.
     pub(crate) fn active_logs(&self) -> Vec<LogNumber> {
-        let mut logs: Vec<_> = self.requests.lock().awake.iter().copied().collect();
-        logs.sort_unstable();
-        logs
+        self.requests.lock().awake.iter().copied().collect()
     }
 
     /// Logs that mapped something since the last call.

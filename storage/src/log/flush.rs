@@ -364,6 +364,7 @@ impl LogState {
             marks.recovery_point = Some(point);
             marks.high_watermark = Some(watermark);
         });
+        self.environment.checkpoints.mark_progress();
     }
 }
 

@@ -1,14 +1,18 @@
 //! What a log without appends keeps. `directory/idle_logs` decides when.
 //!
-//! | state | visited every second | map and allocated space | next append |
-//! |---|---|---|---|
-//! | active | yes | kept | cheap |
-//! | parked | no | kept | cheap |
-//! | released | no | given back | opens, maps and extends the file |
+//! | state | visited every second | map | allocated space | next append |
+//! |---|---|---|---|---|
+//! | active | yes | kept | kept | cheap |
+//! | parked | no | kept unless maps are scarce | kept | cheap with the map |
+//! | released | no | given back | given back | opens, maps and extends the file |
+//!
+//! Parking touches no file. If a log was busy, it is *shrunk* later: it is saved, and gives back
+//! its chunk of the write buffer, its next segment and its page tables.
 
 use parking_lot::MutexGuard;
 
-use crate::environment::ParkedLog;
+use crate::disk::map::page_cache::LOAD_BLOCK_BYTES;
+use crate::environment::{ParkedLog, Shrinking};
 use crate::error::StorageError;
 use crate::log::growth_rate::NextSegment;
 use crate::log::state::{LogState, LogTail};
@@ -20,20 +24,74 @@ impl LogState {
             && self.recovery_point() >= self.log_end()
     }
 
-    /// Parks an idle log, or releases it if it has no writer. Returns whether the log is idle.
-    pub(crate) fn park_if_idle(&self, idle_seconds: u32) -> Result<bool, StorageError> {
-        let Some(mut tail) = self.save_if_idle(idle_seconds)? else { return Ok(false) };
+    /// Parks an idle log, or releases it if it has nothing to give back.
+    pub(crate) fn park_if_idle(&self, idle_seconds: u32) -> Result<(), StorageError> {
+        if !self.is_idle(idle_seconds) {
+            return Ok(());
+        }
+        let (end, is_worth_saving) = (self.log_end(), self.is_worth_saving());
+        let tail = self.tail.lock();
+        self.ensure_available()?;
+        if self.log_end() != end || !self.is_idle(idle_seconds) {
+            return Ok(());
+        }
+        // The sync thread will no longer age the newest bytes.
+        let active = self.active();
+        active.end_fresh_bytes();
+        let was_busy = is_worth_saving
+            || active.is_buffered()
+            || tail.buffering.has_chunk()
+            || tail.writer.is_some() && active.size() >= LOAD_BLOCK_BYTES as u64
+            || !matches!(tail.next, NextSegment::Unprepared);
+        match (was_busy, tail.writer.is_some()) {
+            (false, false) if tail.is_trimmed => return self.release(tail),
+            (false, true) => self.park(tail, Shrinking::Needless),
+            _ => self.park(tail, Shrinking::Pending),
+        }
+        Ok(())
+    }
+
+    /// Shrinks and parks an idle log, or releases it if it has no writer. Returns whether the log
+    /// is idle.
+    pub(crate) fn shrink_if_idle(&self, idle_seconds: u32) -> Result<bool, StorageError> {
+        let Some(tail) = self.save_if_idle(idle_seconds)? else { return Ok(false) };
         let Some(writer) = &tail.writer else { return self.release(tail).map(|()| true) };
         let map = writer.map().clone();
-        let is_kept = self.config.load().preallocate;
-        let spare_bytes = if is_kept { 0 } else { (writer.allocated() - map.published()) as u64 };
-        tail.is_parked = true;
-        let parked = ParkedLog { log: self.number, appended_at: self.appended_at(), spare_bytes };
-        self.environment.maintenance.mark_parked(parked);
-        drop(tail);
+        self.park(tail, Shrinking::Done);
         map.unmap_pages();
-        self.record_checkpoints();
         Ok(true)
+    }
+
+    fn park(&self, mut tail: MutexGuard<'_, LogTail>, shrinking: Shrinking) {
+        let trimmed = tail.writer.as_ref().filter(|_| !self.config.load().preallocate);
+        self.environment.maintenance.mark_parked(ParkedLog {
+            log: self.number,
+            appended_at: self.appended_at(),
+            spare_bytes: trimmed.map_or(0, |it| it.allocated() - it.map().published()) as u64,
+            is_mapped: tail.writer.is_some(),
+            shrinking,
+        });
+        (tail.is_parked, tail.pace.claim) = (true, None);
+        drop(tail);
+        self.record_checkpoints();
+    }
+
+    /// Drops the map of a parked log, and leaves its files as they are.
+    pub(crate) fn unmap_if_parked(&self) -> Result<(), StorageError> {
+        let mut tail = self.tail.lock();
+        self.ensure_available()?;
+        if self.environment.maintenance.mark_unmapped(self.number) {
+            self.leave_write_buffer(&mut tail)?;
+            self.close_writer(&mut tail);
+            self.active().unmap_idle(self.environment.seconds(), 0);
+        }
+        Ok(())
+    }
+
+    fn leave_write_buffer(&self, tail: &mut LogTail) -> Result<(), StorageError> {
+        self.environment.write_buffer.release_segment(self.active().file_id)?;
+        tail.buffering.close(&self.environment);
+        Ok(())
     }
 
     /// Has the directory's threads sync the log again. Call it before every append.
@@ -65,7 +123,9 @@ impl LogState {
         if !self.is_idle(idle_seconds) {
             return Ok(None);
         }
-        self.save()?;
+        if self.is_worth_saving() {
+            self.save()?;
+        }
         // Unlinking takes long, so `tail` is held for it only if there is no other way.
         if let Some(_alone) = self.replacing.try_lock().filter(|_| !self.is_deleted()) {
             let next = std::mem::take(&mut self.tail.lock().next);
@@ -76,8 +136,7 @@ impl LogState {
         if !self.is_idle(idle_seconds) {
             return Ok(None);
         }
-        self.environment.write_buffer.release_segment(self.active().file_id)?;
-        tail.buffering.close(&self.environment);
+        self.leave_write_buffer(&mut tail)?;
         self.drop_prepared(&mut tail);
         tail.pace.claim = None;
         // The sync thread will no longer age the newest bytes.

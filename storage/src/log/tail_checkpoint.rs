@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::Offset;
 use parking_lot::MutexGuard;
 
+use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::environment::checkpoint_store::TailMark;
 use crate::error::StorageError;
@@ -21,6 +22,13 @@ use crate::index::producers::{ProducerStateManager, window};
 use crate::log::derived::transaction_check;
 use crate::log::state::{LogState, SavedSnapshots, SegmentList};
 use crate::segment::{Segment, SegmentFileKind};
+
+/// The fewest unsaved bytes that a tick saves.
+pub(crate) const WORTH_SAVING_BYTES: u64 = 256 << 10;
+/// The number of logs up to which a directory saves every idle one.
+pub(crate) const FEW_LOGS: u64 = 256;
+/// The bytes that recovery reads about as quickly as the files of a save.
+const SHORT_TAIL_BYTES: u64 = 16 << 10;
 
 /// Which files a save writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +54,25 @@ struct LogSnapshot {
 }
 
 impl LogState {
+    /// Whether an idle or stopped log should be saved. A save creates two files, which among many
+    /// logs is too much for a few batches. The caller does not hold `tail`.
+    pub(crate) fn is_worth_saving(&self) -> bool {
+        if self.environment.opened_log_count() <= FEW_LOGS {
+            return true;
+        }
+        let mark = self.environment.checkpoints.marks(&self.topic, self.partition).tail;
+        let (segments, active) = (self.segments.load(), self.active());
+        let saved_bytes = match mark {
+            Some(mark) if mark.segment == active.base_offset => mark.position,
+            None if segments.len() == 1 => 0,
+            _ => return true,
+        };
+        // Recovery may have rejected the mark, and has then counted what it has read instead.
+        active.size().wrapping_sub(saved_bytes).max(self.unsaved_bytes()) > SHORT_TAIL_BYTES
+            || !self.unfinished_segments().is_empty()
+            || !self.tail.lock().snapshots.is_empty()
+    }
+
     /// Saves everything up to the current log end. The caller writes the tail checkpoint
     /// afterwards, once for all saved logs.
     pub(crate) fn save(&self) -> Result<(), StorageError> {
@@ -231,12 +258,10 @@ impl LogState {
             && saving.windows.last() != Some(&offset)
         {
             let path = SegmentFileKind::Producers.path(&self.directory, offset);
-            checkpoint::replace_atomically(
-                disk,
-                &path,
-                &window::encode(producers),
-                DurabilityLevel::ProcessCrash,
-            )?;
+            // In place: it has a checksum, and a reader falls back to the previous one.
+            let file = disk.open(&path, OpenMode::Replace)?;
+            disk.write_at(&file, &window::encode(producers), 0)
+                .inspect_err(|_| _ = disk.remove_file(&path))?;
             saving.windows.push(offset);
         }
         if let Some(producers) = &captured.producers

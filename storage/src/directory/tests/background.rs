@@ -14,7 +14,7 @@ fn open_busy(root: &Path) -> (Arc<FaultDisk>, LogDirectory, Log) {
     let (id, config) = (Uuid::from_u128(9 << 64), LogConfig::default());
     let mut log = directory.open_log("t", id, PartitionIndex(0), config).unwrap();
     append(&mut log, 0).unwrap();
-    directory.registry.sample_appends();
+    directory.registry.sample_appends(&directory.registry.active_logs());
     (disk, directory, log)
 }
 
@@ -32,7 +32,7 @@ fn a_job_pauses_as_long_as_it_worked_but_only_while_there_are_appends() {
     let pause = pause_after(&directory, 2);
     assert!((Duration::from_millis(2)..=began_at.elapsed()).contains(&pause), "{pause:?}");
     assert_eq!(pause_after(&directory, 110), BackgroundPacer::MAX_PAUSE);
-    directory.registry.sample_appends();
+    directory.registry.sample_appends(&directory.registry.active_logs());
     assert_eq!(pause_after(&directory, 2), Duration::ZERO);
 }
 

@@ -37,7 +37,7 @@ impl Fixture {
         let mut fixture = Self { log, directory, disk, _root: root };
         (0..batches).for_each(|_| fixture.append(VALUE_BYTES));
         fixture.directory.maintain().unwrap();
-        assert!(fixture.log.state.park_if_idle(0).unwrap());
+        assert!(fixture.log.state.shrink_if_idle(0).unwrap());
         fixture
     }
 

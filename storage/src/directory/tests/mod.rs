@@ -17,6 +17,7 @@ use crate::log::writer::{AppendContext, AppendInfo, Log};
 
 mod background;
 mod cold_reads;
+mod parking;
 
 fn open(root: &Path) -> (LogDirectory, [Log; 2]) {
     let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
@@ -29,13 +30,17 @@ fn open(root: &Path) -> (LogDirectory, [Log; 2]) {
 
 /// Appends a megabyte from an idempotent producer.
 fn append(log: &mut Log, sequence: i32) -> Result<AppendInfo, AppendError> {
+    append_bytes(log, sequence, 1_000_000)
+}
+
+fn append_bytes(log: &mut Log, sequence: i32, bytes: usize) -> Result<AppendInfo, AppendError> {
     let mut batch = BatchBuilder::new(BatchOptions {
         producer_id: ProducerId(1),
         producer_epoch: ProducerEpoch(0),
         base_sequence: Sequence(sequence),
         ..BatchOptions::default()
     });
-    batch.append(Timestamp(1), None, Some(&vec![7; 1_000_000]), &[]);
+    batch.append(Timestamp(1), None, Some(&vec![7; bytes]), &[]);
     let (leader_epoch, now) = (LeaderEpoch(0), Timestamp(1));
     let context = AppendContext { leader_epoch, now, origin: AppendOrigin::Client };
     log.append_as_leader(&batch.build().unwrap(), context)

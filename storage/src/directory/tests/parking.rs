@@ -1,0 +1,105 @@
+//! Idle logs in a directory that has many.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
+
+use super::{append_bytes, count_files};
+use crate::config::LogConfig;
+use crate::directory::{DirectoryOptions, LogDirectory, idle_logs};
+use crate::disk::FaultDisk;
+use crate::environment::Shrinking;
+use crate::log::tail_checkpoint::FEW_LOGS;
+use crate::log::writer::Log;
+
+fn open(root: &Path, disk: &FaultDisk) -> (LogDirectory, Log) {
+    let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+    let directory = LogDirectory::open(root, options, Arc::new(disk.clone())).unwrap();
+    (0..FEW_LOGS).for_each(|_| _ = directory.environment().next_log());
+    let log =
+        directory.open_log("t", Uuid::from_u128(9 << 64), PartitionIndex(0), LogConfig::default());
+    (directory, log.unwrap())
+}
+
+/// Appends, commits and syncs a batch.
+fn write(directory: &LogDirectory, log: &mut Log, bytes: usize) {
+    let sequence = log.log_end_offset().0 as i32;
+    append_bytes(log, sequence, bytes).unwrap();
+    log.update_high_watermark(log.log_end_offset());
+    directory.registry.sync(false).unwrap();
+}
+
+fn park(directory: &LogDirectory) -> Vec<Shrinking> {
+    idle_logs::park(&directory.registry.active_logs(), 0, 0);
+    directory.environment().maintenance.parked_logs().iter().map(|it| it.shrinking).collect()
+}
+
+#[test]
+fn parking_and_unmapping_touch_no_file() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let (directory, mut log) = open(root.path(), &disk);
+    write(&directory, &mut log, 100);
+    let (steps, map) = (disk.steps(), Arc::downgrade(&log.state.active().current_map().unwrap()));
+    assert_eq!(park(&directory), [Shrinking::Needless]);
+    log.state.unmap_if_parked().unwrap();
+    assert_eq!((disk.steps(), map.strong_count()), (steps, 0));
+}
+
+#[test]
+fn an_unmapped_log_is_synced_after_its_next_append() {
+    let root = tempfile::tempdir().unwrap();
+    let (directory, mut log) = open(root.path(), &FaultDisk::new());
+    write(&directory, &mut log, 100);
+    park(&directory);
+    log.state.unmap_if_parked().unwrap();
+    write(&directory, &mut log, 100);
+    assert_eq!(log.flushed_offset(), Offset(2));
+}
+
+#[test]
+fn the_checkpoints_of_a_parked_log_are_written_once() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let (directory, mut log) = open(root.path(), &disk);
+    write(&directory, &mut log, 100);
+    park(&directory);
+    directory.registry.sync(true).unwrap();
+    let text = std::fs::read_to_string(root.path().join("replication-offset-checkpoint"));
+    assert!(text.unwrap().contains("\nt 0 1\n"));
+    let steps = disk.steps();
+    directory.registry.sync(true).unwrap();
+    assert_eq!(disk.steps(), steps);
+}
+
+#[test]
+fn short_tails_add_up_to_a_save() {
+    let root = tempfile::tempdir().unwrap();
+    let (directory, mut log) = open(root.path(), &FaultDisk::new());
+    for (shrinking, files) in
+        [(Shrinking::Needless, 0), (Shrinking::Pending, 1), (Shrinking::Needless, 1)]
+    {
+        write(&directory, &mut log, 10_000);
+        assert_eq!(park(&directory), [shrinking]);
+        assert!(log.state.shrink_if_idle(0).unwrap());
+        assert_eq!(count_files(root.path(), "producers"), files);
+    }
+}
+
+#[test]
+fn a_log_that_is_released_unsaved_keeps_its_records_and_producers() {
+    for ending in ["kill", "power cut", "stop"] {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let (directory, mut log) = open(root.path(), &disk);
+        (0..3).for_each(|_| write(&directory, &mut log, 3000));
+        assert!(log.state.release_if_idle(0).unwrap());
+        assert!(ending != "stop" || directory.stop().unwrap());
+        drop((log, directory));
+        if ending != "kill" {
+            disk.cut_power(root.path()).unwrap();
+        }
+        assert_eq!(count_files(root.path(), "producers"), 0, "{ending}");
+        let (_directory, mut log) = open(root.path(), &disk);
+        assert_eq!((log.high_watermark(), log.incomplete()), (Offset(3), None), "{ending}");
+        assert!(append_bytes(&mut log, 0, 3000).unwrap().duplicate, "{ending}");
+    }
+}
