@@ -7,12 +7,13 @@ use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
 
 use super::names::parse_log_name;
+use crate::disk::small_file;
 use crate::log::state::PARTITION_METADATA;
 
 /// Reads the topic id of a log's directory, if it records one. An unreadable file is an error, so
 /// that the log is not mistaken for another topic's.
 pub(super) fn read_topic_id(directory: &Path) -> io::Result<Option<Uuid>> {
-    let text = match std::fs::read_to_string(directory.join(PARTITION_METADATA)) {
+    let text = match small_file::read_text(&directory.join(PARTITION_METADATA)) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) =>
         {

@@ -13,6 +13,7 @@ mod mount_identity;
 mod operations;
 pub(crate) mod paths;
 mod real;
+pub(crate) mod small_file;
 pub mod state_file;
 mod unsupported;
 pub(crate) mod verified_writes;

@@ -9,6 +9,7 @@ use milena_base::sort::StableSort;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
 
+use crate::disk::small_file;
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
 use crate::index::AbortedTransaction;
@@ -114,7 +115,7 @@ pub(crate) fn visit_log(
 
 /// Reads a saved state; `None` if it is damaged, or the file is of another kind.
 fn load(directory: &Path, kind: SegmentFileKind, offset: Offset) -> Option<ProducerStateManager> {
-    let read = || std::fs::read(kind.path(directory, offset)).ok();
+    let read = || small_file::read(&kind.path(directory, offset)).ok();
     match kind {
         SegmentFileKind::Producers => window::decode(&read()?),
         SegmentFileKind::Snapshot => ProducerStateManager::decode(&read()?),

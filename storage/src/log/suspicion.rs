@@ -77,10 +77,8 @@ impl LogState {
     }
 
     /// Marks the segments of a log that was just opened that differ from the manifest, and lists
-    /// those that it lacks. Also drops the witnesses of batches that recovery has cut off.
+    /// those that it lacks.
     pub(crate) fn compare_with_manifest(&self) -> Result<(), StorageError> {
-        let cut = self.active().cut_gap_witnesses(&self.environment);
-        self.environment.check_io("cut gap witnesses", cut)?;
         let (segments, active) = (self.segments.load_full(), self.active().base_offset);
         // Records that are missing at the end make the log incomplete, and are fetched again.
         self.update_manifest(|entries| entries.retain(|_, entry| entry.last_offset < active))?;

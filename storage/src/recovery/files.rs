@@ -13,7 +13,7 @@ use crate::disk::paths::create_segment_file;
 use crate::disk::{DirectoryEntry, Disk};
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
-use crate::log::derived::log_start;
+use crate::log::derived::{epochs_check, log_start};
 use crate::log::evidence::RecoveryEvidence;
 use crate::segment::holes;
 use crate::segment::manifest::SegmentManifest;
@@ -46,8 +46,27 @@ pub(super) struct LogFiles {
     /// Whether there is a second copy of the log start offset.
     pub(super) has_log_start: bool,
     pub(super) has_tier_start: bool,
+    pub(super) has_epochs_check: bool,
+    pub(super) kinds: ListedKinds,
     pub(super) manifest: SegmentManifest,
     pub(super) evidence: RecoveryEvidence,
+}
+
+/// The kinds of files that a log's segments may have. Recovery does not look for others.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ListedKinds(u32);
+
+impl ListedKinds {
+    /// Ignores a further suffix, because such a file may have been renamed since the listing.
+    fn note(&mut self, name: &str) {
+        let extension = name.split('.').nth(1);
+        let kind = SegmentFileKind::ALL.into_iter().find(|it| Some(it.extension()) == extension);
+        self.0 |= kind.map_or(0, |kind| 1 << kind as u32);
+    }
+
+    pub(super) fn has(self, kind: SegmentFileKind) -> bool {
+        self.0 & (1 << kind as u32) != 0
+    }
 }
 
 impl LogFiles {
@@ -111,6 +130,7 @@ impl LogFiles {
             entries: &entries,
             manifest: manifest.entries(),
             last_saved: target.marks.tail.map(|mark| mark.segment),
+            last_marked: target.stored.highest().map(|mark| mark.segment),
             is_compacted: target.is_compacted(),
         };
         let renamed = names.restore(disk)?;
@@ -134,6 +154,8 @@ impl LogFiles {
         let (mut files, mut checks) = (Self::default(), Vec::new());
         for entry in entries {
             files.evidence.note_entry(&entry);
+            files.kinds.note(&entry.name);
+            files.has_epochs_check |= entry.name == epochs_check::FILE_NAME;
             files.has_log_start |= entry.name == log_start::FILE_NAME;
             files.has_tier_start |= entry.name == log_start::TIER_FILE_NAME;
             match SegmentFileKind::parse(&entry.name) {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 
+use super::files::ListedKinds;
 use crate::disk::map::SegmentMap;
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{Disk, OpenMode, small_file};
 use crate::environment::DirectoryEnvironment;
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
@@ -17,18 +18,21 @@ use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 pub(super) fn load_indexes(
     disk: &dyn Disk,
     segment: &Segment,
+    kinds: ListedKinds,
     from: u64,
     offset: Offset,
     is_whole: bool,
 ) -> io::Result<Vec<u8>> {
-    let read = |kind: SegmentFileKind| match std::fs::read(segment.path(kind)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        read => read,
+    let path = |kind: SegmentFileKind| kinds.has(kind).then(|| segment.path(kind));
+    let read = |kind: SegmentFileKind| match path(kind).map(|path| small_file::read(&path)) {
+        Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        read => read.unwrap_or(Ok(Vec::new())),
     };
     let below = segment.relative(offset);
     let offsets = if is_whole {
         // Nothing will be read, and all that the index file has is below the end.
-        let len = std::fs::metadata(segment.path(SegmentFileKind::OffsetIndex))
+        let len = path(SegmentFileKind::OffsetIndex)
+            .and_then(|path| path.metadata().ok())
             .map_or(0, |file| file.len());
         let index = OffsetIndex::with_file(OffsetIndex::entries_in(len));
         segment.offset_index.store(Arc::new(index));

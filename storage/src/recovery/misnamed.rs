@@ -30,6 +30,8 @@ pub(crate) struct SegmentNames<'a> {
     pub(crate) manifest: ManifestEntries,
     /// The segment that the tail checkpoint names.
     pub(crate) last_saved: Option<Offset>,
+    /// The segment that the marks name.
+    pub(crate) last_marked: Option<Offset>,
     pub(crate) is_compacted: bool,
 }
 
@@ -43,11 +45,14 @@ enum Misnamed {
 
 impl SegmentNames<'_> {
     /// Renames the misnamed segments, and describes each. Reads one header of each segment that
-    /// neither the manifest nor the tail checkpoint names.
+    /// neither the manifest nor the tail checkpoint names, unless the marks name the only one.
     pub(crate) fn restore(&self, disk: &dyn Disk) -> io::Result<Vec<String>> {
         let files = self.entries.iter().filter_map(|entry| SegmentFileKind::parse(&entry.name));
         let mut logs: OrdSet<Offset> =
             files.filter(|(_, kind)| *kind == SegmentFileKind::Log).map(|(base, _)| base).collect();
+        if logs.len() == 1 && logs.first() == self.last_marked.as_ref() {
+            return Ok(Vec::new());
+        }
         let is_known =
             |base: &Offset| self.manifest.contains_key(base) || self.last_saved == Some(*base);
         let unknown: Vec<Offset> = logs.iter().copied().filter(|base| !is_known(base)).collect();

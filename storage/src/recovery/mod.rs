@@ -14,6 +14,7 @@
 
 mod damage;
 mod files;
+mod headers;
 mod indexes;
 mod misnamed;
 mod open;

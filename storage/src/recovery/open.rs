@@ -13,6 +13,7 @@ use rustix::io::Errno;
 
 use super::damage::{KeptDamage, ProvenEnd};
 use super::files::LogFiles;
+use super::headers::HeaderReader;
 use super::indexes::load_sealed;
 use super::rules::RecoveryRules;
 use super::scan::LogRecovery;
@@ -84,7 +85,14 @@ pub(crate) fn recover<R: RecoveryRules>(
         segments.push(Arc::new(segment));
     }
     let stored_epochs = read_stored_epochs(&directory);
-    let start = ScanStart::choose::<R>(environment, &segments, &target, stored_epochs.as_ref());
+    let mut headers = HeaderReader::default();
+    let start = ScanStart::choose::<R>(
+        environment,
+        &segments,
+        &target,
+        stored_epochs.as_ref(),
+        &mut headers,
+    );
     let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
     let (is_compacted, manifest) = (target.is_compacted(), std::mem::take(&mut files.manifest));
     let is_hole = |segment: &Segment, gap: &Range<Offset>| {
@@ -96,8 +104,9 @@ pub(crate) fn recover<R: RecoveryRules>(
     };
     let (marks, page_cache) = (target.stored, environment.marks.page_cache);
     let witnesses = if R::CHECKS_BATCHES_AGAINST_MARKS { marks } else { StoredMarks::default() };
-    let proven_epochs =
-        stored_epochs.as_ref().and_then(|stored| ProvenEpochs::read(&directory, stored, witnesses));
+    let proven_epochs = stored_epochs.as_ref().and_then(|stored| {
+        ProvenEpochs::read(&directory, files.has_epochs_check, stored, witnesses)
+    });
     let proven = ProvenEnd {
         offset: target.proven_end().max(start.offset),
         marks: witnesses,
@@ -116,6 +125,8 @@ pub(crate) fn recover<R: RecoveryRules>(
     let mut recovery = LogRecovery {
         environment,
         directory: Arc::clone(&directory),
+        kinds: files.kinds,
+        headers,
         index_interval_bytes: target.config.index_interval_bytes as usize,
         epochs: LeaderEpochHistory::default(),
         proven,
@@ -152,6 +163,7 @@ pub(crate) fn recover<R: RecoveryRules>(
         recovery.producers = saved.replay(environment, &segments, start.offset)?;
     }
     let (log_end, scanned_bytes) = recovery.scan(&mut segments, start)?;
+    drop(recovery.headers);
     if !R::DOUBTS_PRODUCERS {
         recovery.producers.accept_doubt();
     }
@@ -296,6 +308,9 @@ pub(crate) fn recover<R: RecoveryRules>(
     }
     state.suspect_at_open(&files.suspects);
     state.suspect_doubted(&state.tail.lock());
+    if files.kinds.has(SegmentFileKind::Gaps) {
+        environment.check_io("cut gap witnesses", state.active().cut_gap_witnesses(environment))?;
+    }
     state.compare_with_manifest()?;
     Ok(state)
 }

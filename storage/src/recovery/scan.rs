@@ -10,6 +10,8 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES};
 
 use super::damage::{HeaderVerdict, KeptDamage, ProvenEnd, ScanPoint, written_bytes};
+use super::files::ListedKinds;
+use super::headers::HeaderReader;
 use super::indexes::load_indexes;
 use super::scan_start::ScanStart;
 use crate::disk::OpenMode;
@@ -24,6 +26,7 @@ use crate::log::damage::LogDamage;
 use crate::log::evidence::{FileEnding, RecoveryEvidence};
 use crate::log::producer_replay::{self, HoleCheck};
 use crate::segment::batch_check::{BatchPrefix, PREFIX_BYTES};
+use crate::segment::gap_witness::GapWitnesses;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
 /// The suffix of files that recovery quarantines.
@@ -32,6 +35,8 @@ const QUARANTINED_SUFFIX: &str = ".quarantined";
 pub(super) struct LogRecovery<'r> {
     pub(super) environment: &'r DirectoryEnvironment,
     pub(super) directory: Arc<Path>,
+    pub(super) kinds: ListedKinds,
+    pub(super) headers: HeaderReader,
     pub(super) index_interval_bytes: usize,
     pub(super) epochs: LeaderEpochHistory,
     pub(super) proven: ProvenEnd<'r>,
@@ -81,7 +86,11 @@ impl LogRecovery<'_> {
             let is_clean = end == segment.size();
             if follower.is_none() && !is_clean {
                 let path = segment.path(SegmentFileKind::Log);
-                let ending = FileEnding::of(&path, end, segment.size());
+                let has_header = segment.size() - end >= HEADER_BYTES as u64;
+                let ending = match has_header && self.ends_in_zeros(&segment, end)? {
+                    true => Ok(FileEnding::Unwritten),
+                    false => FileEnding::of(&path, end, segment.size()),
+                };
                 self.evidence.ending =
                     self.environment.check_io("read the end of a log", ending)?;
             }
@@ -144,18 +153,27 @@ impl LogRecovery<'_> {
         (self.bytes_since_index, self.confirmed_position) = (0, 0);
         let is_whole = from == segment.size();
         let disk = &*self.environment.disk;
-        let indexes = load_indexes(disk, segment, from, *next_offset, is_whole && from > 0);
+        let indexes =
+            load_indexes(disk, segment, self.kinds, from, *next_offset, is_whole && from > 0);
         let stored_index = self.environment.check_io("read an index", indexes)?;
         if is_whole {
             return Ok(from);
         }
+        // Most logs have not grown since their save, and need no map.
+        if *next_offset >= self.proven.offset && self.ends_in_zeros(segment, from)? {
+            segment.set_checked_from(from);
+            return Ok(from);
+        }
         let map = {
-            let opened = File::open(segment.path(SegmentFileKind::Log));
+            let opened = self.headers.file(segment);
             let len = usize::try_from(segment.size()).unwrap_or(usize::MAX);
-            let map = opened.and_then(|file| SegmentMap::read_only(&file, len));
+            let map = opened.and_then(|file| SegmentMap::read_only(file, len));
             self.environment.check_io("map a segment", map)?
         };
-        let witnesses = segment.gap_witnesses(self.environment)?;
+        let witnesses = match self.kinds.has(SegmentFileKind::Gaps) {
+            true => segment.gap_witnesses(self.environment)?,
+            false => GapWitnesses::from_sorted(segment.base_offset, std::iter::empty()),
+        };
         let mut point = ScanPoint {
             segment,
             witnesses: &witnesses,
@@ -245,13 +263,8 @@ impl LogRecovery<'_> {
     /// having seen all writes, and on batches being written header first. Such a file is trimmed
     /// later, when its log is idle, because freeing allocated pages costs more than the rest of
     /// opening a log.
-    fn ends_in_zeros(&self, segment: &Segment, end: u64) -> Result<bool, StorageError> {
-        let mut head = [0; HEADER_BYTES];
-        let left = usize::try_from(segment.size() - end).unwrap_or(usize::MAX);
-        let Some(head) = head.get_mut(..left.min(HEADER_BYTES)) else { return Ok(false) };
-        let read = File::open(segment.path(SegmentFileKind::Log))
-            .and_then(|file| file.read_exact_at(head, end))
-            .map(|()| head.iter().all(|byte| *byte == 0));
+    fn ends_in_zeros(&mut self, segment: &Segment, end: u64) -> Result<bool, StorageError> {
+        let read = self.headers.read(segment, end).map(|header| header == [0; HEADER_BYTES]);
         self.environment.check_io("read the end of a log", read)
     }
 

@@ -1,13 +1,13 @@
 //! Chooses where recovery begins to read a log.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_POSITION};
 use milena_protocol::record::run::Batches;
 
+use super::headers::HeaderReader;
 use super::rules::RecoveryRules;
 use super::target::RecoveryTarget;
 use crate::disk::map::SegmentMap;
@@ -35,6 +35,7 @@ impl ScanStart {
         segments: &[Arc<Segment>],
         target: &RecoveryTarget,
         stored_epochs: Option<&LeaderEpochHistory>,
+        headers: &mut HeaderReader,
     ) -> Self {
         let foreign = || {
             let is_proven = |mark: &TailMark| {
@@ -47,7 +48,9 @@ impl ScanStart {
         if let Some(mark) = mark.filter(|mark| mark.topic_id == target.topic_id) {
             let found = segments.iter().position(|segment| segment.base_offset == mark.segment);
             if let Some(segment) = found
-                && segments.get(segment).is_some_and(|segment| may_continue_at(segment, &mark))
+                && segments
+                    .get(segment)
+                    .is_some_and(|segment| may_continue_at(headers, segment, &mark))
             {
                 let TailMark { position, offset, .. } = mark;
                 return Self { segment, position, offset, mark: Some(mark) };
@@ -109,19 +112,14 @@ fn is_proven(
 /// of one that was being written when the process was killed, or with unwritten space. It cannot if
 /// the log's files have since been replaced, for example from a backup, because the mark would
 /// split a batch.
-fn may_continue_at(segment: &Segment, mark: &TailMark) -> bool {
+fn may_continue_at(headers: &mut HeaderReader, segment: &Segment, mark: &TailMark) -> bool {
     let Some(left) = segment.size().checked_sub(mark.position) else { return false };
-    let mut head = [0; MAGIC_POSITION + 1];
-    if left < head.len() as u64 {
+    if left <= MAGIC_POSITION as u64 {
         return true;
     }
-    let read = File::open(segment.path(SegmentFileKind::Log))
-        .and_then(|file| file.read_exact_at(&mut head, mark.position));
-    if read.is_err() {
-        // The scan hits the same error and reports it.
-        return true;
-    }
-    let [a, b, c, d, e, f, g, h, i, j, k, l, .., magic] = head;
+    // The scan hits the same error and reports it.
+    let Ok(head) = headers.read(segment, mark.position) else { return true };
+    let ([a, b, c, d, e, f, g, h, i, j, k, l, ..], magic) = (head, head[MAGIC_POSITION]);
     let base_offset = i64::from_be_bytes([a, b, c, d, e, f, g, h]);
     let length = i32::from_be_bytes([i, j, k, l]);
     (base_offset == 0 || base_offset >= mark.offset.0)

@@ -19,7 +19,7 @@ use milena_base::collections::OrdMap;
 use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
 
-use crate::disk::{DirectoryEntry, Disk, OpenMode};
+use crate::disk::{DirectoryEntry, Disk, OpenMode, small_file};
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
 
@@ -84,7 +84,7 @@ impl SegmentManifest {
         if !has(FILE_NAME) || !has(GUARD_NAME) {
             return None;
         }
-        let bytes = std::fs::read(directory.join(FILE_NAME)).ok()?;
+        let bytes = small_file::read(&directory.join(FILE_NAME)).ok()?;
         let lines = bytes.chunks(LINE_BYTES).map(ManifestEntry::parse);
         let was_intact = lines.clone().all(|entry| entry.is_some());
         let entries = lines.flatten().map(|entry| (entry.base_offset, entry)).collect();

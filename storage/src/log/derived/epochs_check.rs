@@ -12,11 +12,11 @@ use milena_protocol::ids::Offset;
 
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::Frame;
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{Disk, OpenMode, small_file};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::marks::{LogMark, StoredMarks};
 
-const FILE_NAME: &str = "leader-epoch-checkpoint.crc";
+pub(crate) const FILE_NAME: &str = "leader-epoch-checkpoint.crc";
 
 /// Leader epochs that are known to be those of the batches below `end`.
 #[derive(Clone, Debug)]
@@ -30,6 +30,7 @@ impl ProvenEpochs {
     /// intact file may be older than a truncation.
     pub(crate) fn read(
         directory: &Path,
+        has_checksum: bool,
         stored: &LeaderEpochHistory,
         marks: StoredMarks,
     ) -> Option<Self> {
@@ -37,9 +38,9 @@ impl ProvenEpochs {
             mark.epoch_start < mark.end && stored.epoch_at(mark.end.plus(-1)) == mark.epoch
         };
         let mark = [marks.written, marks.durable].into_iter().flatten().find(is_confirmed)?;
-        let is_intact = match std::fs::read(directory.join(FILE_NAME)) {
-            Ok(bytes) => bytes == render(stored).as_bytes(),
-            Err(error) => error.kind() == io::ErrorKind::NotFound && stored.entries().len() == 1,
+        let is_intact = match has_checksum {
+            true => small_file::read(&directory.join(FILE_NAME)).ok()? == render(stored).as_bytes(),
+            false => stored.entries().len() == 1,
         };
         let (mut epochs, mut end) = (is_intact.then(|| stored.clone())?, mark.end);
         // The file is written when an epoch that it lacks ends, so it lacks only the newest.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::batch::Batch;
 
+use crate::disk::small_file;
 use crate::environment::DirectoryEnvironment;
 use crate::error::{ReadError, StorageError};
 use crate::index::leader_epochs::LeaderEpochHistory;
@@ -19,7 +20,7 @@ use crate::segment::Segment;
 
 /// Reads a log's `leader-epoch-checkpoint`; `None` if it is missing or malformed.
 pub(crate) fn read_stored_epochs(directory: &Path) -> Option<LeaderEpochHistory> {
-    let text = std::fs::read_to_string(directory.join("leader-epoch-checkpoint")).ok()?;
+    let text = small_file::read_text(&directory.join("leader-epoch-checkpoint")).ok()?;
     LeaderEpochHistory::parse(&text)
 }
 
