@@ -1,7 +1,7 @@
 //! Applies the metadata to this broker's partitions: leads, follows or deletes them.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use milena_base::collections::{OrdMap, OrdSet};
@@ -29,10 +29,12 @@ use crate::replicas::disks::opening_queue::UnopenedLogs;
 use crate::replicas::follower::initial_copy;
 use crate::replicas::throttle::partition_throttle::ThrottledRoles;
 
-/// The number of threads that open logs in parallel.
-const OPENERS: usize = 2;
-/// Fewer logs than this are opened on the calling thread.
-const PARALLEL_FROM: usize = 16;
+/// The fewest threads that open the logs of a directory. With more cores, it gets its share.
+const MIN_OPENERS: usize = 2;
+static CORES: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+/// The fewest logs that are worth a thread.
+const LOGS_PER_OPENER: usize = 8;
 /// Beside appends, partitions are retired in steps of at least this many, because each adds an
 /// error or a removal to the fetches that replicate other partitions.
 const RETIRED_TOGETHER: usize = 256;
@@ -382,15 +384,16 @@ impl ReplicaManager {
         let yields = |it: &ReplicaAssignment<'_>| {
             !it.is_expected && self.directories()[it.directory].pacer().is_yielding()
         };
-        if assignments.len() < PARALLEL_FROM
+        if assignments.len() < MIN_OPENERS * LOGS_PER_OPENER
             || assignments.iter().all(yields)
             || milena_client::simulation::is_active()
         {
             opened = self.open_each(assignments);
         } else {
+            let openers = MIN_OPENERS.max(*CORES / self.directories().len());
             std::thread::scope(|scope| {
                 let workers: Vec<_> = assignments
-                    .chunks(assignments.len().div_ceil(OPENERS))
+                    .chunks(assignments.len().div_ceil(openers).max(LOGS_PER_OPENER))
                     .map(|chunk| scope.spawn(|| self.open_each(chunk)))
                     .collect();
                 for worker in workers {
