@@ -14,6 +14,9 @@ pub(crate) const AHEAD: Duration = Duration::from_secs(10);
 const STEP_GROWTH: usize = 8;
 /// The number of batches that a log has space for, however slow it is.
 const BATCHES_AHEAD: usize = 4;
+/// The number of batches that share the cost of an allocation, unless they exceed the size below.
+const BATCHES_PER_STEP: usize = 64;
+const BATCHED_STEP_BYTES: usize = 1 << 20;
 
 /// A log's growth rate, estimated from what it has appended between two allocations.
 #[derive(Debug)]
@@ -57,6 +60,11 @@ impl GrowthPace {
         }
         self.measured_at = now;
         self.ahead_bytes
+    }
+
+    /// Returns the fewest bytes that are worth allocating for batches like the last one.
+    pub(crate) fn least_step_bytes(&self) -> usize {
+        self.batch_bytes.saturating_mul(BATCHES_PER_STEP).min(BATCHED_STEP_BYTES)
     }
 
     /// Notes that the file has grown by `bytes`. It grows again when six of ten seconds are left.

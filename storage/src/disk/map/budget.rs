@@ -32,7 +32,8 @@ pub(super) fn lower(error: &io::Error) {
 /// The number of maps that have a [`Split`].
 static SPLITS: AtomicUsize = AtomicUsize::new(0);
 
-/// Where the advice for a map changes, if anywhere. The kernel counts such a map twice.
+/// Where the advice for a map changes, if anywhere. The kernel counts such a map twice, unless
+/// that is at its start.
 #[derive(Debug, Default)]
 pub(super) struct Split {
     /// The position plus one, or 0.
@@ -44,17 +45,16 @@ impl Split {
         self.encoded.load(Ordering::Relaxed).checked_sub(1)
     }
 
-    /// Sets or removes the position. Returns false if too many maps are split already.
-    pub(super) fn move_to(&self, position: Option<usize>) -> bool {
-        let is_new = position.is_some() && self.position().is_none();
-        if is_new && SPLITS.load(Ordering::Relaxed) >= BUDGET.load(Ordering::Relaxed) / 2 {
-            return false;
-        }
+    /// Sets or removes the position, and returns it: `None` if too many maps are split already.
+    pub(super) fn move_to(&self, position: Option<usize>) -> Option<usize> {
+        let is_allowed = self.position() > Some(0)
+            || SPLITS.load(Ordering::Relaxed) < BUDGET.load(Ordering::Relaxed) / 2;
+        let position = position.filter(|position| *position == 0 || is_allowed);
         let encoded = position.map_or(0, |position| position + 1);
-        SPLITS.fetch_add(usize::from(encoded > 0), Ordering::Relaxed);
+        SPLITS.fetch_add(usize::from(encoded > 1), Ordering::Relaxed);
         let old = self.encoded.swap(encoded, Ordering::Relaxed);
-        SPLITS.fetch_sub(usize::from(old > 0), Ordering::Relaxed);
-        true
+        SPLITS.fetch_sub(usize::from(old > 1), Ordering::Relaxed);
+        position
     }
 }
 

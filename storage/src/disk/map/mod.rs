@@ -258,15 +258,18 @@ impl SegmentMap {
     }
 
     /// Turns read-ahead off or on for the end of the map. Read-ahead creates large folios, all of
-    /// which is written back if one record has changed it. Best effort.
+    /// which is written back if one record has changed it. It stays off while the map has few
+    /// bytes. Best effort.
     pub(crate) fn set_slow(&self, is_slow: bool) {
         let (old, end) = (self.slow_from.position(), self.published());
         let is_recent = old.is_some_and(|old| end.wrapping_sub(old) < SLOW_TAIL_BYTES);
-        let from = is_slow.then_some(end - end % PAGE_BYTES);
-        if is_slow && is_recent || old == from || !self.slow_from.move_to(from) {
+        if is_recent && (is_slow || end < SLOW_TAIL_BYTES) || !is_slow && old.is_none() {
             return;
         }
-        let _ = self.raw.advise(Advice::Normal);
+        let from = self.slow_from.move_to(is_slow.then_some(end - end % PAGE_BYTES));
+        if old.is_some() {
+            let _ = self.raw.advise(Advice::Normal);
+        }
         if let Some(from) = from.filter(|from| *from < self.raw.len()) {
             let _ = self.raw.advise_range(Advice::Random, from, self.raw.len() - from);
         }

@@ -17,6 +17,7 @@ use std::time::Instant;
 use milena_protocol::ids::Offset;
 
 use crate::config::LogConfig;
+use crate::disk::map::views::PAGE_BYTES;
 use crate::disk::map::{self, MapWriter};
 use crate::disk::paths::with_suffix;
 use crate::disk::{OpenMode, allocates_by_writing};
@@ -153,6 +154,12 @@ impl LogState {
                 drop(self.resizing.lock());
                 let mapped_bytes = (config.segment_bytes as usize).max(end);
                 let writer = segment.open_writer(environment, &self.key(), mapped_bytes)?;
+                // Read-ahead would fill the allocated space with zeros that most logs never use.
+                // The periodic sync, which skips linked logs, enables it once the log has grown.
+                let is_new = position < PAGE_BYTES && tail.pace.ahead_bytes <= SMALLEST_CHUNK;
+                if is_new && bytes < WRITE_FROM_BYTES && !self.evidence.is_linked {
+                    writer.map().set_slow(true);
+                }
                 tail.is_trimmed = false;
                 environment.maintenance.mark_active(self.number);
                 empty.insert(PublishedWriter::new(&self.published, segment, writer))
@@ -164,7 +171,7 @@ impl LogState {
             drop(self.resizing.lock());
             let free = environment.available_bytes(Purpose::Records)?;
             self.measure_growth(&mut tail.pace);
-            let step = self.growth_step(allocated, tail.pace.ahead_bytes, free);
+            let step = self.growth_step(allocated, &tail.pace, free);
             let wanted = (end + step).next_multiple_of(4096).min(capacity);
             let grown = match (wanted - allocated.min(wanted)) as u64 <= free {
                 true => self.allocate(writer, segment, wanted),
@@ -185,18 +192,20 @@ impl LogState {
     }
 
     fn measure_growth(&self, pace: &mut GrowthPace) {
-        let bytes = pace.measure(Instant::now());
+        let bytes = pace.measure(Instant::now()).max(pace.least_step_bytes());
         pace.claim = Some(self.environment.space.runways.claim(bytes));
     }
 
-    /// Returns the bytes to add to a file that has `allocated` and wants `ahead_bytes` more.
-    fn growth_step(&self, allocated: usize, ahead_bytes: usize, free_bytes: u64) -> usize {
+    /// Returns the bytes to add to a file that has `allocated`.
+    fn growth_step(&self, allocated: usize, pace: &GrowthPace, free_bytes: u64) -> usize {
         let config = self.config.load();
         let chunk = share_of(free_bytes, (allocated / 4).clamp(SMALLEST_CHUNK, LARGEST_CHUNK));
-        match () {
-            () if config.preallocate => config.segment_bytes as usize,
-            () if allocated < PACED_FROM_BYTES => chunk,
-            () => chunk.max(self.fair_share(free_bytes, ahead_bytes)),
+        let ahead_bytes = if allocated < PACED_FROM_BYTES { 0 } else { pace.ahead_bytes };
+        match config.preallocate {
+            true => config.segment_bytes as usize,
+            false => {
+                chunk.max(self.fair_share(free_bytes, ahead_bytes.max(pace.least_step_bytes())))
+            }
         }
     }
 
@@ -217,7 +226,7 @@ impl LogState {
         self.measure_growth(&mut tail.pace);
         let Some(writer) = tail.writer.as_ref().filter(|it| it.is_intact()) else { return };
         let (start, map) = (writer.allocated(), Arc::downgrade(writer.map()));
-        let step = self.growth_step(start, tail.pace.ahead_bytes, free);
+        let step = self.growth_step(start, &tail.pace, free);
         let capacity = writer.capacity().min(self.segment_limit(&self.config.load()) as usize);
         let end = (start + step).next_multiple_of(4096).min(capacity);
         if end <= start || (end - start) as u64 > free {

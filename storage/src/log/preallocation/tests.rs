@@ -137,6 +137,25 @@ fn only_the_first_append_of_a_steady_log_allocates() {
     }
 }
 
+#[test]
+fn dozens_of_batches_share_an_allocation() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, mut log) = open(root.path(), &FaultDisk::new());
+    (0..6).for_each(|_| append_bytes(&mut log, 16_000).unwrap());
+    assert!(file_bytes(&log) > 64 * 16_000, "{} bytes", file_bytes(&log));
+}
+
+#[test]
+fn the_first_append_loads_no_pages_ahead() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, mut log) = open(root.path(), &FaultDisk::new());
+    append_bytes(&mut log, 100).unwrap();
+    let file = log.state.active().file(&log.state.environment).unwrap();
+    let whole = map::SegmentMap::read_only(&file, SMALLEST_CHUNK).unwrap();
+    whole.probe_page_cache(&file);
+    assert!(whole.is_cached(0..1) && !whole.is_cached(0..SMALLEST_CHUNK / 2));
+}
+
 /// Runs `change` beside `resize`, whose call of the disk hangs until `change` has begun. Returns
 /// the log, which had requested space.
 fn race(root: &Path, resize: fn(&LogState), change: fn(&mut Log)) -> (LogDirectory, Log) {
