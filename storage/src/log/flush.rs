@@ -125,7 +125,8 @@ pub(crate) fn write_to_journal<'a>(
     while !entries.as_slice().is_empty()
         && let Some(mut group) = journal.begin_group(purpose)
     {
-        let mut added = Vec::new();
+        let mut added = Vec::with_capacity(entries.len());
+        group.reserve(entries.len(), entries.as_slice().iter().map(StagedEntry::size_bytes).sum());
         while !group.is_full()
             && let Some(entry) = entries.next()
         {
@@ -385,6 +386,7 @@ impl FileSystemSync<'_> {
 
     pub(crate) fn end(self, has_succeeded: bool) {
         if has_succeeded {
+            self.log.note_identity_synced();
             self.log.note_synced(&self.active, self.mark.position);
             self.log.raise_recovery_point(self.end);
         } else {

@@ -432,8 +432,12 @@ impl LogState {
             return Ok(());
         }
         self.sync_file(PARTITION_METADATA)?;
-        self.identity_synced.store(true, Ordering::Release);
+        self.note_identity_synced();
         Ok(())
+    }
+
+    pub(crate) fn note_identity_synced(&self) {
+        self.identity_synced.store(true, Ordering::Release);
     }
 
     /// Syncs a small file of the log's directory, if it exists.

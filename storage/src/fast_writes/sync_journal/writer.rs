@@ -34,6 +34,8 @@ use crate::marks::{MarkSlot, MarkStore};
 const MAX_ENTRY_BYTES: u64 = 128 << 10;
 /// The size from which a group takes no more entries, in bytes.
 const MAX_GROUP_BYTES: usize = 2 << 20;
+/// What precedes the bytes of an entry, unless its topic has a long name.
+const USUAL_ADDRESS_BYTES: usize = 96;
 /// The number of ticks with few syncs after which the file is removed.
 const IDLE_TICKS: u32 = 30;
 /// The journal is created only if the disk has this many times its size free.
@@ -437,6 +439,13 @@ pub(crate) struct JournalGroup<'a> {
 }
 
 impl JournalGroup<'_> {
+    /// Makes room for `count` entries that have `bytes` of segments together.
+    pub(crate) fn reserve(&mut self, count: usize, bytes: u64) {
+        let most = MAX_GROUP_BYTES + MAX_ENTRY_BYTES as usize;
+        self.entries.reserve(most.min(bytes as usize + count * USUAL_ADDRESS_BYTES));
+        self.segments.reserve(count);
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.entries.len() >= MAX_GROUP_BYTES
     }
