@@ -66,11 +66,6 @@ impl MappedLines {
         unsafe { &*self.raw.as_ptr().add(index * LINE_BYTES).cast() }
     }
 
-    /// Returns the address of a line.
-    pub(crate) fn address(&self, index: usize) -> usize {
-        self.raw.as_ptr().addr() + index * LINE_BYTES
-    }
-
     pub(crate) fn load(&self, index: usize) -> Line {
         let mut line = [0; LINE_BYTES];
         for (bytes, word) in line.as_chunks_mut().0.iter_mut().zip(self.words(index)) {
