@@ -135,7 +135,9 @@ fn a_record_in_an_idle_partition_ends_the_wait_of_a_session() {
     let (mut session, _) = FetchSession::open(&broker, &[0, 1, 2]);
     for offset in 0..20 {
         // It finds nothing, so the next request skips all partitions.
-        assert_eq!(session.next(&[(0, offset)]), []);
+        let request = session.request(offset, 1);
+        let response = session.connection.ask(&request, 12);
+        assert_eq!((response.error_code, response.responses), (NONE, Vec::new()));
         let request = FetchRequest { topics: Vec::new(), ..session.request(0, 600_000) };
         session.connection.send(&request, 12);
         broker.produce("t", batch(&[1]));
@@ -144,4 +146,15 @@ fn a_record_in_an_idle_partition_ends_the_wait_of_a_session() {
         assert_eq!(partition.high_watermark, Offset(offset + 1));
         assert_eq!(records_of(partition).len(), batch(&[1]).len());
     }
+}
+
+#[test]
+fn a_session_reads_a_recreated_topic_instead_of_the_deleted_one() {
+    let mut broker = Broker::with_topic(&[]);
+    broker.produce("t", batch(&[1]));
+    let (mut session, _) = FetchSession::open(&broker, &[0]);
+    assert_eq!(broker.delete_topic("t"), NONE);
+    create(&mut broker.connection, "t", 1, &[]);
+    broker.produce("t", batch(&[1, 2, 3]));
+    assert_eq!(session.next(&[]), [(0, NONE, batch(&[1, 2, 3]).len())]);
 }

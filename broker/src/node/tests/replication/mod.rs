@@ -282,6 +282,16 @@ async fn a_follower_rejoins_the_isr_of_an_idle_partition_without_a_sweep() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_abandoned_fetch_session_does_not_keep_a_deleted_partition() {
+    let cluster = with_record(&[]).await;
+    let request = FetchRequest { session_epoch: 0, ..consume("", 0) };
+    assert_ne!(fetch(cluster.broker(1), request).await.session_id, 0);
+    let partition = std::sync::Arc::downgrade(&cluster.partition(1));
+    cluster.world.write(&[RemoveTopicRecord { topic_id: TOPIC_ID }.into()]);
+    eventually("the partition is dropped", || partition.strong_count() == 0).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn too_few_in_sync_reject_writes() {
     let cluster = with_record(&[MIN_TWO]).await;
     cluster.cut_off(2);

@@ -288,6 +288,14 @@ fn a_partition_that_changed_during_its_visit_is_visited_again() {
     assert_eq!(idle.visited_after(Duration::ZERO), [1]);
 }
 
+/// DeleteRecords waits for the followers, and a sweep takes seconds.
+#[test]
+fn deleting_records_signals_a_follower() {
+    let idle = IdleSession::new();
+    idle.partitions[1].delete_records_before(Offset::ZERO).unwrap();
+    assert_eq!(idle.visited_after(Duration::ZERO), [1]);
+}
+
 /// A follower that has left the ISR can return only if its fetches are recorded.
 #[test]
 fn a_signal_puts_a_followers_membership_in_doubt() {
