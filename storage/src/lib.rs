@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `config`, `error`, `planted` | settings, errors, and the bugs that a simulation plants |
 //! | `id_map`, `use_time` | a hash map and a time of last use that are cheap enough for appends |
+//! | `work_queue` | threads that start on demand |
 //! | `disk` | system calls, mapped files (the only unsafe code), small files |
 //! | `failure`, `health`, `space` | the failures and the free space of a data directory |
 //! | `marks` | how far each log is durable |
@@ -52,6 +53,7 @@ mod segment;
 mod space;
 mod use_time;
 mod wait_timer;
+mod work_queue;
 
 pub use compaction::{
     CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats, DetachedCompaction,

@@ -4,9 +4,10 @@
 //! |---|---|---|
 //! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records, or journals them (`slow_logs`); parks unchanged logs; writes the checkpoints every 5 to 60 seconds, by their size |
 //! | save | every second, or on a log's request | measures the free space, unlinks, bounds recovery, shrinks and releases idle logs |
-//! | write | when a chunk of the write buffer is full | writes it to its segment |
+//! | buffer | while a log is busy | grows the write buffer, and releases its old chunks |
+//! | write (several) | when a chunk of the write buffer is full | writes it to its segment |
 //! | pages | when a log grows | allocates space, populates pages and creates the next segment's file ahead of the writer |
-//! | read | when a reader is sequential | loads and verifies the batches ahead of it |
+//! | read (several) | when a reader is sequential | loads and verifies the batches ahead of it |
 //!
 //! Failures need no handling here: they take the directory offline, and all callers see that.
 
@@ -554,12 +555,6 @@ impl LogRegistry {
     pub(crate) fn run_pages(&self) {
         while let Some(request) = self.environment.maintenance.wait_for_page_request() {
             self.make_ready(request);
-        }
-    }
-
-    pub(crate) fn run_read(&self) {
-        while let Some(request) = self.environment.read_ahead.wait() {
-            self.read_ahead(&request);
         }
     }
 

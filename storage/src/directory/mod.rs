@@ -51,6 +51,7 @@ use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::error::{OpenDirectoryError, StorageError};
 use crate::failure::StorageFailure;
 use crate::fast_writes::file_witness::add_mirror_guard;
+use crate::fast_writes::write_buffer::WriteBuffer;
 use crate::fast_writes::write_options::WriteOptions;
 use crate::marks::LogMark;
 use crate::space::{DirectorySpace, MetadataReserve, SpaceMonitor};
@@ -334,13 +335,15 @@ impl LogDirectory {
 
     fn start(&mut self) -> io::Result<()> {
         type MaintenanceLoop = fn(&LogRegistry);
-        let works: [(&str, MaintenanceLoop); 5] = [
-            ("storage-write", |registry| registry.environment.write_buffer.run()),
+        let works: [(&str, MaintenanceLoop); 4] = [
+            ("storage-buffer", |registry| registry.environment.write_buffer.run()),
             ("storage-sync", LogRegistry::run_sync),
             ("storage-save", LogRegistry::run_save),
             ("storage-pages", LogRegistry::run_pages),
-            ("storage-read", LogRegistry::run_read),
         ];
+        let (environment, registry) = (&self.registry.environment, Arc::clone(&self.registry));
+        WriteBuffer::start_writers(environment, |it| &it.write_buffer);
+        environment.read_ahead.start(move |request| registry.read_ahead(&request));
         for (name, work) in works {
             let registry = Arc::clone(&self.registry);
             let builder = std::thread::Builder::new().name(name.to_owned());

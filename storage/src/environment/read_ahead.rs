@@ -4,11 +4,14 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use crate::disk::descriptors::FileId;
+use crate::disk::map::page_cache::LOAD_BLOCK_BYTES;
+use crate::work_queue::WorkQueue;
 
 /// How far ahead of one reader bytes are loaded.
 pub(crate) const MAX_AHEAD_BYTES: usize = 8 << 20;
@@ -31,15 +34,8 @@ pub(crate) struct ReadAheadRequest<Log> {
 
 #[derive(Debug)]
 pub(crate) struct ReadAheadQueue<Log> {
-    state: Mutex<QueueState<Log>>,
-    changed: Condvar,
-}
-
-#[derive(Debug)]
-struct QueueState<Log> {
-    requests: VecDeque<ReadAheadRequest<Log>>,
-    streams: Vec<Stream>,
-    is_stopping: bool,
+    requests: Arc<WorkQueue<ReadAheadRequest<Log>>>,
+    streams: Mutex<Vec<Stream>>,
 }
 
 /// The latest request for one reader.
@@ -50,17 +46,29 @@ struct Stream {
     requested_at: u32,
 }
 
-impl<Log> ReadAheadQueue<Log> {
+impl<Log: Copy + Send + 'static> ReadAheadQueue<Log> {
     pub(crate) fn new() -> Self {
-        let (requests, streams) = (VecDeque::new(), Vec::new());
-        let state = Mutex::new(QueueState { requests, streams, is_stopping: false });
-        Self { state, changed: Condvar::new() }
+        Self { requests: WorkQueue::new("storage-read"), streams: Mutex::default() }
+    }
+
+    /// Has threads call `read` until [`Self::stop`]. Each takes one block of a request, so that
+    /// even a single reader's next blocks are loaded while one is verified.
+    pub(crate) fn start(&self, read: impl Fn(ReadAheadRequest<Log>) + Send + Sync + 'static) {
+        let requests = Arc::clone(&self.requests);
+        self.requests.start(move |request: ReadAheadRequest<Log>| {
+            let Range { start, end } = request.bytes;
+            let block_end = (start + 1).next_multiple_of(LOAD_BLOCK_BYTES).min(end);
+            if block_end < end {
+                requests.push_first(ReadAheadRequest { bytes: block_end..end, ..request });
+            }
+            read(ReadAheadRequest { bytes: start..block_end, ..request });
+        });
     }
 
     /// Queues the part of a request that is new and within the share of its reader, which has read
     /// up to `read_end`. `now` is in seconds of the environment's clock.
     pub(crate) fn push(&self, mut request: ReadAheadRequest<Log>, read_end: usize, now: u32) {
-        let QueueState { requests, streams, .. } = &mut *self.state.lock();
+        let mut streams = self.streams.lock();
         streams.retain(|stream| now.saturating_sub(stream.requested_at) < STREAM_SECONDS);
         let near = read_end.saturating_sub(MAX_AHEAD_BYTES)..=read_end + MAX_AHEAD_BYTES;
         let is_own = |it: &Stream| it.file_id == request.file_id && near.contains(&it.end);
@@ -72,37 +80,32 @@ impl<Log> ReadAheadQueue<Log> {
         bytes.start = bytes.start.max(requested_end);
         // Few large requests cost less than one for each read.
         let is_early = bytes.len() <= bytes.start.saturating_sub(read_end);
-        if is_early || count > MAX_STREAMS || requests.len() >= MAX_STREAMS {
+        if is_early || count > MAX_STREAMS || self.requests.queued_count() >= MAX_STREAMS {
             return;
         }
         if let Some(own) = own {
             streams.swap_remove(own);
         }
         streams.push(Stream { file_id: request.file_id, end: bytes.end, requested_at: now });
-        requests.push_back(request);
-        self.changed.notify_one();
-    }
-
-    /// Waits for a request; `None` when the directory closes.
-    pub(crate) fn wait(&self) -> Option<ReadAheadRequest<Log>> {
-        let mut state = self.state.lock();
-        self.changed.wait_while(&mut state, |it| it.requests.is_empty() && !it.is_stopping);
-        if state.is_stopping { None } else { state.requests.pop_front() }
+        drop(streams);
+        self.requests.push(request);
     }
 
     /// Takes the pending requests, for use when no background thread runs.
     pub(crate) fn take_all(&self) -> VecDeque<ReadAheadRequest<Log>> {
-        std::mem::take(&mut self.state.lock().requests)
+        self.requests.take_all()
     }
 
     pub(crate) fn stop(&self) {
-        self.state.lock().is_stopping = true;
-        self.changed.notify_all();
+        self.requests.stop();
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
     use super::*;
     use crate::disk::descriptors::DescriptorCache;
 
@@ -117,6 +120,23 @@ mod tests {
             queue.push(request(file, read_end..read_end + MAX_AHEAD_BYTES), read_end, 0);
         }
         assert_eq!(queue.take_all(), [request(file, 0..8 << 20), request(file, 8 << 20..13 << 20)]);
+    }
+
+    #[test]
+    fn the_blocks_of_one_request_are_read_at_once() {
+        let (queue, file) = (ReadAheadQueue::new(), DescriptorCache::new(0).next_id());
+        let (begun, reads) = channel();
+        queue.start(move |request| {
+            let (end, ended) = channel::<()>();
+            begun.send((request.bytes, end)).unwrap();
+            let _ = ended.recv();
+        });
+        queue.push(request(file, 1 << 20..5 << 20), 1 << 20, 0);
+        let running = [(); 3].map(|()| reads.recv_timeout(Duration::from_secs(60)).unwrap());
+        let mut blocks = running.map(|(bytes, _end)| (bytes.start >> 20, bytes.end >> 20));
+        blocks.sort_unstable();
+        assert_eq!(blocks, [(1, 2), (2, 4), (4, 5)]);
+        queue.stop();
     }
 
     #[test]

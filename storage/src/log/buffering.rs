@@ -1,7 +1,7 @@
 //! Decides for each window of the active segment whether it goes to the write buffer.
 //!
 //! A log gets a chunk if it filled its last window quickly, and none of its readers lags so far
-//! that it would need the page cache.
+//! that it would need the page cache. The faster it is, the more chunks it gets at once.
 
 use std::io;
 use std::sync::Arc;
@@ -15,19 +15,23 @@ use crate::disk::map::{MapError, MapWriter, SegmentMap};
 use crate::disk::verified_writes::is_full;
 use crate::environment::DirectoryEnvironment;
 use crate::fast_writes::segment_address::SegmentAddress;
-use crate::fast_writes::write_buffer::{BufferedSegment, Chunk, ReadActivity};
+use crate::fast_writes::write_buffer::{BufferedSegment, ReadActivity, Span};
+use crate::fast_writes::write_options::WriteOptions;
 use crate::segment::{Segment, SegmentFileKind};
 
 /// How long a log uses the page cache after a reader had to go to the disk for recent records.
 const LAGGING_READER_PAUSE: Duration = Duration::from_secs(30);
 /// How long it does so after the buffer ran full. Mixing both kinds of writes makes each wait.
 const OVERFLOW_PAUSE: Duration = Duration::from_secs(1);
+/// A span should last for at most the buffer's `chunk_time` divided by this.
+const SPANS_PER_CHUNK_TIME: u32 = 8;
 
 /// A log's use of the write buffer.
 #[derive(Debug, Default)]
 pub(crate) struct Buffering {
-    /// The chunk of the current window.
-    chunk: Option<Arc<Chunk>>,
+    /// The span of the current window.
+    span: Option<Arc<Span>>,
+    /// When that span began, or else the window.
     window_started_at: Option<Instant>,
     paused_until: Option<Instant>,
 }
@@ -47,7 +51,7 @@ pub(crate) struct AppendTarget<'a> {
 impl Buffering {
     /// Whether the current window is in the buffer, as far as the last append knew.
     pub(crate) fn has_chunk(&self) -> bool {
-        self.chunk.is_some()
+        self.span.is_some()
     }
 
     /// Whether `bytes` at `position` must go through [`Self::append`].
@@ -64,10 +68,10 @@ impl Buffering {
         self.has_chunk() || buffer.is_available() && begins_window()
     }
 
-    /// Ends the current chunk, because its segment is sealed.
+    /// Ends the current span, because its segment is sealed.
     pub(crate) fn close(&mut self, environment: &DirectoryEnvironment) {
-        if let Some(chunk) = self.chunk.take() {
-            environment.write_buffer.close(&chunk);
+        if let Some(span) = self.span.take() {
+            environment.write_buffer.close(&span, usize::MAX);
         }
     }
 
@@ -83,24 +87,26 @@ impl Buffering {
         let chunk_bytes = environment.write_buffer.options.chunk_bytes;
         let (mut position, mut rest) = (writer.map().published(), batch);
         // Opened first, because running out of descriptors in the middle could not be undone.
-        let file = match self.chunk.as_ref().map(|chunk| &chunk.segment) {
+        let file = match self.span.as_ref().map(|span| &span.segment) {
             Some(known) if known.file_id == target.segment.file_id => Arc::clone(&known.cached),
             _ => target.segment.file(environment).map_err(MapError::Io)?,
         };
         let mut has_buffered = false;
         while rest.iter().any(|part| !part.is_empty()) {
-            if position.is_multiple_of(chunk_bytes) {
+            if position.is_multiple_of(chunk_bytes)
+                && !self.span.as_ref().is_some_and(|span| span.takes(position))
+            {
                 self.begin_window(target, writer.map(), position);
             }
             let room = chunk_bytes - position % chunk_bytes;
             let (head, head_rest) = rest[0].split_at(rest[0].len().min(room));
             let (body, body_rest) = rest[1].split_at(rest[1].len().min(room - head.len()));
-            if let Some(chunk) = &self.chunk
-                && chunk.append(disk, [head, body])?
+            if let Some(span) = &self.span
+                && span.append(disk, position, [head, body])?
             {
                 has_buffered = true;
             } else {
-                self.chunk = None;
+                self.span = None;
                 match disk.write_parts_at(&file, [head, body], position as u64) {
                     Err(error) if has_buffered && !is_full(&error) => {
                         return Err(MapError::Io(io::Error::other(error.to_string())));
@@ -110,8 +116,8 @@ impl Buffering {
             }
             position += head.len() + body.len();
             rest = [head_rest, body_rest];
-            if let Some(chunk) = self.chunk.as_ref().filter(|_| head.len() + body.len() == room) {
-                environment.write_buffer.close(chunk);
+            if let Some(span) = self.span.as_ref().filter(|_| head.len() + body.len() == room) {
+                environment.write_buffer.close(span, position);
             }
         }
         writer.publish_written(batch);
@@ -120,18 +126,25 @@ impl Buffering {
 
     fn begin_window(&mut self, target: &AppendTarget<'_>, map: &Arc<SegmentMap>, position: usize) {
         let buffer = &target.environment.write_buffer;
-        let (previous, now) = (self.chunk.take(), Instant::now());
+        let (previous, now) = (self.span.take(), Instant::now());
         let started_at = self.window_started_at.replace(now);
         if map.residency.take_miss() {
             self.paused_until = Some(now + LAGGING_READER_PAUSE);
         }
-        let is_busy = started_at.is_some_and(|at| now - at < buffer.options.chunk_time);
+        let WriteOptions { chunk_bytes, chunk_time, .. } = buffer.options;
+        let filled_count = previous.as_ref().map_or(1, |span| span.chunk_count());
+        let fill_time = started_at.map_or(Duration::MAX, |at| (now - at) / filled_count as u32);
+        let is_busy = fill_time < chunk_time;
         let is_paused = self.paused_until.is_some_and(|until| now < until);
-        let fits = position + buffer.options.chunk_bytes <= map.capacity();
-        if !is_busy || is_paused || !fits || target.is_durable || !buffer.is_available() {
+        let fitting = map.capacity().saturating_sub(position) / chunk_bytes;
+        if !is_busy || is_paused || fitting == 0 || target.is_durable || !buffer.is_available() {
             return;
         }
-        let known = previous.map(|chunk| Arc::clone(&chunk.segment));
+        // Spans only double, so that a short burst does not take many slots.
+        let most = if previous.is_some() { 2 * filled_count } else { 1 };
+        let by_rate = (chunk_time / SPANS_PER_CHUNK_TIME).div_duration_f64(fill_time) as usize;
+        let count = fitting.min(1 << by_rate.clamp(1, most).ilog2());
+        let known = previous.map(|span| Arc::clone(&span.segment));
         let known = known.filter(|it| it.file_id == target.segment.file_id);
         let Some(segment) = known.or_else(|| open_segment(target).ok()) else { return };
         let address = SegmentAddress {
@@ -140,8 +153,8 @@ impl Buffering {
             base_offset: target.segment.base_offset,
             position: position as u64,
         };
-        self.chunk = buffer.open_chunk(&segment, map, &address);
-        if self.chunk.is_none() && buffer.is_congested() {
+        self.span = buffer.open_span(&segment, map, &address, count);
+        if self.span.is_none() && buffer.is_congested() {
             self.paused_until = Some(now + OVERFLOW_PAUSE);
         }
     }

@@ -5,7 +5,6 @@ use std::ops::Range;
 
 use milena_protocol::ids::Offset;
 
-use crate::disk::map::page_cache::LOAD_BLOCK_BYTES;
 use crate::environment::LogNumber;
 use crate::environment::read_ahead::{MAX_AHEAD_BYTES, ReadAheadRequest};
 use crate::error::ReadError;
@@ -33,13 +32,16 @@ impl LogState {
         };
         let Some(map) = segment.map(environment)? else { return Ok(()) };
         let end = request.bytes.end.min(segment.limit(&map));
-        // In steps, so that the reader can use the first block while the next is read.
-        for start in (request.bytes.start..end).step_by(LOAD_BLOCK_BYTES) {
-            let step = start..end.min(start + LOAD_BLOCK_BYTES);
-            segment.load(environment, &map, step.clone())?;
-            let rules = || self.batch_rules(segment);
-            segment.checked_end(environment, &map, (request.from, step), rules)?;
+        let bytes = request.bytes.start..end;
+        if bytes.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        segment.load(environment, &map, bytes.clone())?;
+        // Verification continues from the reader on, through blocks that other threads are loading.
+        let searched = segment.searched_range(environment, &map, request.from);
+        segment.load(environment, &map, searched.start.min(end)..end)?;
+        let _verifying = segment.integrity.verifying.lock();
+        let rules = || self.batch_rules(segment);
+        segment.checked_end(environment, &map, (request.from, bytes), rules).map(drop)
     }
 }

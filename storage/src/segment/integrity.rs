@@ -18,6 +18,8 @@ pub(crate) struct SegmentIntegrity {
     pub(crate) damage: Mutex<Vec<DamagedRange>>,
     /// Whether `damage` has ever had a range, so that other reads need not lock it.
     was_damaged: AtomicBool,
+    /// Held while batches are verified ahead of a reader, so that no other thread repeats that.
+    pub(crate) verifying: Mutex<()>,
     /// The segment's size at the last tick of the sync thread.
     pub(crate) size_at_tick: AtomicU64,
 }

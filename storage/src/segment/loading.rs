@@ -8,7 +8,7 @@ use milena_protocol::ids::Offset;
 use super::{Segment, SegmentFileKind};
 use crate::disk::OpenMode;
 use crate::disk::map::SegmentMap;
-use crate::disk::map::page_cache::{self, LOAD_BLOCK_BYTES};
+use crate::disk::map::page_cache::LOAD_BLOCK_BYTES;
 use crate::environment::DirectoryEnvironment;
 use crate::error::ReadError;
 use crate::health;
@@ -166,9 +166,8 @@ impl Segment {
         };
         let end = range.end.next_multiple_of(LOAD_BLOCK_BYTES).min(final_end);
         if range.start < end {
-            let file = environment.disk.open(&self.path(SegmentFileKind::Log), OpenMode::Read);
-            let blocks = block_start(range.start)..end;
-            let _ = file.and_then(|file| page_cache::load_blocks(&file, blocks));
+            let open = || environment.disk.open(&self.path(SegmentFileKind::Log), OpenMode::Read);
+            let _ = map.load_blocks(block_start(range.start)..end, &open);
         }
     }
 

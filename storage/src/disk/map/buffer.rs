@@ -4,7 +4,7 @@
 //! file there again. Both replace the pages atomically, and the file is written first, so readers
 //! of the [`SegmentMap`] see the same bytes throughout. Ownership keeps a slot from being reused
 //! while it is visible: a [`FreeSlot`] becomes a [`SlotWriter`] and a [`SlotReader`], and only
-//! detaching both returns it.
+//! detaching both returns it. Adjacent slots are attached and detached with one call each.
 //!
 //! Each slot has an entry in a table file: an atomic word with the slot's length and checksum, or
 //! [`FREE_WORD`], and then a description. The word is stored after the bytes that it covers.
@@ -75,6 +75,15 @@ impl MappedBuffer {
     pub(crate) fn is_intact(&self) -> bool {
         self.0.is_intact()
     }
+
+    /// Marks the first `count` slots as recently used, and loads those that the kernel has evicted.
+    /// An append would otherwise wait for the disk to read their old bytes. Blocks; best effort.
+    pub(crate) fn keep_in_memory(&self, count: usize) {
+        let BufferMap { slots, slot_bytes, filled, .. } = &*self.0;
+        for index in 0..count.min(filled.len()) {
+            let _ = slots.raw.advise_range(Advice::PopulateRead, index * slot_bytes, *slot_bytes);
+        }
+    }
 }
 
 /// A slot that no segment map shows.
@@ -100,6 +109,8 @@ pub(crate) struct SlotReader {
     slot: Slot,
     segment: Weak<SegmentMap>,
     position: usize,
+    /// The windows of all slots that were attached with it.
+    mapped: Range<usize>,
 }
 
 /// Maps `count` slots of `slot_bytes` each, and their table. A slot needs blocks in `file` before
@@ -141,6 +152,12 @@ pub(crate) fn decode_word(word: [u8; WORD_BYTES]) -> (usize, u32) {
 impl Slot {
     fn start(&self) -> usize {
         self.index * self.map.slot_bytes
+    }
+
+    /// Whether `slots` are the `count` slots from this one on.
+    fn begins<'a>(&self, slots: impl Iterator<Item = &'a Self>, count: usize) -> bool {
+        let indexes = slots.map(|it| Arc::ptr_eq(&it.map, &self.map).then_some(it.index));
+        indexes.eq((self.index..self.index + count).map(Some))
     }
 
     fn filled(&self) -> &AtomicUsize {
@@ -227,36 +244,6 @@ impl FreeSlot {
             unsafe { self.0.map.slots.raw.as_mut_ptr().add(position).write_volatile(0) };
         }
     }
-
-    /// Shows the slot in place of the window of `segment` at `position`, and stores `description`
-    /// in its entry. Returns the slot if the window is not wholly unpublished and inside the map,
-    /// or cannot be mapped.
-    pub(crate) fn attach(
-        self,
-        segment: &Arc<SegmentMap>,
-        position: usize,
-        description: &[u8],
-    ) -> Result<(SlotWriter, SlotReader), Self> {
-        let (map, index) = (Arc::clone(&self.0.map), self.0.index);
-        let window = position..position + map.slot_bytes;
-        if position < segment.published()
-            || description.len() > ENTRY_BYTES - WORD_BYTES
-            || remap(segment, &window, &map.file, self.0.start(), libc::PROT_READ).is_err()
-        {
-            return Err(self);
-        }
-        segment.residency.attach(position);
-        let slot = self.0;
-        slot.filled().store(0, Ordering::Release);
-        // SAFETY: the description fits into the entry, which belongs to this slot alone.
-        unsafe {
-            let target = slot.entry().add(WORD_BYTES);
-            std::ptr::copy_nonoverlapping(description.as_ptr(), target, description.len());
-        }
-        let segment = Arc::downgrade(segment);
-        let reader = SlotReader { slot: Slot { map, index }, segment, position };
-        Ok((SlotWriter { slot, checksum: crc32fast::hash(description) }, reader))
-    }
 }
 
 impl SlotWriter {
@@ -335,6 +322,11 @@ impl SlotReader {
         (u64::from_le(word) != FREE_WORD).then(|| decode_word(word.to_ne_bytes()).0)
     }
 
+    /// The position of the slot's window in the segment.
+    pub(crate) fn position(&self) -> usize {
+        self.position
+    }
+
     /// The slot's position in the buffer's file.
     pub(crate) fn start(&self) -> usize {
         self.slot.start()
@@ -346,30 +338,75 @@ impl SlotReader {
             segment.registration.mark_faulted(self.position);
         }
     }
+}
 
-    /// Shows the segment's `file` in the window again, and frees the slot. `is_cached` is whether
-    /// the bytes are in the page cache. Returns both halves if the file cannot be mapped.
-    pub(crate) fn detach(
-        self,
-        writer: SlotWriter,
-        file: &File,
-        is_cached: bool,
-    ) -> Result<FreeSlot, (Self, SlotWriter)> {
-        assert!(
-            Arc::ptr_eq(&self.slot.map, &writer.slot.map) && self.slot.index == writer.slot.index,
-            "the writer belongs to another slot"
-        );
-        if let Some(segment) = self.segment.upgrade() {
-            let window = self.position..self.position + self.slot.map.slot_bytes;
-            let protection = libc::PROT_READ | libc::PROT_WRITE;
-            if remap(&segment, &window, file, self.position, protection).is_err() {
-                return Err((self, writer));
-            }
-            segment.residency.detach((!is_cached).then_some(window.end));
-        }
-        self.clear_entry();
-        Ok(FreeSlot(self.slot))
+/// Both halves of the slots that were attached together.
+type Halves = (Vec<SlotWriter>, Vec<SlotReader>);
+
+/// Shows adjacent slots in place of the windows of `segment` from `position` on, and stores their
+/// `descriptions` in their entries. Returns the slots if the windows are not wholly unpublished and
+/// inside the map, or cannot be mapped.
+pub(crate) fn attach(
+    slots: Vec<FreeSlot>,
+    segment: &Arc<SegmentMap>,
+    position: usize,
+    descriptions: &[Vec<u8>],
+) -> Result<Halves, Vec<FreeSlot>> {
+    let Some(FreeSlot(first)) = slots.first() else { return Err(slots) };
+    assert!(first.begins(slots.iter().map(|it| &it.0), descriptions.len()), "slots are apart");
+    let slot_bytes = first.map.slot_bytes;
+    let mapped = position..position + slots.len() * slot_bytes;
+    if position < segment.published()
+        || descriptions.iter().any(|it| it.len() > ENTRY_BYTES - WORD_BYTES)
+        || remap(segment, &mapped, &first.map.file, first.start(), libc::PROT_READ).is_err()
+    {
+        return Err(slots);
     }
+    segment.residency.attach(position);
+    let (mut writers, mut readers) = Halves::default();
+    for (FreeSlot(slot), description) in slots.into_iter().zip(descriptions) {
+        slot.filled().store(0, Ordering::Release);
+        // SAFETY: the description fits into the entry, which belongs to this slot alone.
+        unsafe {
+            let target = slot.entry().add(WORD_BYTES);
+            std::ptr::copy_nonoverlapping(description.as_ptr(), target, description.len());
+        }
+        readers.push(SlotReader {
+            slot: Slot { map: Arc::clone(&slot.map), index: slot.index },
+            segment: Arc::downgrade(segment),
+            position: position + writers.len() * slot_bytes,
+            mapped: mapped.clone(),
+        });
+        writers.push(SlotWriter { slot, checksum: crc32fast::hash(description) });
+    }
+    Ok((writers, readers))
+}
+
+/// Shows the segment's `file` in the windows again, and frees the slots. `uncached_end` is the end
+/// of the last window that has bypassed the page cache. Returns the halves if the file cannot be
+/// mapped.
+pub(crate) fn detach(
+    (writers, readers): Halves,
+    file: &File,
+    uncached_end: Option<usize>,
+) -> Result<Vec<FreeSlot>, Halves> {
+    let SlotReader { slot, segment, position, mapped } = readers.first().expect("none is empty");
+    let count = mapped.len() / slot.map.slot_bytes;
+    assert!(
+        *position == mapped.start
+            && slot.begins(readers.iter().map(|it| &it.slot), count)
+            && slot.begins(writers.iter().map(|it| &it.slot), count),
+        "the slots were not attached together"
+    );
+    if let Some(segment) = segment.upgrade() {
+        let protection = libc::PROT_READ | libc::PROT_WRITE;
+        if remap(&segment, mapped, file, mapped.start, protection).is_err() {
+            return Err((writers, readers));
+        }
+        segment.residency.detach(uncached_end);
+    }
+    readers.iter().for_each(SlotReader::clear_entry);
+    Ok(readers.into_iter().map(|reader| FreeSlot(reader.slot)).collect())
 }
 
 /// Replaces the pages of a window by those of `file` from `offset` on.

@@ -75,6 +75,7 @@ pub(crate) struct SegmentMap {
     slow_from: budget::Split,
     /// The device and inode of a segment's file.
     identity: OnceLock<Option<(u64, u64)>>,
+    loader: OnceLock<Box<page_cache::BlockLoader>>,
     pub(crate) residency: Residency,
 }
 
@@ -120,6 +121,7 @@ impl SegmentMap {
             sentinel: AtomicUsize::new(Sentinel::NONE.0),
             slow_from: budget::Split::default(),
             identity: OnceLock::new(),
+            loader: OnceLock::new(),
             residency: Residency::default(),
         })
     }

@@ -8,12 +8,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 
-use memmap2::{Advice, MmapOptions, UncheckedAdvice};
+use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
 
 use super::SegmentMap;
+use super::registry::Registration;
 use crate::disk::kernel_version;
 
-/// The size of a huge page, in which [`load_blocks`] reads.
+/// The size of a huge page, in which [`SegmentMap::load_blocks`] reads.
 pub(crate) const LOAD_BLOCK_BYTES: usize = 2 << 20;
 /// The number of pages that one call of `mincore` reports.
 const PAGES_PER_QUERY: usize = 1024;
@@ -68,6 +69,25 @@ impl SegmentMap {
         })
     }
 
+    /// Reads a range that starts at a block boundary into the page cache, as huge pages where the
+    /// file system has them. They cost far less to allocate, map and send than small ones. The
+    /// first call uses `open` to get the mapped file. Blocks.
+    pub(crate) fn load_blocks(
+        &self,
+        range: Range<usize>,
+        open: &dyn Fn() -> io::Result<File>,
+    ) -> io::Result<()> {
+        if self.loader.get().is_none() {
+            let _ = self.loader.set(Box::new(BlockLoader::new(&open()?, self.raw.len())?));
+        }
+        let loader = self.loader.get().filter(|it| range.end <= it.raw.len());
+        let raw = &loader.ok_or(io::ErrorKind::InvalidInput)?.raw;
+        let (start, len) = (range.start, range.len());
+        let loaded = raw.advise_range(Advice::PopulateRead, start, len);
+        // SAFETY: the range is inside the loader's map, to whose bytes nothing refers.
+        loaded.and(unsafe { raw.unchecked_advise_range(UncheckedAdvice::DontNeed, start, len) })
+    }
+
     /// Removes the whole blocks of published bytes from the page tables. They stay in the page
     /// cache, which evicts unmapped pages more readily.
     pub(crate) fn unmap_pages(&self) {
@@ -91,18 +111,24 @@ fn reports_evictions(file: &File) -> bool {
     })
 }
 
-/// Reads a range that starts at a block boundary into the page cache, as huge pages where the file
-/// system has them. They cost far less to allocate, map and send than small ones. Blocks.
-///
-/// It uses a map of its own: in a writer's map, one small append would dirty a whole huge page.
-pub(crate) fn load_blocks(file: &File, range: Range<usize>) -> io::Result<()> {
-    let mut options = MmapOptions::new();
-    let map = options.offset(range.start as u64).len(range.len()).map_raw_read_only(file)?;
-    // Without `Random` the kernel reads further, into bytes that may still be written.
-    if *FAULTS_READ_BLOCKS && map.advise(Advice::HugePage).is_ok() {
-        map.advise(Advice::Random)?;
+/// A second map of a segment, whose faults read whole blocks. In a writer's map, one small append
+/// would then dirty a whole huge page. It is kept, because mapping takes the address-space lock.
+#[derive(Debug)]
+pub(super) struct BlockLoader {
+    /// Counts the map against the budget. Declared before `raw`, so that it is dropped first.
+    _registration: Registration,
+    raw: MmapRaw,
+}
+
+impl BlockLoader {
+    fn new(file: &File, len: usize) -> io::Result<Self> {
+        let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
+        // Without `Random` the kernel reads further, into bytes that may still be written.
+        if *FAULTS_READ_BLOCKS && raw.advise(Advice::HugePage).is_ok() {
+            raw.advise(Advice::Random)?;
+        }
+        Ok(Self { _registration: Registration::new(raw.as_ptr().addr(), raw.len()), raw })
     }
-    map.advise(Advice::PopulateRead)
 }
 
 #[cfg(test)]

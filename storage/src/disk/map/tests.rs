@@ -146,6 +146,7 @@ fn a_fault_on_a_foreign_mapping_still_ends_the_process() {
         // It is registered at other addresses, so the handler does not know it.
         let foreign = SegmentMap {
             identity: OnceLock::new(),
+            loader: OnceLock::new(),
             residency: Residency::default(),
             registration: Registration::new(0, 0),
             raw: foreign,

@@ -2,19 +2,22 @@
 //!
 //! | status | meaning |
 //! |---|---|
-//! | open | the log appends to it |
+//! | open | the log appends to it, or will |
 //! | closed | it is full, or its segment is sealed |
-//! | written | the segment's file has its bytes; it stays if the log has readers |
+//! | written | the segment's file has its bytes; it stays until its span is released |
 //! | released | the slot is free again |
 //!
 //! If its segment has no space for a write, a chunk keeps its bytes and its status until it has.
+//!
+//! Chunks may be written in any order. Each keeps its entry until its own write has returned, so
+//! the next process fills any hole. A sync waits for all chunks of its segment, so a power cut
+//! leaves holes only among unsynced records, as the page cache does.
 
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::Instant;
 
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
@@ -23,8 +26,7 @@ use super::read_activity::ReadActivity;
 use crate::disk::Disk;
 use crate::disk::aligned::{BLOCK_BYTES, Block, sector_aligned};
 use crate::disk::descriptors::FileId;
-use crate::disk::map::MapError;
-use crate::disk::map::buffer::{FreeSlot, SlotReader, SlotWriter};
+use crate::disk::map::buffer::SlotReader;
 use crate::disk::verified_writes::is_full;
 use crate::error::StorageError;
 use crate::health::DirectoryHealth;
@@ -32,9 +34,9 @@ use crate::health::DirectoryHealth;
 pub(super) const OPEN: u8 = 0;
 pub(super) const CLOSED: u8 = 1;
 pub(super) const WRITTEN: u8 = 2;
-const RELEASED: u8 = 3;
+pub(super) const RELEASED: u8 = 3;
 
-const OPERATION: &str = "write buffered records";
+pub(super) const OPERATION: &str = "write buffered records";
 
 /// The segment to which consecutive chunks belong.
 #[derive(Debug)]
@@ -51,63 +53,50 @@ pub(crate) struct BufferedSegment {
     pub(crate) reads: Arc<ReadActivity>,
 }
 
-/// Order of locks: `output` → `writer`.
-#[derive(Debug)]
-pub(crate) struct Chunk {
-    pub(crate) segment: Arc<BufferedSegment>,
-    position: usize,
-    pub(super) opened_at: Instant,
-    status: AtomicU8,
-    /// Held while the file is written, so that an older last block never lands after a newer one.
-    output: Mutex<Option<ChunkOutput>>,
-    /// Contended only while the chunk is released.
-    writer: Mutex<Option<SlotWriter>>,
+/// How a chunk reaches its segment's file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WritePath {
+    Direct,
+    /// Costs more CPU time, but does not wait for the disk while the kernel accepts dirty pages.
+    PageCache,
 }
 
 #[derive(Debug)]
-struct ChunkOutput {
-    slot: SlotReader,
+pub(super) struct Chunk {
+    pub(super) segment: Arc<BufferedSegment>,
+    pub(super) position: usize,
+    status: AtomicU8,
+    /// Held while the file is written, so that an older last block never lands after a newer one.
+    pub(super) output: Mutex<ChunkOutput>,
+}
+
+#[derive(Debug)]
+pub(super) struct ChunkOutput {
+    /// `None` after the release.
+    pub(super) slot: Option<SlotReader>,
     /// The number of bytes that the file has.
     written: usize,
+    /// Whether some of them went through the page cache. A direct write would wait for those.
+    uses_page_cache: bool,
 }
 
 impl Chunk {
-    pub(super) fn new(
-        segment: Arc<BufferedSegment>,
-        position: usize,
-        (writer, slot): (SlotWriter, SlotReader),
-    ) -> Self {
-        Self {
-            segment,
-            position,
-            opened_at: Instant::now(),
-            status: AtomicU8::new(OPEN),
-            output: Mutex::new(Some(ChunkOutput { slot, written: 0 })),
-            writer: Mutex::new(Some(writer)),
-        }
+    pub(super) fn new(segment: Arc<BufferedSegment>, slot: SlotReader) -> Self {
+        let position = slot.position();
+        let output = ChunkOutput { slot: Some(slot), written: 0, uses_page_cache: false };
+        Self { segment, position, status: AtomicU8::new(OPEN), output: Mutex::new(output) }
     }
 
     pub(super) fn status(&self) -> u8 {
         self.status.load(Ordering::Acquire)
     }
 
-    /// Appends bytes that fit into the window. Returns false if the chunk was released: the
-    /// segment's file then has all earlier bytes, and takes these too.
-    pub(crate) fn append(&self, disk: &dyn Disk, parts: [&[u8]; 2]) -> Result<bool, MapError> {
-        let mut writer = self.writer.lock();
-        let Some(writer) = writer.as_mut() else { return Ok(false) };
-        let len = parts[0].len() + parts[1].len();
-        if disk.admit_mapped_write(writer.address(), len) < len {
-            return Err(MapError::Io(io::Error::other("the copy is incomplete")));
-        }
-        writer.append(parts).map(|()| true)
-    }
-
     /// Asserts that the table describes exactly the bytes that only this chunk has. Returns the
     /// slot's position in the buffer's file.
     pub(super) fn check_invariants(&self) -> usize {
         let output = self.output.lock();
-        let ChunkOutput { slot, written } = output.as_ref().expect("a pool has no released chunk");
+        let ChunkOutput { slot, written, .. } = &*output;
+        let slot = slot.as_ref().expect("a pool has no released chunk");
         let len = slot.bytes().len();
         assert!(*written <= len, "{written} of {len} bytes are written");
         if self.status() == WRITTEN {
@@ -118,41 +107,69 @@ impl Chunk {
         slot.start()
     }
 
-    /// Ends the appends.
-    pub(super) fn close(&self) {
-        let _ = self.status.compare_exchange(OPEN, CLOSED, Ordering::AcqRel, Ordering::Acquire);
+    /// Ends the appends, and returns whether the chunk was open.
+    pub(super) fn close(&self) -> bool {
+        self.status.compare_exchange(OPEN, CLOSED, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// Writes the bytes that the file lacks, past the page cache. Blocks.
+    pub(super) fn mark_released(&self) {
+        self.status.store(RELEASED, Ordering::Release);
+    }
+
+    /// Writes the bytes that the file lacks, and returns how many it wrote directly. Blocks.
     pub(super) fn write_out(
         &self,
+        path: WritePath,
         disk: &dyn Disk,
         health: &DirectoryHealth,
-    ) -> Result<(), StorageError> {
-        match self.output.lock().as_mut() {
-            Some(output) => self.write_direct(output, disk, health),
-            None => Ok(()),
-        }
+    ) -> Result<usize, StorageError> {
+        self.write_rest(&mut self.output.lock(), path, disk, health)
     }
 
-    fn write_direct(
+    /// Writes the chunk while nothing is appended, and returns whether all of it is now cached.
+    ///
+    /// An open chunk goes through the page cache, where the next append and its readers need it.
+    pub(super) fn write_for_release(
         &self,
         output: &mut ChunkOutput,
         disk: &dyn Disk,
         health: &DirectoryHealth,
-    ) -> Result<(), StorageError> {
+    ) -> Result<bool, StorageError> {
+        // The file need not reach the window of an empty chunk.
+        let slot = output.slot.as_ref().filter(|slot| !slot.bytes().is_empty());
+        let Some(slot) = slot else { return Ok(true) };
+        let write_cached = || self.write(slot, 0, &self.segment.cached, disk, health);
+        match (self.status() == OPEN).then(write_cached) {
+            // If a copy shares the blocks that the file has, writing them again needs space.
+            None | Some(Err(StorageError::Full)) => {}
+            Some(written) => return written.map(|_| true),
+        }
+        self.write_rest(output, WritePath::Direct, disk, health).map(|_| false)
+    }
+
+    fn write_rest(
+        &self,
+        output: &mut ChunkOutput,
+        path: WritePath,
+        disk: &dyn Disk,
+        health: &DirectoryHealth,
+    ) -> Result<usize, StorageError> {
+        let ChunkOutput { slot: Some(slot), written, uses_page_cache } = output else {
+            return Ok(0);
+        };
         // Read before the length, which is final only once the chunk is closed.
-        let is_closed = self.status() == CLOSED;
-        assert!(output.written <= output.slot.bytes().len(), "more is written than appended");
-        if output.written < output.slot.bytes().len() {
-            let from = output.written - output.written % BLOCK_BYTES;
-            output.written = self.write(&output.slot, from, &self.segment.direct, disk, health)?;
+        let (is_closed, before) = (self.status() == CLOSED, *written);
+        assert!(before <= slot.bytes().len(), "more is written than appended");
+        if before < slot.bytes().len() {
+            *uses_page_cache |= path == WritePath::PageCache;
+            let file = if *uses_page_cache { &*self.segment.cached } else { &self.segment.direct };
+            *written = self.write(slot, before - before % BLOCK_BYTES, file, disk, health)?;
         }
         if is_closed {
-            output.slot.clear_entry();
+            slot.clear_entry();
             self.status.store(WRITTEN, Ordering::Release);
         }
-        Ok(())
+        Ok(if *uses_page_cache { 0 } else { *written - before })
     }
 
     /// Writes the slot's bytes from a block boundary on, and returns their end.
@@ -198,42 +215,5 @@ impl Chunk {
             disk.write_at(file, blocks, position).map_err(failed)?;
         }
         Ok(bytes.len())
-    }
-
-    /// Writes the chunk and frees its slot; `None` if that was done before. Blocks unless the chunk
-    /// is written.
-    ///
-    /// An open chunk goes through the page cache, where the next append and its readers need it.
-    pub(super) fn release(
-        &self,
-        disk: &dyn Disk,
-        health: &DirectoryHealth,
-    ) -> Result<Option<FreeSlot>, StorageError> {
-        let mut output = self.output.lock();
-        let Some(attached) = output.as_mut() else { return Ok(None) };
-        let mut writer = self.writer.lock();
-        let write_cached = || self.write(&attached.slot, 0, &self.segment.cached, disk, health);
-        let is_cached = match (self.status() == OPEN).then(write_cached) {
-            // If a copy shares the blocks that the file has, writing them again needs space.
-            None | Some(Err(StorageError::Full)) => false,
-            Some(written) => written.map(|_| true)?,
-        };
-        if !is_cached {
-            self.write_direct(attached, disk, health)?;
-        }
-        let Some((ChunkOutput { slot, written }, half)) = output.take().zip(writer.take()) else {
-            return Ok(None);
-        };
-        match slot.detach(half, &self.segment.cached, is_cached) {
-            Ok(free) => {
-                self.status.store(RELEASED, Ordering::Release);
-                Ok(Some(free))
-            }
-            Err((slot, half)) => {
-                (*output, *writer) = (Some(ChunkOutput { slot, written }), Some(half));
-                let reason = "the process has too many memory mappings".to_owned();
-                Err(StorageError::Exhausted { operation: OPERATION, reason })
-            }
-        }
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Appends get consecutive turns, each as long as the disk needs for its bytes. Turns lengthen
 //! gradually with the backlog, so a pause of the disk fills the buffer and stalls no producer.
+//! If short delays are not enough, the backlog spills into the page cache. The kernel then decides
+//! how much memory that may take, and makes the writing threads wait instead of the appends.
 
 use std::time::{Duration, Instant};
 
@@ -9,8 +11,10 @@ use std::time::{Duration, Instant};
 const PACED_FROM: f64 = 1.0 / 8.0;
 /// The share at which appends are as fast as the disk. Their speed halves with each further one.
 const STEADY_AT: f64 = 1.0 / 4.0;
+/// The share from which chunks spill, until appends are no longer paced.
+const SPILLS_FROM: f64 = 1.0 / 2.0;
 /// The longest delay. If the disk is slower still, the page cache takes the rest.
-const MAX_DELAY: Duration = Duration::from_millis(50);
+const MAX_DELAY: Duration = Duration::from_millis(10);
 /// The disk's speed until it is measured, in bytes per second.
 const ASSUMED_SPEED: f64 = 1e9;
 /// The weight of a write in the estimate of that speed.
@@ -23,12 +27,18 @@ const MAX_OUTLIER: f64 = 4.0;
 pub(super) struct Pacer {
     seconds_per_byte: f64,
     backlog: f64,
+    is_spilling: bool,
     next_turn_at: Option<Instant>,
 }
 
 impl Default for Pacer {
     fn default() -> Self {
-        Self { seconds_per_byte: 1.0 / ASSUMED_SPEED, backlog: 0.0, next_turn_at: None }
+        Self {
+            seconds_per_byte: 1.0 / ASSUMED_SPEED,
+            backlog: 0.0,
+            is_spilling: false,
+            next_turn_at: None,
+        }
     }
 }
 
@@ -41,7 +51,13 @@ impl Pacer {
     /// Sets the share of the buffer that waits for the disk, and returns whether appends are paced.
     pub(super) fn set_backlog(&mut self, share: f64) -> bool {
         self.backlog = share;
+        self.is_spilling = share > if self.is_spilling { PACED_FROM } else { SPILLS_FROM };
         share > PACED_FROM
+    }
+
+    /// Whether chunks should be written through the page cache.
+    pub(super) fn is_spilling(&self) -> bool {
+        self.is_spilling
     }
 
     /// Takes the next turn for `bytes`, and returns the time until it begins.
@@ -86,6 +102,16 @@ mod tests {
         }
         assert_eq!(written, 899, "the disk was idle");
         assert!(longest < 10 * BATCH_TIME, "a producer waited for {longest:?}");
+    }
+
+    #[test]
+    fn chunks_spill_from_half_of_the_buffer_until_the_backlog_is_gone() {
+        let mut pacer = Pacer::default();
+        for (share, spills) in [(0.4, false), (0.6, true), (0.2, true), (0.1, false), (0.4, false)]
+        {
+            pacer.set_backlog(share);
+            assert_eq!(pacer.is_spilling(), spills, "at {share}");
+        }
     }
 
     #[test]

@@ -3,39 +3,45 @@
 //! An append never waits here. If no slot is free it uses the page cache, and before that
 //! [`WriteBuffer::take_turn`] lets the broker slow the producers down. The files exist only
 //! while a log is busy.
+//!
+//! Several threads write the chunks. Another one grows the buffer, so that it does not wait for
+//! those writes.
 
 use std::collections::{HashSet, VecDeque};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use milena_protocol::partition::TopicPartition;
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
-use super::chunk::{BufferedSegment, CLOSED, Chunk, OPEN, WRITTEN};
+use super::chunk::{BufferedSegment, CLOSED, Chunk, WRITTEN, WritePath};
 use super::files::{self, BufferFiles};
+use super::free_slots::FreeSlots;
 use super::pacing::Pacer;
+use super::span::Span;
 use crate::disk::descriptors::FileId;
 use crate::disk::map::SegmentMap;
-use crate::disk::map::buffer::FreeSlot;
+use crate::disk::map::buffer::{self, FreeSlot};
 use crate::disk::{Disk, is_unsupported};
 use crate::error::StorageError;
 use crate::fast_writes::segment_address::SegmentAddress;
 use crate::fast_writes::write_options::WriteOptions;
 use crate::health::DirectoryHealth;
 use crate::space::{Purpose, SpaceMonitor};
+use crate::work_queue::WorkQueue;
 
-/// The smallest useful buffer.
+/// The smallest useful buffer. A larger one holds at least this many spans.
 const MIN_CHUNKS: usize = 16;
-/// The size of the free slots that are kept ready, besides one for each open chunk.
+/// The size of the free slots that are kept ready, besides one for each open span.
 const SPARE_BYTES: usize = 8 << 20;
 /// There are also slots for the appends of this many ticks, because the buffer cannot grow while
 /// the disk pauses.
 const RUNWAY_TICKS: usize = 6;
 /// The most bytes of those. They take memory, and the kernel writes them back twice a minute.
 const MAX_RUNWAY_BYTES: usize = 32 << 20;
-/// A chunk is released at this multiple of [`WriteOptions::chunk_time`]. The kernel writes the
+/// A span is released at this multiple of [`WriteOptions::chunk_time`]. The kernel writes the
 /// buffer's own file back too, so a slow load should use little of it.
 const LIFETIME_FACTOR: u32 = 3;
 /// The time without a chunk after which the files are removed.
@@ -61,7 +67,9 @@ pub(crate) struct WriteBuffer {
     is_paced: AtomicBool,
     /// Comes after `pool`.
     pacer: Mutex<Pacer>,
+    /// Comes after the locks of a span.
     pool: Mutex<Pool>,
+    writes: Arc<WorkQueue<Weak<Chunk>>>,
     changed: Condvar,
     /// Held while the files are created, grown or removed. Comes before `pool`.
     resizing: Mutex<()>,
@@ -74,10 +82,17 @@ struct Pool {
     files: Option<Arc<BufferFiles>>,
     /// Slots without blocks, the next one last.
     unallocated: Vec<FreeSlot>,
-    /// The most recently used one last.
-    free: Vec<FreeSlot>,
+    free: FreeSlots,
+    /// The number of slots with blocks, which are the first ones.
+    allocated_count: usize,
     /// The oldest first.
-    chunks: VecDeque<Arc<Chunk>>,
+    spans: VecDeque<Arc<Span>>,
+    /// The closed chunks, the oldest first.
+    backlog: Vec<Arc<Chunk>>,
+    /// The number of open spans when a log last asked for one.
+    open_spans: usize,
+    /// The number of chunks that this log could have got.
+    span_chunks: usize,
     /// The logs that the table on the medium may have entries of.
     partitions: HashSet<TopicPartition>,
     /// When a log last asked for a chunk, unless the files were removed since.
@@ -94,24 +109,47 @@ struct Pool {
 }
 
 impl Pool {
-    fn count(&self, status: u8) -> usize {
-        self.chunks.iter().filter(|chunk| chunk.status() == status).count()
+    /// The oldest written span that `is_wanted`. A segment's spans should leave in order, or
+    /// readers would load bytes from the disk that are still in the buffer.
+    fn releasable(&self, is_wanted: fn(&Span) -> bool) -> Option<Arc<Span>> {
+        let found = self.spans.iter().enumerate().find(|(index, span)| {
+            let holds_back = |earlier: &Arc<Span>| {
+                earlier.segment.file_id == span.segment.file_id && earlier.status() < WRITTEN
+            };
+            is_wanted(span)
+                && span.status() == WRITTEN
+                && !self.spans.iter().take(*index).any(holds_back)
+        });
+        found.map(|(_, span)| Arc::clone(span))
     }
 
-    fn oldest(&self, status: u8) -> Option<Arc<Chunk>> {
-        self.chunks.iter().find(|chunk| chunk.status() == status).cloned()
+    fn chunk_count(&self, is_wanted: fn(&Span) -> bool) -> usize {
+        self.spans.iter().filter(|span| is_wanted(span)).map(|span| span.chunk_count()).sum()
     }
 
-    /// A written chunk of a log without readers, such as a follower's.
-    fn unread(&self) -> Option<Arc<Chunk>> {
-        let is_unread =
-            |it: &&Arc<Chunk>| it.status() == WRITTEN && !it.segment.reads.has_readers();
-        self.chunks.iter().find(is_unread).cloned()
+    /// How many chunks a new span may have, which is none if too many logs have one.
+    fn span_limit(&self) -> usize {
+        // The other slots are for what waits for the disk, and for readers.
+        let for_open = self.capacity() * 3 / 8;
+        let left = for_open.saturating_sub(self.chunk_count(Span::is_open));
+        let most = left.min(self.capacity() / MIN_CHUNKS).max(1);
+        // Few different lengths keep the free slots adjacent.
+        (for_open / (self.open_spans + 1)).min(most).checked_ilog2().map_or(0, |log| 1 << log)
     }
 
-    /// The number of free slots that the runway needs. Appends reuse written chunks too.
+    /// The number of free slots that the runway needs. Appends reuse written spans too.
     fn free_runway_slots(&self) -> usize {
-        self.runway_slots.saturating_sub(self.count(WRITTEN))
+        self.runway_slots.saturating_sub(self.chunk_count(|span| span.status() == WRITTEN))
+    }
+
+    fn lacks_slots(&self, chunk_bytes: usize) -> bool {
+        let is_complete = self.files.is_some() && self.unallocated.is_empty();
+        let spare = SPARE_BYTES.div_ceil(chunk_bytes).max(2 * self.span_chunks);
+        let wanted = || {
+            self.spans.iter().filter(|it| it.is_open()).count()
+                + spare.max(self.free_runway_slots())
+        };
+        !is_complete && !self.has_faulted() && self.free.count() < wanted()
     }
 
     fn has_faulted(&self) -> bool {
@@ -119,7 +157,7 @@ impl Pool {
     }
 
     fn capacity(&self) -> usize {
-        self.unallocated.len() + self.free.len() + self.chunks.len()
+        self.unallocated.len() + self.allocated_count
     }
 }
 
@@ -146,6 +184,7 @@ impl WriteBuffer {
             is_paced: AtomicBool::new(false),
             pacer: Mutex::default(),
             pool: Mutex::default(),
+            writes: WorkQueue::new("storage-write"),
             changed: Condvar::new(),
             resizing: Mutex::default(),
             attaching: RwLock::default(),
@@ -193,77 +232,96 @@ impl WriteBuffer {
 
     /// The number of bytes in chunks, written or not.
     pub(crate) fn used_bytes(&self) -> usize {
-        self.pool.lock().chunks.len() * self.options.chunk_bytes
+        self.pool.lock().chunk_count(|_| true) * self.options.chunk_bytes
     }
 
-    /// Opens a chunk for the window of `map` at `address`, if a slot is ready. Does not block.
-    pub(crate) fn open_chunk(
+    /// Opens a span of up to `chunk_count` windows of `map` from `address` on, if a slot is ready.
+    /// Does not block.
+    pub(crate) fn open_span(
         &self,
         segment: &Arc<BufferedSegment>,
         map: &Arc<SegmentMap>,
         address: &SegmentAddress<'_>,
-    ) -> Option<Arc<Chunk>> {
+        chunk_count: usize,
+    ) -> Option<Arc<Span>> {
         let _attaching = self.attaching.try_read()?;
+        let (slots, chunk_bytes) = (self.take_slots(chunk_count), self.options.chunk_bytes);
+        let start = address.position as usize;
+        let window = start..start + slots.len() * chunk_bytes;
+        let describe = |(slot, position): (&FreeSlot, u64)| {
+            files::describe(slot.range().start, &SegmentAddress { position, ..*address })
+        };
+        let positions = (address.position..).step_by(chunk_bytes);
+        let descriptions: Vec<_> = slots.iter().zip(positions).map(describe).collect();
+        let attached = buffer::attach(slots, map, start, &descriptions);
+        let attached = attached.map(|halves| Arc::new(Span::new(segment, window, halves)));
         let mut pool = self.pool.lock();
-        (pool.wanted_at, pool.should_grow) = (Some(Instant::now()), true);
-        self.changed.notify_one();
-        // The other slots are for what waits for the disk, and for readers.
-        if pool.count(OPEN) >= pool.capacity() * 3 / 8 {
-            return None;
-        }
-        if pool.free.is_empty() {
-            let oldest = pool.oldest(WRITTEN)?;
-            drop(pool);
-            self.release(&oldest).ok()?;
-            pool = self.pool.lock();
-        }
-        let is_usable = self.is_available() && !pool.is_draining && !pool.has_faulted();
-        let slot = is_usable.then(|| pool.free.pop())??;
-        drop(pool);
-        let position = address.position as usize;
-        let description = files::describe(slot.range().start, address);
-        let attached = slot.attach(map, position, &description);
-        let mut pool = self.pool.lock();
-        match attached {
-            Ok(halves) => {
-                let chunk = Arc::new(Chunk::new(Arc::clone(segment), position, halves));
-                pool.chunks.push_back(Arc::clone(&chunk));
-                pool.opened_count += 1;
+        let span = match attached {
+            Ok(span) => {
+                pool.spans.push_back(Arc::clone(&span));
+                pool.opened_count += span.chunk_count();
                 pool.partitions.insert(segment.partition.clone());
-                Some(chunk)
+                Some(span)
             }
-            Err(slot) => {
-                pool.free.push(slot);
+            Err(slots) => {
+                slots.into_iter().for_each(|slot| pool.free.insert(slot));
                 None
             }
+        };
+        pool.should_grow = pool.lacks_slots(chunk_bytes);
+        if pool.wanted_at.replace(Instant::now()).is_none() || pool.should_grow {
+            self.changed.notify_one();
+        }
+        span
+    }
+
+    /// Takes up to `count` adjacent slots.
+    fn take_slots(&self, count: usize) -> Vec<FreeSlot> {
+        let mut pool = self.pool.lock();
+        pool.open_spans = pool.spans.iter().filter(|span| span.is_open()).count();
+        let count = count.min(pool.span_limit());
+        pool.span_chunks = count;
+        // Half of the free slots stay for other logs, and so that gaps can join.
+        while pool.free.count().div_ceil(2) < count
+            && let Some(oldest) = pool.releasable(|_| true)
+            && MutexGuard::unlocked(&mut pool, move || self.release(&oldest)).is_ok()
+        {}
+        let count = count.min(pool.free.count().div_ceil(2));
+        let is_usable = self.is_available() && !pool.is_draining && !pool.has_faulted();
+        if is_usable { pool.free.take_adjacent(count) } else { Vec::new() }
+    }
+
+    /// Ends the appends to the chunks of a span below the position `end`, and has them written.
+    pub(crate) fn close(&self, span: &Span, end: usize) {
+        for chunk in span.chunks_below(end).filter(|chunk| chunk.close()) {
+            let mut pool = self.pool.lock();
+            pool.backlog.push(Arc::clone(chunk));
+            self.update_congestion(&mut pool);
+            drop(pool);
+            self.writes.push(Arc::downgrade(chunk));
         }
     }
 
-    /// Ends the appends to a chunk, and has it written.
-    pub(crate) fn close(&self, chunk: &Chunk) {
-        chunk.close();
-        self.update_congestion(&self.pool.lock());
-        self.changed.notify_one();
-    }
-
-    fn update_congestion(&self, pool: &Pool) {
-        let closed = pool.count(CLOSED);
+    fn update_congestion(&self, pool: &mut Pool) {
+        pool.backlog.retain(|chunk| chunk.status() == CLOSED);
+        let closed = pool.backlog.len();
         self.has_backlog.store(closed > 0, Ordering::Relaxed);
         self.is_congested.store(closed > pool.capacity() / 4, Ordering::Relaxed);
-        let backlog = closed as f64 / (pool.capacity() - pool.count(OPEN)).max(1) as f64;
+        let room = pool.capacity().saturating_sub(pool.open_spans * pool.span_chunks.max(1));
+        let backlog = closed as f64 / room.max(1) as f64;
         self.is_paced.store(self.pacer.lock().set_backlog(backlog), Ordering::Relaxed);
     }
 
-    fn select(&self, is_wanted: impl Fn(&Chunk) -> bool) -> Vec<Arc<Chunk>> {
+    fn select(&self, is_wanted: impl Fn(&Span) -> bool) -> Vec<Arc<Span>> {
         if !self.has_files.load(Ordering::Acquire) {
             return Vec::new();
         }
-        self.pool.lock().chunks.iter().filter(|chunk| is_wanted(chunk)).cloned().collect()
+        self.pool.lock().spans.iter().filter(|span| is_wanted(span)).cloned().collect()
     }
 
     /// Makes a segment's file hold every byte that was appended so far. Blocks.
     pub(crate) fn write_segment(&self, file_id: FileId) -> Result<(), StorageError> {
-        self.write_out(&self.select(|chunk| chunk.segment.file_id == file_id))
+        self.write_out(&self.select(|span| span.segment.file_id == file_id))
     }
 
     /// As [`Self::write_segment`], for all segments.
@@ -271,31 +329,43 @@ impl WriteBuffer {
         self.write_out(&self.select(|_| true))
     }
 
-    fn write_out(&self, chunks: &[Arc<Chunk>]) -> Result<(), StorageError> {
-        chunks.iter().try_for_each(|chunk| {
-            let write = || chunk.write_out(&*self.disk, &self.health);
-            let written = self.space.write_for(Purpose::Deletion, 0, write);
-            self.update_congestion(&self.pool.lock());
-            written
-        })
+    fn write_out(&self, spans: &[Arc<Span>]) -> Result<(), StorageError> {
+        // Chosen first, or this would follow the appends to the end of an open span.
+        let chunks: Vec<_> = spans.iter().flat_map(|span| span.unwritten_chunks()).collect();
+        chunks.into_iter().try_for_each(|chunk| self.write_chunk(chunk).map(drop))
     }
 
-    fn release(&self, chunk: &Chunk) -> Result<(), StorageError> {
-        let release = || chunk.release(&*self.disk, &self.health);
-        let Some(slot) = self.space.write_for(Purpose::Deletion, 0, release)? else {
-            return Ok(());
+    /// Returns the number of bytes that it wrote directly.
+    fn write_chunk(&self, chunk: &Chunk) -> Result<usize, StorageError> {
+        let is_spilling = self.pacer.lock().is_spilling();
+        let path = if is_spilling { WritePath::PageCache } else { WritePath::Direct };
+        let write = || chunk.write_out(path, &*self.disk, &self.health);
+        let written = self.space.write_for(Purpose::Deletion, 0, write);
+        self.update_congestion(&mut self.pool.lock());
+        written
+    }
+
+    fn release(&self, span: &Span) -> Result<(), StorageError> {
+        let recycle = |slots: Vec<FreeSlot>| {
+            let mut pool = self.pool.lock();
+            let index = pool.spans.iter().position(|other| std::ptr::eq(&**other, span));
+            pool.spans.remove(index.expect("a span is in its pool until its release"));
+            assert!(pool.files.is_some(), "the files were removed under a span");
+            slots.into_iter().for_each(|slot| pool.free.insert(slot));
+            self.update_congestion(&mut pool);
         };
-        let mut pool = self.pool.lock();
-        let count = pool.chunks.len();
-        pool.chunks.retain(|other| !std::ptr::eq(&**other, chunk));
-        assert_eq!(pool.chunks.len() + 1, count, "a slot is released by a chunk of no pool");
-        assert!(pool.files.is_some(), "the files were removed under a chunk");
-        pool.free.push(slot);
-        self.update_congestion(&pool);
-        Ok(())
+        let release = || span.release(&*self.disk, &self.health, &recycle);
+        self.space.write_for(Purpose::Deletion, 0, release)
     }
 
-    fn release_each(&self, is_wanted: impl Fn(&Chunk) -> bool) -> Result<(), StorageError> {
+    /// Releases the written spans of logs without readers, such as followers. That leaves the rest
+    /// of the buffer to readers, and the kernel little of it to write back.
+    fn release_unread(&self) -> Result<(), StorageError> {
+        let next = || self.pool.lock().releasable(|span| !span.segment.reads.has_readers());
+        std::iter::from_fn(next).try_for_each(|span| self.release(&span))
+    }
+
+    fn release_each(&self, is_wanted: impl Fn(&Span) -> bool) -> Result<(), StorageError> {
         // One that finds no space must not hold back the others.
         let results: Vec<_> = self.select(is_wanted).iter().map(|it| self.release(it)).collect();
         results.into_iter().collect()
@@ -303,16 +373,16 @@ impl WriteBuffer {
 
     /// Returns a segment to the page cache: its maps show only its file afterwards. Blocks.
     pub(crate) fn release_segment(&self, file_id: FileId) -> Result<(), StorageError> {
-        self.release_each(|chunk| chunk.segment.file_id == file_id)
+        self.release_each(|span| span.segment.file_id == file_id)
     }
 
     /// Releases a log's chunks, and makes sure that no power loss brings one back. Blocks.
     pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<(), StorageError> {
-        self.release_each(|chunk| chunk.segment.partition == *partition)?;
+        self.release_each(|span| span.segment.partition == *partition)?;
         self.sync_table(partition)?;
         // A log that is being deleted may still take appends.
         let mut pool = self.pool.lock();
-        if !pool.chunks.iter().any(|chunk| chunk.segment.partition == *partition) {
+        if !pool.spans.iter().any(|span| span.segment.partition == *partition) {
             pool.partitions.remove(partition);
         }
         Ok(())
@@ -343,7 +413,7 @@ impl WriteBuffer {
         self.release_each(|_| true)?;
         let _resizing = self.resizing.lock();
         let mut pool = self.pool.lock();
-        if !pool.chunks.is_empty() {
+        if !pool.spans.is_empty() {
             return Ok(());
         }
         let old = std::mem::take(&mut *pool);
@@ -365,11 +435,7 @@ impl WriteBuffer {
     fn grow(&self) -> bool {
         let _resizing = self.resizing.lock();
         let mut pool = self.pool.lock();
-        let is_complete = pool.files.is_some() && pool.unallocated.is_empty();
-        let spare_slots =
-            SPARE_BYTES.div_ceil(self.options.chunk_bytes).max(pool.free_runway_slots());
-        pool.should_grow &=
-            !is_complete && !pool.has_faulted() && pool.free.len() < pool.count(OPEN) + spare_slots;
+        pool.should_grow = pool.should_grow && pool.lacks_slots(self.options.chunk_bytes);
         if !std::mem::take(&mut pool.should_grow) || !self.is_available() {
             return false;
         }
@@ -384,7 +450,9 @@ impl WriteBuffer {
                     has_room && self.disk.allocate(&files.chunks, start, end).is_ok();
                 if is_allocated {
                     slot.populate();
-                    self.pool.lock().free.insert(0, slot);
+                    let mut pool = self.pool.lock();
+                    pool.free.insert(slot);
+                    pool.allocated_count += 1;
                 } else {
                     self.pool.lock().unallocated.clear();
                 }
@@ -419,22 +487,27 @@ impl WriteBuffer {
         }
     }
 
-    /// Does one piece of the thread's work, and returns whether there was any. `on_write` gets the
-    /// time that the write of a chunk took.
-    fn step(&self, on_write: impl FnOnce(Duration)) -> Result<bool, StorageError> {
-        self.health.ensure_online()?;
-        let has_grown = self.grow();
-        let closed = self.pool.lock().oldest(CLOSED);
-        if closed.is_some() {
-            let started_at = Instant::now();
-            self.write_out(closed.as_slice())?;
-            on_write(started_at.elapsed());
+    /// Has threads write the chunks that are closed from now on, until [`Self::stop`].
+    pub(crate) fn start_writers<Owner: Send + Sync + 'static>(
+        owner: &Arc<Owner>,
+        buffer_of: fn(&Owner) -> &Self,
+    ) {
+        let shared = Arc::clone(owner);
+        buffer_of(owner).writes.start(move |chunk: Weak<Chunk>| {
+            // A failure takes the directory offline, or else the next sync tries again.
+            let _ = chunk.upgrade().map(|chunk| buffer_of(&shared).write_closed(&chunk));
+        });
+    }
+
+    fn write_closed(&self, chunk: &Chunk) -> Result<(), StorageError> {
+        let started_at = Instant::now();
+        let bytes = self.write_chunk(chunk)?;
+        if bytes == self.options.chunk_bytes {
+            // The disk has done the other threads' writes in the same time.
+            let bytes = bytes * self.writes.running_count();
+            self.pacer.lock().record_write(bytes, started_at.elapsed());
         }
-        // Its slot is used next, while the pages are still in the CPU's cache. That also leaves the
-        // rest of the buffer to readers, and the kernel little of it to write back.
-        let unread = self.pool.lock().unread();
-        unread.iter().try_for_each(|chunk| self.release(chunk))?;
-        Ok(has_grown || closed.is_some() || unread.is_some())
+        if chunk.segment.reads.has_readers() { Ok(()) } else { self.release_unread() }
     }
 
     /// Releases old chunks, and removes the files if they are not needed.
@@ -453,7 +526,8 @@ impl WriteBuffer {
             return self.shut_down();
         }
         let lifetime = self.options.chunk_time.saturating_mul(LIFETIME_FACTOR);
-        self.release_each(|chunk| chunk.opened_at.elapsed() >= lifetime)?;
+        self.release_each(|span| span.opened_at.elapsed() >= lifetime)?;
+        self.release_unread()?;
         self.prepare_runway();
         Ok(())
     }
@@ -461,31 +535,41 @@ impl WriteBuffer {
     /// Measures the rate of appends, and makes the next free slots writable. The first store after
     /// a write-back faults, and may then wait for the file system's journal.
     fn prepare_runway(&self) {
-        let _resizing = self.resizing.lock();
+        let resizing = self.resizing.lock();
         let mut pool = self.pool.lock();
         let wanted = std::mem::take(&mut pool.opened_count) * RUNWAY_TICKS;
         pool.runway_slots = wanted.min(MAX_RUNWAY_BYTES / self.options.chunk_bytes);
-        for depth in 0..pool.free_runway_slots() {
-            let Some(index) = pool.free.len().checked_sub(depth + 1) else { return };
-            let mut slot = pool.free.remove(index);
+        pool.should_grow |= wanted > 0;
+        for index in 0..pool.free_runway_slots() {
+            let Some(mut slot) = pool.free.take_nth(index) else { break };
             MutexGuard::unlocked(&mut pool, || slot.make_writable());
-            let index = index.min(pool.free.len());
-            pool.free.insert(index, slot);
+            pool.free.insert(slot);
         }
+        let (files, count) = (pool.files.clone(), pool.allocated_count);
+        drop((pool, resizing));
+        files.iter().for_each(|files| files.mapped.keep_in_memory(count));
     }
 
-    /// Does all that the thread would do now, except measuring the disk.
+    /// Does all that the threads would do now, except measuring the disk. It writes the newest
+    /// chunk first, so that a simulated crash leaves the holes that concurrent writes can.
     pub(crate) fn maintain(&self) -> Result<(), StorageError> {
-        while self.step(|_| {})? {}
+        self.health.ensure_online()?;
+        drop(self.writes.take_all());
+        let backlog = self.pool.lock().backlog.clone();
+        backlog.iter().rev().try_for_each(|chunk| self.write_chunk(chunk).map(drop))?;
+        self.release_unread()?;
+        while self.grow() {}
         self.tick()
     }
 
-    /// Runs the thread until [`Self::stop`]. Failures take the directory offline.
+    /// Grows and shrinks the buffer until [`Self::stop`]. Failures take the directory offline.
     pub(crate) fn run(&self) {
         let mut tick_at = Instant::now() + TICK;
         loop {
-            let stepped =
-                self.step(|time| self.pacer.lock().record_write(self.options.chunk_bytes, time));
+            let is_online = self.health.ensure_online().is_ok();
+            if is_online {
+                self.grow();
+            }
             if Instant::now() >= tick_at {
                 let _ = self.tick();
                 tick_at = Instant::now() + TICK;
@@ -494,10 +578,8 @@ impl WriteBuffer {
             if pool.is_stopping {
                 return;
             }
-            let has_work = stepped.is_ok()
-                && (pool.should_grow || pool.count(CLOSED) > 0 || pool.unread().is_some());
             match pool.wanted_at {
-                _ if has_work => {}
+                _ if is_online && pool.should_grow => {}
                 Some(_) => _ = self.changed.wait_until(&mut pool, tick_at),
                 None => self.changed.wait(&mut pool),
             }
@@ -515,17 +597,21 @@ impl WriteBuffer {
             assert!(slot.has_free_entry(), "the next process would replay a free slot");
             assert!(slots.insert(slot.range().start), "a slot is free twice");
         }
-        for chunk in &pool.chunks {
-            let BufferedSegment { partition, file_id, .. } = &*chunk.segment;
-            assert!(slots.insert(chunk.check_invariants()), "a slot has two owners");
+        assert_eq!(pool.free.count() + pool.chunk_count(|_| true), pool.allocated_count);
+        for span in &pool.spans {
+            let BufferedSegment { partition, file_id, .. } = &*span.segment;
+            for chunk in &span.chunks {
+                assert!(slots.insert(chunk.check_invariants()), "a slot has two owners");
+            }
             assert!(pool.partitions.contains(partition), "{partition} would not sync the table");
-            let is_second = chunk.status() == OPEN && !open_files.insert(*file_id);
-            assert!(!is_second, "a segment of {partition} has two open chunks");
+            let is_second = span.is_open() && !open_files.insert(*file_id);
+            assert!(!is_second, "a segment of {partition} has two open spans");
         }
     }
 
     pub(crate) fn stop(&self) {
         self.pool.lock().is_stopping = true;
         self.changed.notify_all();
+        self.writes.stop();
     }
 }

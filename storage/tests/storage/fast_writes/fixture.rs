@@ -27,6 +27,12 @@ pub fn options() -> DirectoryOptions {
     DirectoryOptions { runs_threads: false, writes, ..DirectoryOptions::new(NodeId(1)) }
 }
 
+/// The buffer is large enough for spans of four chunks.
+pub fn span_options() -> DirectoryOptions {
+    let writes = WriteOptions { buffer_bytes: 64 * CHUNK_BYTES, ..options().writes };
+    DirectoryOptions { writes, ..options() }
+}
+
 /// The periodic sync uses the journal, and no log the buffer.
 pub fn slow_options() -> DirectoryOptions {
     let writes = WriteOptions {

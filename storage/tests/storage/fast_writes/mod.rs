@@ -11,4 +11,5 @@ mod model;
 mod planted_bugs;
 mod salvage;
 mod slow_logs;
+mod spans;
 mod undelivered;

@@ -8,7 +8,7 @@ use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory, OpenLogError};
 
-use super::fixture::{CHUNK_BYTES, numbered, open_with, options, slow_options};
+use super::fixture::{CHUNK_BYTES, numbered, open_with, options, slow_options, span_options};
 use crate::support::{NOW, TOPIC, TOPIC_ID, append, seeds, values};
 
 /// A seed whose power cut keeps unsynced records, but not their topic id.
@@ -91,6 +91,11 @@ fn a_crash_or_power_cut_keeps_what_was_promised() {
 #[test]
 fn a_crash_or_power_cut_keeps_what_was_promised_to_a_slow_log() {
     assert!(run_model(&slow_options()).1 > 0, "the journal was never used");
+}
+
+#[test]
+fn a_crash_or_power_cut_keeps_what_was_promised_to_a_log_with_long_spans() {
+    assert!(run_model(&span_options()).0 > 0, "the buffer was never used");
 }
 
 /// Returns the number of processes that have ended with a buffer, and with a journal.

@@ -213,7 +213,7 @@ fn setup(scenario: Scenario, partitions: usize) -> ClusterSetup {
         // Three of eight chunks may be open at once.
         buffer_bytes: (3 * partitions + 16) * CHUNK_BYTES,
         chunk_bytes: CHUNK_BYTES,
-        chunk_time: Duration::from_secs(60),
+        chunk_time: Duration::from_secs(3600),
         journal_bytes: (8 + partitions) * (16 << 10),
         journal_from_syncs: 0,
         journal_from_logs: u32::MAX,

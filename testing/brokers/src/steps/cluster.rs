@@ -154,7 +154,7 @@ fn setup(case: &Case) -> ClusterSetup {
     let writes = WriteOptions {
         buffer_bytes: if durability == Durability::Buffered { 32 * 8 * CHUNK_BYTES } else { 0 },
         chunk_bytes: 8 * CHUNK_BYTES,
-        chunk_time: Duration::from_secs(60),
+        chunk_time: Duration::from_secs(3600),
         journal_bytes: 1 << 20,
         journal_from_syncs: if durability == Durability::Journaled { 0 } else { u32::MAX },
         journal_from_logs: u32::MAX,
