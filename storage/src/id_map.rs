@@ -6,11 +6,12 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 
-pub(crate) type IdMap<K, V> = HashMap<K, V, IdHasher>;
+/// A hash map whose keys are ids.
+pub type IdMap<K, V> = HashMap<K, V, IdHasher>;
 
 /// A keyed hash of integers, and its own builder.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct IdHasher {
+pub struct IdHasher {
     state: u64,
     key: u64,
 }
@@ -25,25 +26,34 @@ impl Default for IdHasher {
 impl BuildHasher for IdHasher {
     type Hasher = Self;
 
+    #[inline]
     fn build_hasher(&self) -> Self {
         *self
     }
 }
 
 impl Hasher for IdHasher {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+        let (words, rest) = bytes.as_chunks();
+        words.iter().for_each(|word| self.write_u64(u64::from_ne_bytes(*word)));
+        if !rest.is_empty() {
+            self.write_u64(rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)));
+        }
     }
 
+    #[inline]
     fn write_u64(&mut self, id: u64) {
         self.state = folded_product(self.state ^ id, self.key | 1);
     }
 
+    #[inline]
     fn finish(&self) -> u64 {
         folded_product(self.state ^ self.key, 0x9e37_79b9_7f4a_7c15)
     }
 }
 
+#[inline]
 fn folded_product(a: u64, b: u64) -> u64 {
     let product = u128::from(a) * u128::from(b);
     product as u64 ^ (product >> 64) as u64

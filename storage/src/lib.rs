@@ -39,7 +39,7 @@ mod failure;
 mod fast_writes;
 mod group_commit;
 mod health;
-mod id_map;
+pub mod id_map;
 mod index;
 pub mod inspect;
 mod log;

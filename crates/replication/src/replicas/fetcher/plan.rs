@@ -5,7 +5,6 @@
 //! that thousands of them do not delay the others. One that is assigned again leaves the session
 //! first: a leader reports its offsets only for a partition that has changed or is new there.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
 use milena_runtime::system::clock::SteadyClock;
+use milena_storage::id_map::IdMap;
 
 use super::super::partition::Partition;
 use super::super::role::{NextFetch, ReplicaFetch};
@@ -46,7 +46,7 @@ pub(super) struct FetchPlan {
     /// A partition keeps its index while it is in the lane.
     partitions: Vec<Option<PlannedPartition>>,
     free_indexes: OrdSet<usize>,
-    indexes: HashMap<TopicIdPartition, usize>,
+    indexes: IdMap<TopicIdPartition, usize>,
     /// The number of partitions that are not omitted.
     fetch_count: usize,
     /// The partitions whose `next` has changed since the last request.
@@ -72,7 +72,7 @@ impl FetchPlan {
             now,
             partitions: Vec::new(),
             free_indexes: OrdSet::new(),
-            indexes: HashMap::new(),
+            indexes: IdMap::default(),
             fetch_count: 0,
             unsent: Vec::new(),
             forgotten: OrdSet::new(),
