@@ -129,7 +129,7 @@ fn retain_changes(session: &mut FetchSession, results: &mut ReadResults) {
 /// Returns records to send from their file. Only a read that starts below the high watermark gets
 /// any, because uncommitted records may soon be truncated.
 fn file_view(partition: &Partition, from: Offset, found: &PartitionReadResult) -> Option<FileView> {
-    let view = || FileView::new(Arc::clone(partition.reader()), from, found.records.clone());
+    let view = || FileView::new(partition.reader().clone().into(), from, found.records.clone());
     (from < found.high_watermark).then(view)
 }
 

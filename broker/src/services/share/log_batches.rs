@@ -1,7 +1,5 @@
 //! The record batches that were read from a log for a share group.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use milena_coordinators::share::partition::{AcquiredRange, LogBatch};
 use milena_protocol::ids::Offset;
@@ -113,7 +111,7 @@ async fn aborted_in(
     {
         return Ok(aborted);
     }
-    let (reader, slice) = (Arc::clone(partition.reader()), slice.clone());
+    let (reader, slice) = (partition.reader().clone(), slice.clone());
     let found = partition.gate().spawn(move || reader.aborted_in(&slice, upper)).await;
     // The task is lost only when the broker stops.
     found.unwrap_or(Err(StorageError::Deleted.into()))

@@ -174,7 +174,7 @@ async fn upload_again(
     writer: &mut TierWriter,
     object: &TierObject,
 ) -> Result<bool, TieringError> {
-    let (reader, manifest) = (Arc::clone(log.partition.reader()), Arc::clone(writer.manifest()));
+    let (reader, manifest) = (log.partition.reader().clone(), Arc::clone(writer.manifest()));
     let range = object.base_offset.max(manifest.log_start)..object.end_offset;
     // Uncompacted records would bring back keys whose tombstones have expired.
     if range.start < reader.offsets().local_start_offset.max(manifest.compacted_end) {

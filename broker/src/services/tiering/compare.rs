@@ -101,7 +101,7 @@ async fn compare_batch(
     manifest: &Manifest,
     offset: Offset,
 ) -> Result<Comparison, TieringError> {
-    let reader = Arc::clone(log.partition.reader());
+    let reader = log.partition.reader().clone();
     if offset < manifest.log_start.max(reader.offsets().local_start_offset) {
         return Ok(Comparison::Unknown);
     }

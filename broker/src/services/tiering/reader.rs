@@ -332,7 +332,7 @@ async fn read_local(
     if let Some(slice) = partition.read_in_memory(from, limit, None)? {
         return Ok(slice);
     }
-    let reader = Arc::clone(partition.reader());
+    let reader = partition.reader().clone();
     let read = partition.gate().spawn(move || reader.read_blocking(from, limit)).await;
     // The broker is shutting down.
     read.unwrap_or(Ok(ReadSlice { records: Bytes::new(), first_offset: from }))

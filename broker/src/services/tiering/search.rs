@@ -148,7 +148,7 @@ impl Tiering {
         upper: Offset,
     ) -> Result<Option<FoundOffset>, ReadError> {
         // The disk comes first, so that records that leave it meanwhile are found in the bucket.
-        let reader = Arc::clone(partition.reader());
+        let reader = partition.reader().clone();
         let local = partition.gate().spawn(move || search_local(&reader, wanted, upper)).await;
         // The task is lost only when the broker stops.
         let local = local.unwrap_or(Err(StorageError::Deleted.into()))?;

@@ -93,7 +93,7 @@ impl Uploader {
             let awaits_sync = is_flushing && upper < log.partition.last_stable_offset();
             return Ok(if awaits_sync { SYNC_PAUSE } else { policy.check_interval() });
         }
-        let reader = Arc::clone(log.partition.reader());
+        let reader = log.partition.reader().clone();
         let bytes = on_disk(log.gate(), move || Ok(reader.bytes_between(from, upper))).await?;
         let now = tiering.replicas.shared().clock().now();
         if is_flushing {
@@ -126,7 +126,7 @@ impl Uploader {
         plan: UploadPlan,
         yields: bool,
     ) -> Result<u64, TieringError> {
-        let (from, reader) = (writer.manifest().end_offset, Arc::clone(log.partition.reader()));
+        let (from, reader) = (writer.manifest().end_offset, log.partition.reader().clone());
         // The object records the outcome of transactions whose markers may come after it.
         let synced = log.partition.sync_below(reader.offsets().high_watermark).await;
         synced.map_err(|code| TieringError::Log(format!("it cannot be synced: {code}")))?;

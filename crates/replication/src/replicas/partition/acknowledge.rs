@@ -26,6 +26,10 @@ impl Partition {
 
     /// Whether a batch must be synced even if the topic is not durable. See [`SyncReason::of`].
     pub(super) fn must_sync(&self, batch: &Batch<'_>, keeps_epoch: impl FnOnce() -> bool) -> bool {
+        // This spares other batches the cache miss of the topic's name.
+        if !batch.attributes().is_transactional() {
+            return false;
+        }
         let has_synced_topic = || self.context.has_synced_topic.load(Ordering::Acquire);
         match SyncReason::of(self.topic(), batch, keeps_epoch, has_synced_topic) {
             None => false,

@@ -95,7 +95,7 @@ impl Partition {
     }
 
     /// Applies the leader's fetch response to the log. Returns `None`, and changes nothing, if the
-    /// fetch is outdated. Call it in the directory's gate; it takes long if `is_costly` returns true.
+    /// fetch is outdated. Call it in the directory's gate; it takes long if `is_costly`.
     pub(crate) fn take(
         &self,
         fetch: &ReplicaFetch,
@@ -194,7 +194,7 @@ impl Partition {
             self.sync_to(end).await;
         }
         if follow_up.copied_bytes > 0 {
-            let (reader, began_at) = (Arc::clone(&self.reader), tokio::time::Instant::now());
+            let (reader, began_at) = (self.reader.clone(), tokio::time::Instant::now());
             // The next append or sync meets the same failure, and reports it.
             let _ = self.gate().spawn(move || reader.write_back()).await;
             self.throttle.end_turn(follow_up.copied_bytes, began_at.elapsed());

@@ -84,36 +84,39 @@ struct LogPlace {
 }
 
 /// A partition whose log this broker keeps.
+// With thousands of partitions no visit finds one in the cache, so its fields are in the order of
+// their use: what only leaders read, what followers read too, the locked state, and the rest.
+#[repr(C)]
 pub struct Partition {
-    identity: PartitionIdentity,
-    place: RwLock<LogPlace>,
+    counters: OnceLock<TopicCounters>,
+    context: Arc<ReplicaContext>,
     /// The index of its directory's gate in the context.
     gate_index: AtomicUsize,
-    context: Arc<ReplicaContext>,
+    reader: LogReader,
+    undecided: UndecidedFrom,
     leadership: Leadership,
-    throttle: PartitionThrottle,
-    tier: TierLink,
-    reader: Arc<LogReader>,
-    syncs: Arc<LogSyncs>,
+    is_retired: AtomicBool,
     /// Whether the topic has `flush.messages=1`, or this replica replaces another.
     is_durable: AtomicBool,
     /// Spares the producers of other topics a look at the log's configuration.
     validates_schemas: AtomicBool,
     is_mirror: AtomicBool,
-    undecided: UndecidedFrom,
-    /// Transactions that began below this offset count as inherited, because one lacks its marker.
-    orphans_end: AtomicI64,
-    /// Requests that wait for the high watermark, the log's start or another leader.
-    progress: PartitionWaiters,
-    /// Fetches of followers, which wait for the log's end.
-    log_end_waiters: PartitionWaiters,
-    counters: OnceLock<TopicCounters>,
-    is_retired: AtomicBool,
     /// Whether the log has lost records that other replicas may have.
     may_lack_records: AtomicBool,
     /// Whether the log is from an earlier process, and the partition has had no leader since.
     awaits_first_leader: AtomicBool,
+    tier: TierLink,
+    throttle: PartitionThrottle,
+    /// Requests that wait for the high watermark, the log's start or another leader.
+    progress: PartitionWaiters,
+    /// Fetches of followers, which wait for the log's end.
+    log_end_waiters: PartitionWaiters,
     state: WatchedLock<ReplicaState>,
+    identity: PartitionIdentity,
+    place: RwLock<LogPlace>,
+    syncs: Arc<LogSyncs>,
+    /// Transactions that began below this offset count as inherited, because one lacks its marker.
+    orphans_end: AtomicI64,
 }
 
 /// The replica that leads after a loss.
@@ -126,7 +129,7 @@ pub(crate) enum NextLeader {
 impl Partition {
     /// Takes a log into service. The partition has no leader until one is set.
     pub fn host(identity: PartitionIdentity, log: Log, context: Arc<ReplicaContext>) -> Self {
-        let reader = log.reader();
+        let reader = LogReader::clone(&log.reader());
         let syncs = context.group_commit.register(&log);
         let is_durable = AtomicBool::new(log.config().flush_messages == 1);
         let validates_schemas = AtomicBool::new(log.config().schema_validation.is_some());
@@ -284,7 +287,7 @@ impl Partition {
     }
 
     #[inline]
-    pub fn reader(&self) -> &Arc<LogReader> {
+    pub fn reader(&self) -> &LogReader {
         &self.reader
     }
 

@@ -20,7 +20,7 @@ pub(crate) async fn compare_offsets<F: Future<Output = ()>>(
     let replicas = sources.replicas();
     let (mut next, mut disputed) = ((!replicas.is_empty()).then_some(Offset::ZERO), Vec::new());
     while let Some(from) = next {
-        let (reader, count) = (Arc::clone(partition.reader()), replicas.len());
+        let (reader, count) = (partition.reader().clone(), replicas.len());
         let mut comparison;
         (comparison, next) = on_disk(move || OffsetComparison::begin(&reader, from, count)).await?;
         for (index, replica) in replicas.iter().enumerate() {

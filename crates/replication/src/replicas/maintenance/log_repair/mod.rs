@@ -125,7 +125,7 @@ async fn repair_partition(
     log: &mut PendingLog,
 ) -> Option<bool> {
     let (board, key) = (&context.metrics.observed.damage, partition.key());
-    let (reader, now) = (Arc::clone(partition.reader()), context.clock.now());
+    let (reader, now) = (partition.reader().clone(), context.clock.now());
     let mut damage = match blocking::spawn(move || inspect_damage(&reader, now)).await.ok()? {
         Ok(damage) => damage,
         Err(error) if error.is_transient() => return Some(false),
@@ -214,7 +214,7 @@ async fn report_transactions(
     range: &DamagedRange,
     report: &mut DamageReport,
 ) -> bool {
-    let (reader, range) = (Arc::clone(partition.reader()), range.clone());
+    let (reader, range) = (partition.reader().clone(), range.clone());
     let plan =
         blocking::spawn(move || LogRepair::begin(&reader, &range)?.plan_skip(&range.offsets));
     let Ok(Ok(plan)) = plan.await else { return false };

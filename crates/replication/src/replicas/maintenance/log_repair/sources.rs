@@ -138,7 +138,7 @@ impl<'a> RepairSources<'a> {
         range: &DamagedRange,
         failures: &mut SourceFailures,
     ) -> Result<(LogRepair, Option<String>), RepairError> {
-        let (reader, range) = (Arc::clone(self.partition.reader()), range.clone());
+        let (reader, range) = (self.partition.reader().clone(), range.clone());
         let mut repair = on_disk(move || {
             let mut repair = LogRepair::begin(&reader, &range)?;
             repair.restore_headers()?;
@@ -174,7 +174,7 @@ impl<'a> RepairSources<'a> {
             merged => return merged.map(Some),
         }
         for replica in failures.compacted_differently().collect::<Vec<_>>() {
-            let reader = Arc::clone(self.partition.reader());
+            let reader = self.partition.reader().clone();
             let rebuild = on_disk(move || LogRepair::rebuild(&reader)).await?;
             match self.copy(replica, rebuild).await? {
                 (_, Some(failure)) => failures.replicas.insert(replica, failure),
@@ -187,7 +187,7 @@ impl<'a> RepairSources<'a> {
     }
 
     async fn merge(&mut self) -> Result<RepairOutcome, RepairError> {
-        let (reader, replicas) = (Arc::clone(self.partition.reader()), self.replicas());
+        let (reader, replicas) = (self.partition.reader().clone(), self.replicas());
         let count = replicas.len();
         let mut merge = on_disk(move || LogMerge::begin(&reader, count)).await?;
         loop {
