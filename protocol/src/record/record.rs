@@ -6,6 +6,7 @@
 //! LEB128.
 
 use std::borrow::Cow;
+use std::hint::cold_path;
 
 /// An error from parsing a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,50 +57,60 @@ impl<'a> Cursor<'a> {
 
     #[inline]
     pub(crate) fn byte(&mut self) -> Result<u8, RecordError> {
-        let (first, rest) = self.bytes.split_first().ok_or(RecordError::Truncated)?;
+        let Some((first, rest)) = self.bytes.split_first() else {
+            return fail(RecordError::Truncated);
+        };
         self.bytes = rest;
         Ok(*first)
+    }
+
+    /// Reads a varint of at most `max_bits`, and leaves its sign in the lowest bit.
+    #[inline(always)]
+    fn zigzag_bits(&mut self, max_bits: u32) -> Result<u64, RecordError> {
+        // Nearly all varints have one or two bytes.
+        let bits;
+        (bits, self.bytes) = match self.bytes {
+            [first @ ..0x80, rest @ ..] => (u64::from(*first), rest),
+            [first, second @ ..0x80, rest @ ..] => {
+                (u64::from(first & 0x7f) | u64::from(*second) << 7, rest)
+            }
+            bytes => {
+                let (bits, length) = long_varint(bytes, max_bits)?;
+                if bits > u64::MAX >> (64 - max_bits) {
+                    return Err(RecordError::BadVarint);
+                }
+                (bits, bytes.get(length..).unwrap_or_default())
+            }
+        };
+        Ok(bits)
+    }
+
+    /// Reads a zigzag varint of at most 32 bits that must not be negative.
+    #[inline(always)]
+    fn length(&mut self) -> Result<usize, RecordError> {
+        let bits = self.zigzag_bits(32)?;
+        if bits & 1 == 0 { Ok(bits as usize >> 1) } else { fail(RecordError::BadLength) }
     }
 
     /// Reads a zigzag varint of at most 32 bits.
     #[inline(always)]
     pub(crate) fn varint(&mut self) -> Result<i32, RecordError> {
-        // Nearly all varints have one or two bytes.
-        match self.bytes {
-            [first, rest @ ..] if *first < 0x80 => {
-                self.bytes = rest;
-                return Ok(i32::from(first >> 1) ^ -i32::from(first & 1));
-            }
-            [first, second, rest @ ..] if *second < 0x80 => {
-                self.bytes = rest;
-                let bits = i32::from(first & 0x7f) | i32::from(*second) << 7;
-                return Ok((bits >> 1) ^ -(bits & 1));
-            }
-            _ => {}
-        }
-        let (bits, length) = long_varint(self.bytes, 32)?;
-        self.take(length)?;
-        let bits = u32::try_from(bits).map_err(|_| RecordError::BadVarint)?;
+        let bits = self.zigzag_bits(32)? as u32;
         Ok((bits >> 1) as i32 ^ -((bits & 1) as i32))
     }
 
     /// Reads a zigzag varint of at most 64 bits.
     #[inline(always)]
     pub(crate) fn varlong(&mut self) -> Result<i64, RecordError> {
-        let (bits, length) = match self.bytes {
-            [first, ..] if *first < 0x80 => (u64::from(*first), 1),
-            [first, second, ..] if *second < 0x80 => {
-                (u64::from(first & 0x7f) | u64::from(*second) << 7, 2)
-            }
-            bytes => long_varint(bytes, 64)?,
-        };
-        self.take(length)?;
+        let bits = self.zigzag_bits(64)?;
         Ok((bits >> 1) as i64 ^ -((bits & 1) as i64))
     }
 
     #[inline(always)]
     pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], RecordError> {
-        let (taken, rest) = self.bytes.split_at_checked(length).ok_or(RecordError::Truncated)?;
+        let Some((taken, rest)) = self.bytes.split_at_checked(length) else {
+            return fail(RecordError::Truncated);
+        };
         self.bytes = rest;
         Ok(taken)
     }
@@ -107,14 +118,18 @@ impl<'a> Cursor<'a> {
     /// Reads a length and that many bytes; −1 means null.
     #[inline(always)]
     pub(crate) fn nullable_bytes(&mut self) -> Result<Option<&'a [u8]>, RecordError> {
-        match self.varint()? {
-            -1 => Ok(None),
-            length => {
-                let length = usize::try_from(length).map_err(|_| RecordError::BadLength)?;
-                self.take(length).map(Some)
-            }
+        match self.zigzag_bits(32)? {
+            bits if bits & 1 == 0 => self.take(bits as usize >> 1).map(Some),
+            1 => Ok(None),
+            _ => fail(RecordError::BadLength),
         }
     }
+}
+
+#[inline(always)]
+fn fail<T>(error: RecordError) -> Result<T, RecordError> {
+    cold_path();
+    Err(error)
 }
 
 /// Decodes an unsigned varint of at most `max_bits`, and returns it with its length in bytes.
@@ -185,7 +200,8 @@ impl<'a> Record<'a> {
     pub(crate) fn check_headers(&self) -> Result<(), RecordError> {
         let mut cursor = Cursor::new(self.header_bytes);
         for _ in 0..self.header_count {
-            cursor.nullable_bytes()?.ok_or(RecordError::BadLength)?;
+            let key_bytes = cursor.length()?;
+            cursor.take(key_bytes)?;
             cursor.nullable_bytes()?;
         }
         if cursor.remaining() == 0 { Ok(()) } else { Err(RecordError::BadLength) }
@@ -199,7 +215,7 @@ impl<'a> Record<'a> {
     /// Reads a record at the cursor. Does not check its headers.
     #[inline(always)]
     pub(crate) fn read(cursor: &mut Cursor<'a>) -> Result<Self, RecordError> {
-        let length = usize::try_from(cursor.varint()?).map_err(|_| RecordError::BadLength)?;
+        let length = cursor.length()?;
         let mut body = Cursor::new(cursor.take(length)?);
         let _attributes = body.byte()?;
         let timestamp_delta = body.varlong()?;
@@ -207,18 +223,18 @@ impl<'a> Record<'a> {
         let offset_delta = body.varint()?;
         let key = body.nullable_bytes()?;
         let value = body.nullable_bytes()?;
-        let header_count = body.varint()?;
+        let header_count = body.length()?;
         // A header has at least two bytes.
-        let fits = usize::try_from(header_count).is_ok_and(|count| count <= body.remaining() / 2);
+        let fits = header_count <= body.remaining() / 2;
         if !fits || (header_count == 0 && body.remaining() != 0) {
-            return Err(RecordError::BadLength);
+            return fail(RecordError::BadLength);
         }
         Ok(Self {
             timestamp_delta,
             offset_delta,
             key,
             value,
-            header_count,
+            header_count: header_count as i32,
             header_bytes: body.bytes,
             behind_timestamp,
         })

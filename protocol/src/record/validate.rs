@@ -199,7 +199,6 @@ struct Walk<'a> {
     base: i64,
     oldest: i64,
     newest: i64,
-    checks_times: bool,
     max: (i64, i32),
     next: i32,
     faults: Faults,
@@ -207,12 +206,18 @@ struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     fn new(batch: &Batch<'_>, rules: &'a Rules) -> Self {
+        let (oldest, newest) = match rules.timestamp_type {
+            TimestampType::CreateTime => (
+                rules.now.0.saturating_sub(rules.before_max_ms),
+                rules.now.0.saturating_add(rules.after_max_ms),
+            ),
+            TimestampType::LogAppendTime => (i64::MIN, i64::MAX),
+        };
         Self {
             rules,
             base: batch.base_timestamp().0,
-            oldest: rules.now.0.saturating_sub(rules.before_max_ms),
-            newest: rules.now.0.saturating_add(rules.after_max_ms),
-            checks_times: rules.timestamp_type == TimestampType::CreateTime,
+            oldest,
+            newest,
             max: (i64::MIN, 0),
             next: 0,
             faults: Faults::default(),
@@ -221,7 +226,7 @@ impl<'a> Walk<'a> {
 
     /// Checks uncompressed records and returns whether bytes are left after the last one. This is
     /// the hot path for batches of small records.
-    #[inline]
+    #[inline(never)]
     fn plain_records(
         &mut self,
         batch: &Batch<'_>,
@@ -270,7 +275,7 @@ impl<'a> Walk<'a> {
     fn plain_size(&mut self, bytes: usize) {
         let most = self.rules.max_plain_record_bytes;
         if bytes > most {
-            self.faults.add(self.next, ErrorCode::INVALID_RECORD, || {
+            self.faults.add(self.next, ErrorCode::INVALID_RECORD, move || {
                 format!(
                     "it has {bytes} bytes after decompression; max.decompressed.message.bytes is \
                      {most}"
@@ -283,18 +288,36 @@ impl<'a> Walk<'a> {
     fn record(&mut self, record: Outline) {
         let index = self.next;
         let timestamp = self.base.wrapping_add(record.timestamp_delta);
-        if record.offset_delta != index {
+        if record.offset_delta != index
+            || (!record.has_key && self.rules.is_compacted)
+            || timestamp < self.oldest
+            || timestamp > self.newest
+        {
+            self.note_faults(record.offset_delta, record.has_key, timestamp);
+        }
+        if timestamp > self.max.0 {
+            self.max = (timestamp, index);
+        }
+        self.next += 1;
+    }
+
+    /// Notes each rule that the next record breaks.
+    #[cold]
+    #[inline(never)]
+    fn note_faults(&mut self, offset_delta: i32, has_key: bool, timestamp: i64) {
+        let index = self.next;
+        if offset_delta != index {
             self.faults.add(index, ErrorCode::INVALID_RECORD, || {
-                format!("found offset delta {}, expected {index}", record.offset_delta)
+                format!("found offset delta {offset_delta}, expected {index}")
             });
         }
-        if self.rules.is_compacted && !record.has_key {
+        if self.rules.is_compacted && !has_key {
             self.faults.add(index, ErrorCode::INVALID_RECORD, || {
                 "Compacted topic cannot accept message without key".into()
             });
         }
         let (oldest, newest) = (self.oldest, self.newest);
-        if self.checks_times && timestamp != -1 && !(oldest..=newest).contains(&timestamp) {
+        if timestamp != -1 && !(oldest..=newest).contains(&timestamp) {
             self.faults.add(index, ErrorCode::INVALID_TIMESTAMP, || {
                 format!(
                     "Timestamp {timestamp} of message with offset {index} is out of range. The \
@@ -302,10 +325,6 @@ impl<'a> Walk<'a> {
                 )
             });
         }
-        if timestamp > self.max.0 {
-            self.max = (timestamp, index);
-        }
-        self.next += 1;
     }
 
     #[inline]
