@@ -362,7 +362,7 @@ impl Connection {
     ) -> Result<PendingResponse, ClientError> {
         let RequestHead { api, version, .. } = head;
         let encode = |correlation_id| {
-            let mut writer = Writer::new();
+            let mut writer = Writer::with_capacity(256);
             writer.plain().extend_from_slice(&[0; 4]);
             let header = RequestHeader {
                 api_key: head.number,

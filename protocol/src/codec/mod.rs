@@ -352,12 +352,18 @@ impl Writer {
         }
     }
 
+    #[inline]
     fn bytes(&mut self, bytes: &Bytes) {
         if bytes.len() < SPLICE_MIN_BYTES {
             self.plain.extend_from_slice(bytes);
         } else {
-            self.splices.push((self.plain.len(), bytes.clone()));
+            self.splice(bytes);
         }
+    }
+
+    #[inline(never)]
+    fn splice(&mut self, bytes: &Bytes) {
+        self.splices.push((self.plain.len(), bytes.clone()));
     }
 
     /// Appends the contents of another writer.
@@ -393,6 +399,9 @@ impl Writer {
             return Err(error);
         }
         let mut plain = self.plain.freeze();
+        if self.splices.is_empty() {
+            return Ok(vec![plain]);
+        }
         let mut chunks = Vec::with_capacity(2 * self.splices.len() + 1);
         let mut done = 0;
         for (at, bytes) in self.splices {
@@ -402,7 +411,7 @@ impl Writer {
             }
             chunks.push(bytes);
         }
-        if !plain.is_empty() || chunks.is_empty() {
+        if !plain.is_empty() {
             chunks.push(plain);
         }
         Ok(chunks)
