@@ -168,7 +168,7 @@ impl LogRegistry {
 
     fn sync_logs(&self, awake: &[Arc<LogState>], writes_ledger: bool) -> Result<(), StorageError> {
         for state in awake {
-            state.active().age();
+            state.note_growth(state.active().age() as usize);
             state.reads.tick();
             // Appends read no clock, and get their time from this call.
             state.appended_at();
@@ -183,7 +183,6 @@ impl LogRegistry {
         let most = if buffer.used_bytes() > 0 { SYNC_EACH_BUFFERED_LOGS } else { SYNC_ALL_LOGS };
         // A journaled log keeps its maps until its segment is synced.
         let candidates = if excess_maps() > 0 { &[][..] } else { &dirty[..] };
-        dirty.iter().skip(candidates.len()).for_each(|state| state.set_slow(false));
         let others = self.slow_logs.journal(&self.environment, candidates, most);
         if let Some(others) = others.filter(|_| candidates.len() == dirty.len()) {
             dirty = others;

@@ -54,7 +54,7 @@ impl SlowLogs {
         max_others: usize,
     ) -> Option<Vec<&'a Arc<LogState>>> {
         let journal = &environment.sync_journal;
-        let is_due = |log: &&Arc<LogState>| log.is_awaited() || log.durable_end() < log.log_end();
+        let is_due = |log: &&Arc<LogState>| log.durable_end() < log.log_end() || log.is_awaited();
         let due = unsynced.iter().copied().filter(is_due);
         let due: Vec<_> = due.map(|log| (log, log.log_end())).collect();
         let stage = |(log, _): &(&'a Arc<LogState>, _)| log.stage_entry(JournalUse::Background);
@@ -82,11 +82,8 @@ impl SlowLogs {
         } else {
             drop(entries);
         }
-        let remains = |log: &LogState, end| !is_journaled || log.durable_end() < end;
-        for (log, end) in &due {
-            log.set_slow(is_cheaper && are_many && !(is_journaled && remains(log, *end)));
-        }
-        let others = due.into_iter().filter(|(log, end)| log.is_awaited() || remains(log, *end));
+        let others =
+            due.into_iter().filter(|(log, end)| log.is_awaited() || log.durable_end() < *end);
         is_journaled.then(|| others.map(|(log, _)| log).collect())
     }
 

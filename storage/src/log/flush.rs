@@ -229,14 +229,6 @@ impl LogState {
         }
     }
 
-    /// Notes whether the log grows by so little that pages should be faulted in one at a time.
-    pub(crate) fn set_slow(&self, is_slow: bool) {
-        // Under the lock, so that no append waits in a fault on the mapping that this changes.
-        if let Some(writer) = self.tail.try_lock().as_ref().and_then(|it| it.writer.as_ref()) {
-            writer.map().set_slow(is_slow);
-        }
-    }
-
     /// Has the kernel begin to write the active segment, before a sync waits for that.
     pub(crate) fn start_write_back(&self) {
         // The sync reports a failure.

@@ -23,7 +23,9 @@ const BATCHED_STEP_BYTES: usize = 1 << 20;
 pub(crate) struct GrowthPace {
     measured_at: Instant,
     appended_bytes: usize,
-    batch_bytes: usize,
+    pub(crate) batch_bytes: usize,
+    /// Whether it has grown little in a recent second, which `ahead_bytes` may not show yet.
+    pub(crate) is_slow: bool,
     /// The number of bytes that the log is expected to grow by in [`AHEAD`].
     pub(crate) ahead_bytes: usize,
     /// With less allocated space left, the log requests more. 0 from then until it has more.
@@ -37,6 +39,7 @@ impl GrowthPace {
             measured_at: Instant::now(),
             appended_bytes: 0,
             batch_bytes: 0,
+            is_slow: false,
             ahead_bytes: 0,
             low_bytes: 0,
             claim: None,

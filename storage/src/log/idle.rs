@@ -71,7 +71,7 @@ impl LogState {
             is_mapped: tail.writer.is_some(),
             shrinking,
         });
-        (tail.is_parked, tail.pace.claim) = (true, None);
+        (tail.is_parked, tail.pace.claim, tail.pace.is_slow) = (true, None, false);
         drop(tail);
         self.record_checkpoints();
     }

@@ -72,10 +72,13 @@ impl Segment {
         }
     }
 
-    /// Stops trusting the bytes that were appended before the previous call.
-    pub(crate) fn age(&self) {
-        let old = self.integrity.size_at_tick.swap(self.size(), Ordering::Relaxed);
+    /// Stops trusting the bytes that were appended before the previous call. Returns the number of
+    /// bytes that were appended since.
+    pub(crate) fn age(&self) -> u64 {
+        let size = self.size();
+        let old = self.integrity.size_at_tick.swap(size, Ordering::Relaxed);
         self.checked_from.fetch_max(old, Ordering::AcqRel);
+        size.saturating_sub(old)
     }
 
     /// Stops trusting all bytes that were appended so far.

@@ -48,7 +48,8 @@ impl Split {
     /// Sets or removes the position, and returns it: `None` if too many maps are split already.
     pub(super) fn move_to(&self, position: Option<usize>) -> Option<usize> {
         let is_allowed = self.position() > Some(0)
-            || SPLITS.load(Ordering::Relaxed) < BUDGET.load(Ordering::Relaxed) / 2;
+            || excess_maps() == 0
+                && SPLITS.load(Ordering::Relaxed) < BUDGET.load(Ordering::Relaxed) / 2;
         let position = position.filter(|position| *position == 0 || is_allowed);
         let encoded = position.map_or(0, |position| position + 1);
         SPLITS.fetch_add(usize::from(encoded > 1), Ordering::Relaxed);

@@ -260,12 +260,11 @@ impl SegmentMap {
     }
 
     /// Turns read-ahead off or on for the end of the map. Read-ahead creates large folios, all of
-    /// which is written back if one record has changed it. It stays off while the map has few
-    /// bytes. Best effort.
+    /// which is written back if one record has changed it. Best effort.
     pub(crate) fn set_slow(&self, is_slow: bool) {
         let (old, end) = (self.slow_from.position(), self.published());
         let is_recent = old.is_some_and(|old| end.wrapping_sub(old) < SLOW_TAIL_BYTES);
-        if is_recent && (is_slow || end < SLOW_TAIL_BYTES) || !is_slow && old.is_none() {
+        if is_slow && is_recent || !is_slow && old.is_none() {
             return;
         }
         let from = self.slow_from.move_to(is_slow.then_some(end - end % PAGE_BYTES));
@@ -274,6 +273,13 @@ impl SegmentMap {
         }
         if let Some(from) = from.filter(|from| *from < self.raw.len()) {
             let _ = self.raw.advise_range(Advice::Random, from, self.raw.len() - from);
+        }
+    }
+
+    /// Loads a range as single pages, which one fault then maps together. Best effort.
+    pub(crate) fn load_ahead(&self, range: Range<usize>) {
+        if range.end <= self.raw.len() {
+            let _ = self.raw.advise_range(Advice::WillNeed, range.start, range.len());
         }
     }
 

@@ -36,6 +36,10 @@ const SMALLEST_CHUNK: usize = 64 << 10;
 const LARGEST_CHUNK: usize = 8 << 20;
 /// The file size from which allocation follows the log's growth rate.
 const PACED_FROM_BYTES: usize = 256 << 10;
+/// The growth per second up to which a log is slow, in bytes.
+const SLOW_BYTES: usize = 64 << 10;
+/// The seconds for which a slow log's pages are loaded ahead, up to twice [`SLOW_BYTES`].
+const LOADED_SECONDS: usize = 64;
 /// The logs' next steps share the free space divided by this.
 const SHARE_OF_SPACE: u64 = 16;
 /// The minimum segment size for which the next segment is created in advance.
@@ -119,6 +123,7 @@ impl LogState {
         }
         let soon_filled = (tail.pace.ahead_bytes / AHEAD.as_secs() as usize).min(LARGEST_CHUNK);
         if bytes < WRITE_FROM_BYTES
+            && !tail.pace.is_slow
             && writer.takes_mapped_writes()
             && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, soon_filled)
         {
@@ -155,9 +160,8 @@ impl LogState {
                 let mapped_bytes = (config.segment_bytes as usize).max(end);
                 let writer = segment.open_writer(environment, &self.key(), mapped_bytes)?;
                 // Read-ahead would fill the allocated space with zeros that most logs never use.
-                // The periodic sync, which skips linked logs, enables it once the log has grown.
                 let is_new = position < PAGE_BYTES && tail.pace.ahead_bytes <= SMALLEST_CHUNK;
-                if is_new && bytes < WRITE_FROM_BYTES && !self.evidence.is_linked {
+                if is_new && bytes < WRITE_FROM_BYTES {
                     writer.map().set_slow(true);
                 }
                 tail.is_trimmed = false;
@@ -189,6 +193,29 @@ impl LogState {
             self.report_size((writer.allocated() - position) as u64);
         }
         Ok(())
+    }
+
+    /// Adapts the loading of pages to the `bytes` that the log has grown by in the last second. A
+    /// slow log gets small folios, because each sync writes and protects the whole last one.
+    pub(crate) fn note_growth(&self, bytes: usize) {
+        // Under the lock, so that no append waits in a fault on the mapping that this changes.
+        let Some(mut tail) = (bytes > 0).then(|| self.tail.try_lock()).flatten() else { return };
+        let LogTail { writer: Some(writer), pace, .. } = &mut *tail else { return };
+        let was_slow = std::mem::replace(&mut pace.is_slow, bytes <= SLOW_BYTES);
+        // One write says nothing about the next, and a slow map may count twice for the kernel.
+        if pace.is_slow && !was_slow {
+            return;
+        }
+        let is_slow =
+            pace.is_slow && pace.batch_bytes < WRITE_FROM_BYTES && writer.takes_mapped_writes();
+        writer.map().set_slow(is_slow);
+        let (end, most) =
+            (writer.map().published(), bytes.saturating_mul(LOADED_SECONDS).min(2 * SLOW_BYTES));
+        if is_slow && let Some(range) = writer.take_unpopulated(end, 4 * PAGE_BYTES, most) {
+            let map = Arc::clone(writer.map());
+            drop(tail);
+            map.load_ahead(range);
+        }
     }
 
     fn measure_growth(&self, pace: &mut GrowthPace) {
@@ -224,7 +251,13 @@ impl LogState {
             return;
         }
         self.measure_growth(&mut tail.pace);
+        // A burst need not wait for the next call of `note_growth`.
+        let is_fast = tail.pace.ahead_bytes > SLOW_BYTES * AHEAD.as_secs() as usize;
+        tail.pace.is_slow &= !is_fast;
         let Some(writer) = tail.writer.as_ref().filter(|it| it.is_intact()) else { return };
+        if is_fast {
+            writer.map().set_slow(false);
+        }
         let (start, map) = (writer.allocated(), Arc::downgrade(writer.map()));
         let step = self.growth_step(start, &tail.pace, free);
         let capacity = writer.capacity().min(self.segment_limit(&self.config.load()) as usize);

@@ -117,6 +117,20 @@ fn no_pages_are_populated_for_a_slow_log() {
     assert!(state.environment.maintenance.take_page_requests().is_empty());
 }
 
+#[test]
+fn no_pages_are_populated_once_a_burst_has_ended() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, mut log) = open(root.path(), &FaultDisk::new());
+    (0..2).for_each(|_| append(&mut log).unwrap());
+    log.state.tail.lock().pace.ahead_bytes = 8 << 20;
+    for (growth, is_populated) in [(1000, false), (1 << 20, true)] {
+        log.state.note_growth(growth);
+        append_bytes(&mut log, 100).unwrap();
+        let requests = log.state.environment.maintenance.take_page_requests();
+        assert_eq!(requests.iter().any(|it| matches!(it, PageRequest::Populate(_))), is_populated);
+    }
+}
+
 fn file_bytes(log: &Log) -> u64 {
     SegmentFileKind::Log.path(log.path(), Offset::ZERO).metadata().unwrap().len()
 }
