@@ -1,0 +1,1 @@
+"""Counts the work of requests under Callgrind. `benches/counts.sh` starts it."""
