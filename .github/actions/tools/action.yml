@@ -22,5 +22,5 @@ runs:
         rustup component add clippy rustfmt
         apt-get update
         apt-get install -y --no-install-recommends \
-          binutils btrfs-progs default-jdk-headless e2fsprogs iproute2 libssl-dev make maven \
-          nftables perl pkg-config procps python3-venv strace xfsprogs
+          binutils btrfs-progs default-jdk-headless e2fsprogs iproute2 libssl-dev lz4 make maven \
+          nftables perl pkg-config procps python3-venv strace valgrind xfsprogs
