@@ -190,7 +190,7 @@ struct FetchLimits {
     may_wait: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 enum FetcherKind {
     /// A client, which sees acknowledged records only.
     Consumer,
@@ -230,7 +230,7 @@ struct PartitionReadResult {
     withheld_until: Option<Instant>,
     /// Nothing was read: the records may have to be read from the disk.
     is_on_disk: bool,
-    /// There is nothing to read, and a signal will announce when there is.
+    /// The partition can become idle once its offsets are reported.
     may_idle: bool,
     /// The state of a read from the remote tier.
     remote: Option<RemoteProgress>,
@@ -312,7 +312,7 @@ impl<'a> FetchOperation<'a> {
                 FetcherKind::Follower(..) | FetcherKind::Tool => FetchInterest::Both,
             },
         };
-        let may_redirect = fetcher == FetcherKind::Consumer && config.is_read_by_rack;
+        let may_redirect = matches!(fetcher, FetcherKind::Consumer) && config.is_read_by_rack;
         let rack = (may_redirect && !request.rack_id.is_empty()).then(|| request.rack_id.detach());
         Ok((Self { broker, context, limits, fetcher, access, rack }, quota))
     }
@@ -364,7 +364,7 @@ impl<'a> FetchOperation<'a> {
 
     /// Whether it is a tool's fetch of no bytes, as the log cleaner of another replica sends it.
     fn is_position_query(&self) -> bool {
-        self.fetcher == FetcherKind::Tool && self.limits.max_bytes == 0
+        matches!(self.fetcher, FetcherKind::Tool) && self.limits.max_bytes == 0
     }
 
     /// Whether the fetcher has the permissions of a node, as another replica's log cleaner and

@@ -1,10 +1,13 @@
 //! One pass over the active partitions of a fetch, and the threads that it runs on.
 
+use std::ops::ControlFlow;
+
 use bytes::BytesMut;
 use milena_cluster::time::MonotonicTime;
 use milena_runtime::system::disk_gate::DiskGate;
+use milena_storage::LogOffsets;
 
-use super::read::{ReadThread, Visit};
+use super::read::{Inspected, ReadScope, ReadThread};
 use super::throttled::ResponseBudget;
 use super::*;
 
@@ -44,21 +47,6 @@ impl ReadPass {
     /// Drops the results, which would hold memory outside every budget during a wait.
     pub(super) fn discard(self) -> Box<FetchSession> {
         self.session
-    }
-
-    fn add(&mut self, id: SlotId, found: PartitionReadResult) {
-        let bytes = found.records.len();
-        let aborted_bytes = found.aborted.as_ref().map_or(0, |it| size_of_val(it.as_slice()));
-        self.bytes += bytes;
-        self.left.bytes = self.left.bytes.saturating_sub(bytes + aborted_bytes);
-        self.left.is_first &= bytes == 0;
-        if found.is_throttled {
-            self.left.throttled_bytes += bytes as u64;
-        }
-        if self.results.is_empty() {
-            self.results = Vec::with_capacity(self.session.active().len() - self.next);
-        }
-        self.results.push((id, found));
     }
 }
 
@@ -158,26 +146,54 @@ impl FetchOperation<'_> {
         now: Option<MonotonicTime>,
     ) -> bool {
         let Some(&id) = pass.session.active().get(pass.next) else { return false };
-        let slot = pass.session.slot(id);
-        let mut visit = Visit {
-            left: &pass.left,
-            copies: &mut pass.copies,
-            thread,
-            fetched_at: now,
-            is_in_sync: slot.is_in_sync,
-        };
-        let found = match &slot.partition {
-            Ok(partition) => self.visit(partition, &slot.params, &mut visit),
-            Err(code) => PartitionReadResult::fault(self.downgraded(*code)),
-        };
-        if found.is_on_disk {
-            return false;
-        }
-        pass.session.set_in_sync(id, visit.is_in_sync);
-        if !(found.may_idle && pass.skips_idle && pass.session.mark_idle(id, found.offsets())) {
-            pass.add(id, found);
+        match self.inspect(pass.session.slot(id), now) {
+            ControlFlow::Break(found) => pass.results.push((id, *found)),
+            ControlFlow::Continue(inspected) => {
+                pass.session.set_in_sync(id, inspected.is_in_sync);
+                let LogOffsets { high_watermark, log_start_offset, .. } = inspected.offsets;
+                let is_idle = inspected.may_idle
+                    && pass.skips_idle
+                    && pass.session.mark_idle(id, SentOffsets { high_watermark, log_start_offset });
+                if !is_idle && !self.add_result(pass, id, inspected, thread) {
+                    return false;
+                }
+            }
         }
         pass.next += 1;
+        true
+    }
+
+    /// Reads a partition into a new result. Returns false if this thread may not wait for it.
+    #[inline(always)]
+    fn add_result(
+        &self,
+        pass: &mut ReadPass,
+        id: SlotId,
+        inspected: Inspected,
+        thread: ReadThread,
+    ) -> bool {
+        let ReadPass { session, results, left, copies, .. } = pass;
+        let FetchSlot { partition, params, .. } = session.slot(id);
+        let partition = partition.as_deref().expect("an inspected slot has a partition");
+        results.reserve(session.active().len() - pass.next);
+        let (_, found) =
+            results.push_mut((id, self.without_records(partition, params, inspected.offsets)));
+        found.may_idle = inspected.may_idle;
+        if inspected.is_caught_up {
+            return true;
+        }
+        self.read(
+            partition,
+            (params, inspected.offsets),
+            &mut ReadScope { left, copies, thread },
+            found,
+        );
+        if found.is_on_disk {
+            results.pop();
+            return false;
+        }
+        pass.bytes += found.records.len();
+        left.spend(found);
         true
     }
 }

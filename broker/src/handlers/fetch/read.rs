@@ -20,74 +20,103 @@ pub(super) enum ReadThread {
     Blocking(Uuid),
 }
 
-/// The circumstances of a visit.
-pub(super) struct Visit<'a> {
+/// The circumstances of a read.
+pub(super) struct ReadScope<'a> {
     pub(super) left: &'a ResponseBudget,
     pub(super) copies: &'a mut BytesMut,
     pub(super) thread: ReadThread,
-    /// The current time, if the follower's progress is to be recorded.
-    pub(super) fetched_at: Option<MonotonicTime>,
-    /// Whether acknowledgements wait for the follower. Recording its progress updates this.
+}
+
+/// A partition that the fetcher may read.
+#[derive(Clone, Copy)]
+pub(super) struct Inspected {
+    /// As in Kafka, the response has the offsets from before the read.
+    pub(super) offsets: LogOffsets,
+    pub(super) is_caught_up: bool,
+    /// Whether acknowledgements wait for the follower.
     pub(super) is_in_sync: bool,
+    /// There is nothing to read, and a signal will announce when there is.
+    pub(super) may_idle: bool,
 }
 
 impl FetchOperation<'_> {
+    /// Checks a partition, and records a follower's progress if `fetched_at` is given. Breaks with
+    /// the result if the partition is not to be read.
     #[inline(always)]
-    pub(super) fn visit(
+    pub(super) fn inspect(
         &self,
-        partition: &Partition,
-        wanted: &PartitionFetchParams,
-        visit: &mut Visit<'_>,
-    ) -> PartitionReadResult {
+        slot: &FetchSlot,
+        fetched_at: Option<MonotonicTime>,
+    ) -> ControlFlow<Box<PartitionReadResult>, Inspected> {
+        let (partition, wanted) = match &slot.partition {
+            Ok(partition) => (&**partition, &slot.params),
+            Err(code) => return ControlFlow::Break(self.rejection(*code)),
+        };
         if let Err(code) = self.check(partition, wanted) {
-            return PartitionReadResult::fault(code);
+            return ControlFlow::Break(self.rejection(code));
         }
         if let Some(rack) = &self.rack
             && let Some(found) = self.redirect(partition, wanted, rack)
         {
-            return found;
+            return ControlFlow::Break(Box::new(found));
         }
         let diverging = diverging(partition, wanted);
-        if let Some(now) = visit.fetched_at.filter(|_| diverging.is_none()) {
-            match self.record_follower_fetch(partition, wanted, now) {
-                Ok(is_in_sync) => visit.is_in_sync = is_in_sync,
-                Err(code) => return PartitionReadResult::fault(code),
-            }
+        if diverging.is_some() || self.is_position_query() {
+            return ControlFlow::Break(self.position(partition, wanted, diverging));
         }
-        // As in Kafka, the response has the offsets from before the read.
-        let offsets = partition.reader().offsets();
-        let mut found = PartitionReadResult {
-            has_new_high_watermark: wanted.high_watermark < offsets.high_watermark,
-            is_first_of_epoch: wanted
-                .followed_epoch
-                .is_some_and(|epoch| epoch != wanted.current_leader_epoch),
-            ..self.without_records(partition, offsets)
+        let is_in_sync = match fetched_at {
+            Some(now) => match self.record_follower_fetch(partition, wanted, now) {
+                Ok(is_in_sync) => is_in_sync,
+                Err(code) => return ControlFlow::Break(self.rejection(code)),
+            },
+            None => slot.is_in_sync,
         };
-        if self.is_position_query() {
-            found.high_watermark = partition.replicated_end();
-        } else if let Some(diverging) = diverging {
-            match diverging {
-                Ok(common_end) => found.diverging = Some(common_end),
-                Err(code) => return PartitionReadResult::fault(code),
-            }
-        } else if self.is_caught_up(partition, offsets, wanted.fetch_offset) {
-            // A follower can join the ISR only if the leader sees its fetches.
-            found.may_idle = (visit.is_in_sync || !self.is_follower())
-                && !found.has_new_high_watermark
-                && !found.is_first_of_epoch;
-        } else {
-            self.read(partition, (wanted, offsets), visit, &mut found);
-        }
-        found
+        let offsets = partition.reader().offsets();
+        let is_caught_up = self.is_caught_up(partition, offsets, wanted.fetch_offset);
+        // A follower can join the ISR only if the leader sees its fetches.
+        let may_idle = is_caught_up
+            && (is_in_sync || !self.is_follower())
+            && wanted.high_watermark >= offsets.high_watermark
+            && !is_first_of_epoch(wanted);
+        ControlFlow::Continue(Inspected { offsets, is_caught_up, is_in_sync, may_idle })
     }
 
-    #[inline]
-    fn without_records(&self, partition: &Partition, offsets: LogOffsets) -> PartitionReadResult {
+    #[cold]
+    fn rejection(&self, code: ErrorCode) -> Box<PartitionReadResult> {
+        Box::new(PartitionReadResult::fault(self.downgraded(code)))
+    }
+
+    /// The result of a position query, or for a fetcher whose log diverges.
+    #[cold]
+    fn position(
+        &self,
+        partition: &Partition,
+        wanted: &PartitionFetchParams,
+        diverging: Option<Result<(LeaderEpoch, Offset), ErrorCode>>,
+    ) -> Box<PartitionReadResult> {
+        let mut found = self.without_records(partition, wanted, partition.reader().offsets());
+        match diverging.transpose() {
+            _ if self.is_position_query() => found.high_watermark = partition.replicated_end(),
+            Ok(common_end) => found.diverging = common_end,
+            Err(code) => return self.rejection(code),
+        }
+        Box::new(found)
+    }
+
+    #[inline(always)]
+    pub(super) fn without_records(
+        &self,
+        partition: &Partition,
+        wanted: &PartitionFetchParams,
+        offsets: LogOffsets,
+    ) -> PartitionReadResult {
         PartitionReadResult {
             high_watermark: offsets.high_watermark,
             last_stable_offset: partition.stable_offset_at(offsets.high_watermark),
             log_start_offset: offsets.log_start_offset,
             aborted: self.limits.committed_only.then(Vec::new),
+            has_new_high_watermark: wanted.high_watermark < offsets.high_watermark,
+            is_first_of_epoch: is_first_of_epoch(wanted),
             ..PartitionReadResult::default()
         }
     }
@@ -118,24 +147,24 @@ impl FetchOperation<'_> {
 
     /// Adds the records to `found`, or the reason why there are none.
     #[inline(always)]
-    fn read(
+    pub(super) fn read(
         &self,
         partition: &Partition,
         (wanted, offsets): (&PartitionFetchParams, LogOffsets),
-        visit: &mut Visit<'_>,
+        scope: &mut ReadScope<'_>,
         found: &mut PartitionReadResult,
     ) {
         let mut limit = ReadLimit {
             upper: self.read_end(partition, offsets),
-            max_bytes: visit.left.bytes.min(wanted.max_bytes.max(0) as usize),
-            at_least_one_batch: visit.left.is_first,
-            skips_empty: self.fetcher == FetcherKind::Consumer,
-            includes_unconfirmed: self.fetcher == FetcherKind::Tool,
+            max_bytes: scope.left.bytes.min(wanted.max_bytes.max(0) as usize),
+            at_least_one_batch: scope.left.is_first,
+            skips_empty: matches!(self.fetcher, FetcherKind::Consumer),
+            includes_unconfirmed: matches!(self.fetcher, FetcherKind::Tool),
         };
         if self.should_skip_uploaded(partition, wanted, offsets) {
-            return self.read_uploaded(partition, (wanted, limit), visit, found);
+            return self.read_uploaded(partition, (wanted, limit), scope, found);
         }
-        match self.throttle(partition, limit, visit.left) {
+        match self.throttle(partition, limit, scope.left) {
             ThrottleDecision::Unlimited => {}
             ThrottleDecision::Within(throttled) => (limit, found.is_throttled) = (throttled, true),
             // Without the records the follower has no use for the high watermark.
@@ -145,9 +174,9 @@ impl FetchOperation<'_> {
             }
         }
         let may_wait =
-            matches!(visit.thread, ReadThread::Blocking(it) if it == partition.directory_id());
+            matches!(scope.thread, ReadThread::Blocking(it) if it == partition.directory_id());
         let mut read = match may_wait {
-            false => partition.read_in_memory(wanted.fetch_offset, limit, Some(visit.copies)),
+            false => partition.read_in_memory(wanted.fetch_offset, limit, Some(scope.copies)),
             true => partition.reader().read_blocking(wanted.fetch_offset, limit).map(Some),
         };
         if self.limits.committed_only
@@ -163,7 +192,7 @@ impl FetchOperation<'_> {
         // Checked last, because the segment and its transaction index may have just left the disk.
         let is_in_doubt = read.is_err() || self.limits.committed_only;
         if is_in_doubt && partition.is_only_remote(wanted.fetch_offset) {
-            return self.read_uploaded(partition, (wanted, limit), visit, found);
+            return self.read_uploaded(partition, (wanted, limit), scope, found);
         }
         match read {
             Ok(None) => found.is_on_disk = true,
@@ -184,19 +213,18 @@ impl FetchOperation<'_> {
         &self,
         partition: &Partition,
         (wanted, limit): (&PartitionFetchParams, ReadLimit),
-        visit: &mut Visit<'_>,
+        scope: &mut ReadScope<'_>,
         found: &mut PartitionReadResult,
     ) {
-        *found = match self.read_remote(
-            partition,
-            (wanted.fetch_offset, limit),
-            std::mem::take(found),
-        ) {
-            ControlFlow::Break(found) => found,
+        match self.read_remote(partition, (wanted.fetch_offset, limit), std::mem::take(found)) {
+            ControlFlow::Break(remote) => *found = remote,
             ControlFlow::Continue(fetch_offset) => {
-                self.visit(partition, &PartitionFetchParams { fetch_offset, ..*wanted }, visit)
+                let wanted = PartitionFetchParams { fetch_offset, ..*wanted };
+                let offsets = partition.reader().offsets();
+                *found = self.without_records(partition, &wanted, offsets);
+                self.read(partition, (&wanted, offsets), scope, found);
             }
-        };
+        }
     }
 
     /// Checks that this broker may still serve a partition.
@@ -211,7 +239,7 @@ impl FetchOperation<'_> {
         }
         let is_leading = partition.is_leading();
         // A log that has yet to adopt the bucket would look empty or short.
-        let is_behind = self.fetcher == FetcherKind::Consumer
+        let is_behind = matches!(self.fetcher, FetcherKind::Consumer)
             && (partition.tier().awaited_epoch().is_some()
                 || !is_leading && self.is_left_behind(partition));
         if is_behind || !is_leading && self.needs_leader() {
@@ -232,6 +260,7 @@ impl FetchOperation<'_> {
 
     /// Whether the partition has continued without this follower, whose disk hangs. It gets no more
     /// records but accepts its old leader epoch, so its consumers would not leave.
+    #[inline(never)]
     fn is_left_behind(&self, partition: &Partition) -> bool {
         // Before that, the leader would send the consumers of this rack back.
         let has_left_isr = || {
@@ -243,6 +272,7 @@ impl FetchOperation<'_> {
     }
 
     /// Redirects a consumer to a replica in its rack (KIP-392). The response has no records.
+    #[inline(never)]
     fn redirect(
         &self,
         partition: &Partition,
@@ -262,7 +292,7 @@ impl FetchOperation<'_> {
         let preferred = partition.preferred_replica(wanted.fetch_offset, |replicas| {
             rack_aware(rack, own_rack, replicas).filter(|id| is_reachable(*id))
         })?;
-        let found = self.without_records(partition, partition.reader().offsets());
+        let found = self.without_records(partition, wanted, partition.reader().offsets());
         Some(PartitionReadResult { preferred_replica: Some(preferred), ..found })
     }
 
@@ -301,7 +331,7 @@ impl FetchOperation<'_> {
     fn read_fault(&self, partition: &Partition, error: ReadError) -> ErrorCode {
         let code = read_code(&error);
         if let ReadError::OutOfRange { offset, log_end_offset, .. } = error
-            && self.fetcher == FetcherKind::Consumer
+            && matches!(self.fetcher, FetcherKind::Consumer)
             && (!partition.is_leading() || (partition.is_mirror() && offset > log_end_offset))
         {
             // The leader or the source may have records that this replica does not have yet.
@@ -325,6 +355,11 @@ impl FetchOperation<'_> {
     }
 }
 
+#[inline]
+fn is_first_of_epoch(wanted: &PartitionFetchParams) -> bool {
+    wanted.followed_epoch.is_some_and(|epoch| epoch != wanted.current_leader_epoch)
+}
+
 /// Where the fetcher's log and this one diverge (KIP-595): the last common epoch and its end offset
 /// here. None if they agree, or if the request does not name the epoch of the fetcher's last
 /// record.
@@ -345,6 +380,7 @@ fn diverging(
 }
 
 /// The aborted transactions of a slice; `None` if this thread must not wait for them.
+#[inline(never)]
 fn aborted(
     partition: &Partition,
     slice: &ReadSlice,

@@ -14,7 +14,7 @@ pub(super) struct ResponseBudget {
     /// The replication quota's allowance for throttled partitions.
     quota: QuotaAllowance,
     /// The bytes of throttled partitions in the response.
-    pub(super) throttled_bytes: u64,
+    throttled_bytes: u64,
 }
 
 /// How the replication quota limits a read.
@@ -31,6 +31,18 @@ pub(super) enum ThrottleDecision {
 impl ResponseBudget {
     pub(super) fn new(bytes: usize, quota: QuotaAllowance) -> Self {
         Self { bytes, is_first: true, quota, throttled_bytes: 0 }
+    }
+
+    /// Deducts a partition's result.
+    #[inline]
+    pub(super) fn spend(&mut self, found: &PartitionReadResult) {
+        let bytes = found.records.len();
+        let aborted_bytes = found.aborted.as_ref().map_or(0, |it| size_of_val(it.as_slice()));
+        self.bytes = self.bytes.saturating_sub(bytes + aborted_bytes);
+        self.is_first &= bytes == 0;
+        if found.is_throttled {
+            self.throttled_bytes += bytes as u64;
+        }
     }
 
     /// Bytes that the quota leaves for throttled partitions; none if it is used up.
@@ -73,12 +85,23 @@ impl FetchOperation<'_> {
         limit: ReadLimit,
         left: &ResponseBudget,
     ) -> ThrottleDecision {
-        let FetcherKind::Follower(follower, _) = self.fetcher else {
-            return ThrottleDecision::Unlimited;
-        };
-        if left.quota == QuotaAllowance::Unlimited || !partition.throttle().is_leader_throttled() {
-            return ThrottleDecision::Unlimited;
+        match self.fetcher {
+            _ if matches!(left.quota, QuotaAllowance::Unlimited) => ThrottleDecision::Unlimited,
+            FetcherKind::Follower(follower, _) if partition.throttle().is_leader_throttled() => {
+                self.throttle_follower(partition, follower, limit, left)
+            }
+            _ => ThrottleDecision::Unlimited,
         }
+    }
+
+    #[cold]
+    fn throttle_follower(
+        &self,
+        partition: &Partition,
+        follower: NodeId,
+        limit: ReadLimit,
+        left: &ResponseBudget,
+    ) -> ThrottleDecision {
         let room = left.throttled();
         if room.is_some_and(|room| limit.max_bytes <= room) {
             return ThrottleDecision::Within(limit);

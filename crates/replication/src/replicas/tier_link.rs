@@ -101,6 +101,7 @@ impl TierLink {
     }
 
     /// The epoch in which this replica leads once it has compared its log with the bucket.
+    #[inline]
     pub fn awaited_epoch(&self) -> Option<LeaderEpoch> {
         Some(LeaderEpoch(self.awaited_epoch.load(Ordering::Acquire))).filter(|epoch| epoch.0 >= 0)
     }

@@ -90,10 +90,15 @@ impl Partition {
     }
 
     /// The highest epoch up to `epoch`, and its end offset; `None` for an epoch from the future.
+    #[inline]
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        let found = self.reader.end_offset_for_epoch(epoch);
-        if found.is_some() || !self.is_mirror() {
-            return found;
+        self.reader.end_offset_for_epoch(epoch).or_else(|| self.end_of_unseen_epoch(epoch))
+    }
+
+    #[cold]
+    fn end_of_unseen_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        if !self.is_mirror() {
+            return None;
         }
         // Under the lock, so that no append comes between the epoch and the end.
         let state = self.lock_unless_stuck(Work::ServeFollower)?;

@@ -12,7 +12,7 @@ impl Partition {
     ///
     /// # Errors
     /// Those of [`LogReader::read`](milena_storage::LogReader::read).
-    #[inline]
+    #[inline(always)]
     pub fn read_in_memory(
         &self,
         from: Offset,

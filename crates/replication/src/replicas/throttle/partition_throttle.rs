@@ -88,6 +88,7 @@ impl PartitionThrottle {
     }
 
     /// Whether out-of-sync followers are limited by the leader quota.
+    #[inline]
     pub fn is_leader_throttled(&self) -> bool {
         self.as_leader.load(Ordering::Acquire)
     }
@@ -98,6 +99,7 @@ impl PartitionThrottle {
     }
 
     /// Counts bytes sent to a follower.
+    #[inline]
     pub fn record_sent(&self, bytes: usize) {
         if bytes > 0 && self.is_leader_throttled() {
             self.context.throttles().leader.record(self.context.clock().now(), bytes);
