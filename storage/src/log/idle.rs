@@ -30,7 +30,8 @@ impl LogState {
             return Ok(());
         }
         let (end, is_worth_saving) = (self.log_end(), self.is_worth_saving());
-        let tail = self.tail.lock();
+        // A truncation holds the lock for long, and must not delay the syncs of other logs.
+        let Some(tail) = self.tail.try_lock() else { return Ok(()) };
         self.ensure_available()?;
         if self.log_end() != end || !self.is_idle(idle_seconds) {
             return Ok(());

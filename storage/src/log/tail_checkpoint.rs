@@ -55,22 +55,32 @@ struct LogSnapshot {
 
 impl LogState {
     /// Whether an idle or stopped log should be saved. A save creates two files, which among many
-    /// logs is too much for a few batches. The caller does not hold `tail`.
+    /// logs is too much for a few batches. True while `tail` is locked.
     pub(crate) fn is_worth_saving(&self) -> bool {
         if self.environment.opened_log_count() <= FEW_LOGS {
             return true;
         }
         let mark = self.environment.checkpoints.marks(&self.topic, self.partition).tail;
-        let (segments, active) = (self.segments.load(), self.active());
+        let active = self.active();
+        let has_epochs = |mark: TailMark| {
+            mark.epochs_checksum == Some(self.epochs.read().checksum_below(mark.offset))
+        };
         let saved_bytes = match mark {
-            Some(mark) if mark.segment == active.base_offset => mark.position,
-            None if segments.len() == 1 => 0,
+            Some(mark) if mark.segment == active.base_offset && has_epochs(mark) => mark.position,
+            None if active.base_offset == Offset::ZERO => 0,
             _ => return true,
         };
         // Recovery may have rejected the mark, and has then counted what it has read instead.
-        active.size().wrapping_sub(saved_bytes).max(self.unsaved_bytes()) > SHORT_TAIL_BYTES
+        let bytes = active.size().wrapping_sub(saved_bytes).max(self.unsaved_bytes());
+        // If a marker is damaged, only the saved files show how its transaction has ended.
+        let has_aborts = active.transactions.lock().as_ref().is_some_and(|index| index.is_dirty());
+        bytes > SHORT_TAIL_BYTES
+            || has_aborts
             || !self.unfinished_segments().is_empty()
-            || !self.tail.lock().snapshots.is_empty()
+            || self.tail.try_lock().is_none_or(|tail| {
+                !tail.snapshots.is_empty()
+                    || bytes > 0 && tail.producers.has_transactional_producers()
+            })
     }
 
     /// Saves everything up to the current log end. The caller writes the tail checkpoint

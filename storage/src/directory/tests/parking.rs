@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, ProducerId, Uuid};
 
 use super::{append_bytes, count_files};
 use crate::config::LogConfig;
 use crate::directory::{DirectoryOptions, LogDirectory, idle_logs};
 use crate::disk::FaultDisk;
 use crate::environment::Shrinking;
+use crate::index::AbortedTransaction;
 use crate::log::tail_checkpoint::FEW_LOGS;
 use crate::log::writer::Log;
 
@@ -69,6 +70,22 @@ fn the_checkpoints_of_a_parked_log_are_written_once() {
     let steps = disk.steps();
     directory.registry.sync(true).unwrap();
     assert_eq!(disk.steps(), steps);
+}
+
+#[test]
+fn a_short_tail_with_an_abort_is_saved() {
+    let root = tempfile::tempdir().unwrap();
+    let (directory, mut log) = open(root.path(), &FaultDisk::new());
+    write(&directory, &mut log, 100);
+    let aborted = AbortedTransaction {
+        producer_id: ProducerId(1),
+        first_offset: Offset(0),
+        last_offset: Offset(0),
+        last_stable_offset: Offset(1),
+    };
+    log.state.active().with_transactions(|index| index.push(aborted));
+    assert!(log.state.shrink_if_idle(0).unwrap());
+    assert_eq!(count_files(root.path(), "txnindex"), 1);
 }
 
 #[test]
