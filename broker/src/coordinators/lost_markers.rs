@@ -63,8 +63,7 @@ impl LostMarkers {
         loop {
             sleep(FIRST_PAUSE).await;
             leadership.mark_unchanged();
-            let mut partitions = self.replicas.all();
-            partitions.retain(|partition| partition.may_have_inherited_transactions());
+            let partitions = self.replicas.select(&|it| it.may_have_inherited_transactions());
             let is_idle = partitions.is_empty();
             let mut inherited = Vec::new();
             for partition in partitions {

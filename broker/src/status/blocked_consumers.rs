@@ -19,7 +19,7 @@ pub struct BlockedConsumers(Mutex<OrdMap<String, (Offset, Instant)>>);
 impl BlockedConsumers {
     /// Samples the partitions that this node leads.
     pub fn sample(&self, broker: &Broker) {
-        let partitions = broker.replicas.all();
+        let partitions = broker.replicas.select(&|it| it.has_unstable_transaction());
         let led = partitions.iter().filter(|partition| partition.leader() == broker.node_id);
         let held = led.filter_map(|partition| {
             let stable = partition.last_stable_offset();

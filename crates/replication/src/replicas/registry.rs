@@ -60,8 +60,15 @@ impl PartitionRegistry {
 
     /// Every partition, topic by topic.
     pub fn all(&self) -> Vec<Arc<Partition>> {
-        let topics = self.topics.load();
-        topics.values().flat_map(|hosted| hosted.all()).collect()
+        self.select(&|_| true)
+    }
+
+    /// The partitions that match, topic by topic. The others are only read, so that their cache
+    /// misses overlap.
+    pub fn select(&self, matches: &dyn Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
+        let topics = self.topics.load_full();
+        let all = topics.values().flat_map(|hosted| hosted.by_index.iter().flatten());
+        all.filter(|partition| matches(partition)).cloned().collect()
     }
 
     /// How many partitions there are.

@@ -18,6 +18,10 @@ const UNBOUNDED: Offset = Offset(i64::MAX);
 pub(crate) struct UndecidedFrom(Arc<AtomicI64>);
 
 impl UndecidedFrom {
+    pub(crate) fn is_bounded(&self) -> bool {
+        Offset(self.0.load(Ordering::Acquire)) != UNBOUNDED
+    }
+
     #[inline]
     pub(crate) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         Offset(self.0.load(Ordering::Acquire)).min(high_watermark)

@@ -267,7 +267,8 @@ impl LogCleaner {
             let (cleaner, replicas) = (Arc::clone(self), Arc::clone(&context.replicas));
             let (id, now) = (directory.id(), context.clock.now());
             let assess = move |progress: &JobProgress| {
-                let all = replicas.all().into_iter().filter(|it| it.directory_id() == id);
+                let all =
+                    replicas.select(&|it| it.is_compacted() && it.directory_id() == id).into_iter();
                 let all = all.inspect(|_| progress.end_step(|| ()));
                 all.filter_map(|partition| cleaner.assess(partition, now)).collect::<Vec<_>>()
             };

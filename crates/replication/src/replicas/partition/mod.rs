@@ -100,6 +100,7 @@ pub struct Partition {
     is_durable: AtomicBool,
     /// Spares the producers of other topics a look at the log's configuration.
     validates_schemas: AtomicBool,
+    is_compacted: AtomicBool,
     is_mirror: AtomicBool,
     /// Whether the log has lost records that other replicas may have.
     may_lack_records: AtomicBool,
@@ -133,6 +134,7 @@ impl Partition {
         let syncs = context.group_commit.register(&log);
         let is_durable = AtomicBool::new(log.config().flush_messages == 1);
         let validates_schemas = AtomicBool::new(log.config().schema_validation.is_some());
+        let is_compacted = AtomicBool::new(log.config().cleanup.compact);
         let may_lack_records = log.incomplete().is_some();
         let directory = identity.directory_id;
         let state = ReplicaState::new(log, context.gate(directory).clone());
@@ -148,6 +150,7 @@ impl Partition {
             syncs,
             is_durable,
             validates_schemas,
+            is_compacted,
             is_mirror: AtomicBool::new(false),
             undecided: state.stable().published(),
             orphans_end: AtomicI64::new(0),
@@ -310,6 +313,16 @@ impl Partition {
     #[inline]
     pub fn last_stable_offset(&self) -> Offset {
         self.undecided.last_stable_offset(self.reader.offsets().high_watermark)
+    }
+
+    /// Whether a transaction is open, or its marker is not committed yet.
+    pub fn has_unstable_transaction(&self) -> bool {
+        self.undecided.is_bounded()
+    }
+
+    /// Whether `cleanup.policy` includes `compact`. Takes no lock.
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.is_compacted.load(Ordering::Acquire)
     }
 
     /// Whether every record must be on stable storage before it is acknowledged.

@@ -193,6 +193,7 @@ impl Partition {
     pub fn configure(&self, config: LogConfig, settings: LeaderSettings) {
         let mut state = self.state.lock(Work::ChangeRole);
         self.validates_schemas.store(config.schema_validation.is_some(), Ordering::Release);
+        self.is_compacted.store(config.cleanup.compact, Ordering::Release);
         state.log.set_config(config);
         let has_moved = state.step(&self.context, LeaderInput::Configured(settings))
             | self.update_durability(&mut state);

@@ -253,10 +253,28 @@ impl ReplicaManager {
         self.registry.all()
     }
 
+    /// The partitions that match. Much cheaper than filtering [`Self::all`], if few do.
+    pub fn select(&self, matches: &dyn Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
+        self.registry.select(matches)
+    }
+
     /// The followers that do not keep up with the partitions that this broker leads, by their ids.
     pub fn slow_followers(&self) -> OrdMap<i32, SlowFollower> {
         let mut found = OrdMap::<i32, SlowFollower>::new();
-        for partition in self.all() {
+        // A follower that lacks records either holds back the high watermark or is out of sync.
+        let is_committed = |partition: &Partition| {
+            let offsets = partition.reader().offsets();
+            offsets.high_watermark >= offsets.log_end_offset
+        };
+        let mut suspects = self.select(&|it| !is_committed(it));
+        for topic in self.image().topics() {
+            let short = topic
+                .partitions()
+                .filter(|(_, it)| it.leader == self.node && it.isr.len() < it.replicas.len());
+            suspects.extend(short.filter_map(|(index, _)| self.registry.find(&topic.id(), index)));
+        }
+        let mut seen = OrdSet::new();
+        for partition in suspects.iter().filter(|it| seen.insert(it.key())) {
             for (node, records, time) in partition.slow_followers(SLOW_AFTER) {
                 let slow = SlowFollower { partitions: 1, records, seconds: time.as_secs() };
                 found.entry(node.0).or_default().add(&slow);
