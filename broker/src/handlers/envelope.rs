@@ -58,6 +58,7 @@ async fn respond(
         StartedRequest::Produce(later) | StartedRequest::Other(later) => later.await,
     };
     match response {
+        ResponseAction::SendWhole(frame, _) => Ok(without_length(vec![frame.freeze()])),
         ResponseAction::Send(chunks)
         | ResponseAction::SendTraced(chunks, ..)
         | ResponseAction::SendFiles(chunks, ..) => Ok(without_length(chunks)),

@@ -144,6 +144,7 @@ fn is_for_controller(api: ApiKey) -> bool {
 
 fn response_of(action: ResponseAction) -> Result<Bytes, ClientError> {
     match action {
+        ResponseAction::SendWhole(frame, _) => Ok(frame.freeze().slice(size_of::<i32>()..)),
         ResponseAction::Send(chunks)
         | ResponseAction::SendTraced(chunks, ..)
         | ResponseAction::SendFiles(chunks, ..) => {

@@ -403,6 +403,7 @@ impl<'a> UnauthenticatedConnection<'a> {
     /// When the socket fails, or there is no response to send.
     pub async fn write(&mut self, response: ResponseAction) -> Result<(), AdmissionError> {
         let chunks = match response {
+            ResponseAction::SendWhole(frame, _) => vec![frame.freeze()],
             ResponseAction::Send(chunks)
             | ResponseAction::SendTraced(chunks, ..)
             | ResponseAction::SendFiles(chunks, ..) => chunks,

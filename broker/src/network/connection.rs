@@ -409,6 +409,7 @@ impl<'a> ClientConnection<'a> {
         poll_fn(|context| self.poll_exclusive(&mut wait, context)).await.map(drop)
     }
 
+    #[inline(always)]
     fn read_header(&mut self, frame: Bytes) -> Result<IncomingRequest, DisconnectReason> {
         self.frame_began_at = None;
         let request =
@@ -458,6 +459,7 @@ impl<'a> ClientConnection<'a> {
     }
 
     /// Starts a request. Returns it if the caller has to drive it.
+    #[inline(always)]
     fn start(
         &mut self,
         request: IncomingRequest,
@@ -551,6 +553,11 @@ impl<'a> ClientConnection<'a> {
 
     fn queue_response(&mut self, response: ResponseAction) -> Result<(), DisconnectReason> {
         let (chunks, files) = match response {
+            ResponseAction::SendWhole(frame, accounting) => {
+                self.accounting.is_for_node |= accounting.is_for_node;
+                self.ready.push_whole(frame);
+                return Ok(());
+            }
             ResponseAction::Send(chunks) => (chunks, Vec::new()),
             ResponseAction::SendFiles(chunks, files, accounting) => {
                 self.accounting = accounting;

@@ -44,7 +44,7 @@ use crate::request_steps::throttle::{self, HandlingTime};
 ///
 /// # Errors
 /// `RequestRejection` when the connection must be closed.
-#[inline]
+#[inline(always)]
 pub fn read_header(
     peer: &Arc<ConnectionPeer>,
     frame: Bytes,
@@ -115,7 +115,7 @@ pub fn is_served(request: &IncomingRequest) -> bool {
 ///
 /// # Errors
 /// `RequestRejection` when the connection must be closed.
-#[inline]
+#[inline(always)]
 pub fn start(
     broker: &Arc<Broker>,
     request: IncomingRequest,
@@ -322,6 +322,7 @@ fn count(
     error: ErrorCode,
 ) {
     let sent_bytes = match response {
+        ResponseAction::SendWhole(frame, _) => frame.len(),
         ResponseAction::Send(chunks)
         | ResponseAction::SendTraced(chunks, ..)
         | ResponseAction::SendFiles(chunks, ..) => chunks.iter().map(Bytes::len).sum(),
@@ -402,7 +403,7 @@ fn start_fetch(
 ) -> Result<StartedRequest, RequestRejection> {
     let IncomingRequest { context, body, .. } = request;
     let mut time = HandlingTime::new(broker);
-    let request = time.run(|| context.decode::<FetchRequest>(body))?;
+    let request = time.measure(|| context.decode::<FetchRequest>(body))?;
     if fetch::is_for_node(&request, context.version) {
         time = HandlingTime::free();
     }
@@ -424,7 +425,7 @@ fn start_share_fetch(
 ) -> Result<StartedRequest, RequestRejection> {
     let IncomingRequest { context, body, .. } = request;
     let mut time = HandlingTime::new(broker);
-    let request = time.run(|| context.decode::<ShareFetchRequest>(body))?;
+    let request = time.measure(|| context.decode::<ShareFetchRequest>(body))?;
     let broker = broker.clone();
     Ok(StartedRequest::Other(Box::pin(async move {
         let fetched =
@@ -445,16 +446,14 @@ fn start_produce(
 ) -> Result<StartedRequest, RequestRejection> {
     let IncomingRequest { context, body, .. } = request;
     let mut time = HandlingTime::new(broker);
-    let request = time.run(|| context.decode::<ProduceRequest>(body))?;
+    let request = time.measure(|| context.decode::<ProduceRequest>(body))?;
     let span = broker
         .tracer
         .as_ref()
         .and_then(|tracer| tracer.produce(&context, &request, &broker.metadata));
-    let begin = || begin_produce(broker, context, request, time);
-    Ok(match span {
-        Some(span) => with_span(stages::run(Some(&span), begin), span),
-        None => begin(),
-    })
+    let Some(span) = span else { return Ok(begin_produce(broker, context, request, time)) };
+    let started = stages::run(Some(&span), || begin_produce(broker, context, request, time));
+    Ok(with_span(started, span))
 }
 
 /// Starts a produce. Its bytes are charged immediately, because the client may have pipelined
@@ -467,7 +466,7 @@ fn begin_produce(
 ) -> StartedRequest {
     let acks = request.acks;
     let throttle_time_ms = throttle::charge_produce(broker, &context);
-    let outcome = time.run(|| produce::begin(broker, &context, request));
+    let outcome = time.measure(|| produce::begin(broker, &context, request));
     if !matches!(outcome, ProduceOutcome::Done(_)) {
         context.client_id = context.client_id.detach();
     }

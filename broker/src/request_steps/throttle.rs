@@ -52,8 +52,15 @@ impl HandlingTime {
     /// Adds the time of a piece of work.
     #[inline]
     pub fn run<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        let is_costly = self.is_costly;
+        self.measure(|| run_in_place_if(is_costly, work))
+    }
+
+    /// As [`Self::run`], for a handler that decides itself what is costly.
+    #[inline(always)]
+    pub fn measure<T>(&mut self, work: impl FnOnce() -> T) -> T {
         let _stopwatch = self.spent.as_mut().map(|spent| Stopwatch(spent, Instant::now()));
-        run_in_place_if(self.is_costly, work)
+        work()
     }
 
     /// Runs a future, and adds the time in which it did not wait.

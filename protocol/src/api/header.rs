@@ -43,6 +43,7 @@ impl RequestHeader {
     ///
     /// # Errors
     /// Fails if the bytes are not a request header.
+    #[inline]
     pub fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let api_key = i16::decode(reader, PLAIN)?;
         let api_version = i16::decode(reader, PLAIN)?;
@@ -72,6 +73,7 @@ pub struct ResponseHeader {
 
 impl ResponseHeader {
     /// Appends the header.
+    #[inline]
     pub fn write(self, writer: &mut Writer, header_version: i16) {
         self.correlation_id.encode(writer, PLAIN);
         if header_version >= 1 {
@@ -83,6 +85,7 @@ impl ResponseHeader {
     ///
     /// # Errors
     /// Fails if the bytes are not a response header.
+    #[inline]
     pub fn read(reader: &mut Reader, header_version: i16) -> Result<Self, DecodeError> {
         let correlation_id = i32::decode(reader, PLAIN)?;
         if header_version >= 1 {

@@ -321,6 +321,12 @@ impl Writer {
         &mut self.plain
     }
 
+    /// Whether [`Self::plain`] holds everything, and no error has occurred.
+    #[inline]
+    pub fn is_contiguous(&self) -> bool {
+        self.splices.is_empty() && self.error.is_none()
+    }
+
     /// Returns the number of bytes written so far, including those added without a copy.
     pub fn written(&self) -> usize {
         self.plain.len() + self.splices.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
@@ -420,6 +426,7 @@ impl Writer {
     /// Writes the length of the frame, an `int32`, into its first four bytes.
     ///
     /// The caller must have started with four placeholder bytes.
+    #[inline]
     pub fn patch_frame_length(&mut self) {
         let length = self.written().saturating_sub(4);
         match (i32::try_from(length), self.plain.get_mut(..4)) {

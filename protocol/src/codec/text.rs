@@ -43,6 +43,7 @@ impl Text {
     ///
     /// # Errors
     /// [`DecodeError::BadLength`] when the string is too long to be encoded again.
+    #[inline]
     pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
         let bytes = match ByteString::from_utf8(bytes) {
             Ok(text) => return Ok(Self(text)),

@@ -202,27 +202,22 @@ impl BlockedProduce {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn append_if_verified(
     broker: &Arc<Broker>,
     context: &RequestContext,
     request: ProducedBatches,
 ) -> ProduceOutcome {
-    match transaction_verification::status(broker, context, &request) {
-        VerificationStatus::Cleared(verified) => append(broker, context, request, verified, None),
-        VerificationStatus::Rejected(code) => {
-            append(broker, context, request, VerificationResults::new(), Some(code))
-        }
+    let (verified, rejected) = match transaction_verification::status(broker, context, &request) {
+        VerificationStatus::Cleared(verified) => (verified, None),
+        VerificationStatus::Rejected(code) => (VerificationResults::new(), Some(code)),
         VerificationStatus::Required(verification) => {
             let (broker, context) = (broker.clone(), context.clone());
-            ProduceOutcome::Requesting(Box::new(UnverifiedProduce {
-                broker,
-                context,
-                verification,
-                request,
-            }))
+            let unverified = UnverifiedProduce { broker, context, verification, request };
+            return ProduceOutcome::Requesting(Box::new(unverified));
         }
-    }
+    };
+    append(broker, context, request, verified, rejected)
 }
 
 impl UnverifiedProduce {
@@ -253,14 +248,12 @@ fn append(
         delay: Duration::ZERO,
     };
     let mut run = ProduceAppender::new(broker, context, progress, RegistryView::Local);
-    let (mut topics, mut response) = (request.topics, ProduceResponse::default());
-    response.responses = Vec::with_capacity(topics.len());
-    run_in_place_if(is_costly, || {
-        for (topic_at, topic) in topics.iter_mut().enumerate() {
-            response.responses.push(run.topic(topic_at, topic, rejected));
-        }
+    // The response's list reuses the memory of the request's.
+    let topics = request.topics.into_iter().enumerate();
+    let responses = run_in_place_if(is_costly, || {
+        topics.map(|(topic_at, topic)| run.topic(topic_at, topic, rejected)).collect()
     });
-    run.finish(response)
+    run.finish(ProduceResponse { responses, ..Default::default() })
 }
 
 impl DeferredProduce {
@@ -390,7 +383,7 @@ impl<'a> ProduceAppender<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn finish(self, mut response: ProduceResponse) -> ProduceOutcome {
         let Self { broker, context, progress, hints, .. } = self;
         if !hints.is_empty() {
@@ -428,7 +421,7 @@ impl<'a> ProduceAppender<'a> {
     fn topic(
         &mut self,
         topic_at: usize,
-        topic: &mut TopicBatches,
+        topic: TopicBatches,
         rejected: Option<ErrorCode>,
     ) -> ProduceTopicResponse {
         let by_id = self.context.version >= FIRST_BY_ID;
@@ -458,8 +451,11 @@ impl<'a> ProduceAppender<'a> {
                 self.note_rejection(named, found.ok(), &batch, reply);
             }
         }
-        let name = std::mem::take(&mut topic.name);
-        ProduceTopicResponse { name, topic_id: topic.topic_id, partition_responses: replies }
+        ProduceTopicResponse {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            partition_responses: replies,
+        }
     }
 
     /// The topic's id, if the client may write to it.

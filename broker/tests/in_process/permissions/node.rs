@@ -175,11 +175,13 @@ impl Client<'_> {
                 Err(error) => ResponseAction::Close(error),
             }
         });
-        let (ResponseAction::Send(chunks) | ResponseAction::SendFiles(chunks, ..)) = response
-        else {
-            return None;
+        let mut response: Bytes = match response {
+            ResponseAction::SendWhole(frame, _) => frame.freeze(),
+            ResponseAction::Send(chunks) | ResponseAction::SendFiles(chunks, ..) => {
+                chunks.concat().into()
+            }
+            _ => return None,
         };
-        let mut response: Bytes = chunks.concat().into();
         response.advance(4);
         Some(response)
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use milena_protocol::api::header::ResponseHeader;
 use milena_protocol::api::{ApiKey, Request, response_header_version};
 use milena_protocol::codec::{DecodeError, EncodeError, Reader, Records, Text, Writer};
@@ -252,6 +252,8 @@ pub struct RequestContext {
 pub enum ResponseAction {
     /// It sends a frame, which consists of these pieces.
     Send(Vec<Bytes>),
+    /// As `Send`, for a frame in one piece, which needs no list and no reference count.
+    SendWhole(BytesMut, ResponseAccounting),
     /// As `Send`, for a request whose span ends once the frame is in the socket.
     SendTraced(Vec<Bytes>, OpenSpan, ResponseAccounting),
     /// As `Send`, for a frame with records, of which these may be sent from their files.
@@ -278,6 +280,7 @@ impl ResponseAction {
     #[inline]
     pub fn with_records(self, files: Vec<FileView>, accounting: ResponseAccounting) -> Self {
         match self {
+            Self::SendWhole(frame, _) => Self::SendWhole(frame, accounting),
             Self::Send(chunks) => Self::SendFiles(chunks, files, accounting),
             response => response,
         }
@@ -290,6 +293,7 @@ impl ResponseAction {
     pub fn traced(self, span: Option<OpenSpan>) -> Self {
         let Some(span) = span else { return self };
         let (chunks, accounting) = match self {
+            Self::SendWhole(frame, accounting) => (vec![frame.freeze()], accounting),
             Self::Send(chunks) => (chunks, ResponseAccounting::default()),
             Self::SendFiles(chunks, _, accounting) => (chunks, accounting),
             response => return response,
@@ -348,6 +352,10 @@ impl RequestContext {
         header.write(&mut writer, header_version);
         response.write(&mut writer, version);
         writer.patch_frame_length();
+        if writer.is_contiguous() {
+            let frame = std::mem::take(writer.plain());
+            return ResponseAction::SendWhole(frame, ResponseAccounting::default());
+        }
         match writer.into_chunks() {
             Ok(chunks) => ResponseAction::Send(chunks),
             Err(error) => {
