@@ -15,7 +15,6 @@
 //! decompressed bytes, not for the declared size. An independent block that fits into the reader's
 //! buffer is decompressed there, and needs no memory at all.
 
-use std::borrow::Cow;
 use std::cell::RefCell;
 use std::hash::Hasher;
 use std::io::{self, Read, Write};
@@ -37,6 +36,7 @@ const FIRST_BYTES: usize = 64 * 1024;
 const GROWTH: usize = 8;
 /// The most bytes that one compressed byte can stand for.
 const MAX_EXPANSION: usize = 255;
+const MIN_MATCH_BYTES: usize = 4;
 /// The header that Kafka writes: independent blocks of [`WRITTEN_BLOCK_BYTES`], without checksums.
 const WRITTEN_HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
 const WRITTEN_BLOCK_BYTES: usize = 64 * 1024;
@@ -56,10 +56,9 @@ pub(crate) struct Frame<'a> {
     content_bytes: Option<u64>,
     produced_bytes: u64,
     checksum: XxHash32,
-    /// The current block, decompressed.
+    /// The current block, decompressed. In a frame of linked blocks, their history precedes it.
     block: Vec<u8>,
     position: usize,
-    history: Vec<u8>,
     is_finished: bool,
 }
 
@@ -100,7 +99,6 @@ impl<'a> Frame<'a> {
             checksum: XxHash32::with_seed(0),
             block: Vec::new(),
             position: 0,
-            history: Vec::new(),
             is_finished: false,
         })
     }
@@ -128,7 +126,7 @@ impl<'a> Frame<'a> {
         if self.is_finished {
             return Ok(None);
         }
-        self.remember();
+        self.discard_read_bytes();
         let head = word(&mut self.rest)?;
         if head == 0 {
             return self.finish().map(|()| None);
@@ -143,18 +141,14 @@ impl<'a> Frame<'a> {
         {
             return Err(damaged());
         }
-        self.position = 0;
         let is_compressed = head & NOT_COMPRESSED == 0;
         let direct = self.expand_into(stored, is_compressed, out);
-        if direct.is_some() {
-            self.block.clear();
-        } else if is_compressed {
-            self.expand(stored)?;
-        } else {
-            self.block.clear();
-            self.block.extend_from_slice(stored);
+        match direct {
+            Some(_) => {}
+            None if is_compressed => self.expand(stored)?,
+            None => self.block.extend_from_slice(stored),
         }
-        let plain = direct.unwrap_or(&self.block);
+        let plain = direct.or(self.block.get(self.position..)).unwrap_or_default();
         self.produced_bytes += plain.len() as u64;
         if self.flags & CONTENT_CHECKSUM != 0 {
             self.checksum.write(plain);
@@ -186,31 +180,30 @@ impl<'a> Frame<'a> {
     /// buffer from invalid data, so the buffer grows up to the most that the block could contain.
     fn expand(&mut self, stored: &[u8]) -> io::Result<()> {
         let most = stored.len().saturating_mul(MAX_EXPANSION).min(self.block_bytes);
-        let mut room = stored.len().saturating_mul(GROWTH).max(FIRST_BYTES).min(most);
-        let stored = with_history(&self.history, stored)?;
-        loop {
-            self.block.resize(self.history.len() + room, 0);
-            match decompress_block(&stored, &mut self.block) {
-                Some(length) => {
+        if self.position == 0 {
+            let mut room = stored.len().saturating_mul(GROWTH).max(FIRST_BYTES);
+            while self.block.len() < most {
+                self.block.resize(room.min(most), 0);
+                if let Some(length) = decompress_block(stored, &mut self.block) {
                     self.block.truncate(length);
-                    self.block.drain(..self.history.len().min(length));
                     return Ok(());
                 }
-                None if room < most => room = room.saturating_mul(GROWTH).min(most),
-                None => return Err(damaged()),
+                room = room.saturating_mul(GROWTH);
             }
+            self.block.clear();
         }
+        append_sequences(stored, &mut self.block, self.position + most).ok_or_else(damaged)
     }
 
-    /// Keeps the bytes to which the next block may refer.
-    fn remember(&mut self) {
-        if self.flags & INDEPENDENT != 0 || self.block.is_empty() {
-            return;
+    /// Keeps the bytes to which the next block may refer, and moves them only once per
+    /// [`HISTORY_BYTES`], however small the blocks are.
+    fn discard_read_bytes(&mut self) {
+        if self.flags & INDEPENDENT != 0 {
+            self.block.clear();
+        } else if self.block.len() >= 2 * HISTORY_BYTES {
+            self.block.drain(..self.block.len() - HISTORY_BYTES);
         }
-        let kept = HISTORY_BYTES.saturating_sub(self.block.len()).min(self.history.len());
-        self.history.drain(..self.history.len() - kept);
-        let from = self.block.len().saturating_sub(HISTORY_BYTES);
-        self.history.extend_from_slice(self.block.get(from..).unwrap_or_default());
+        self.position = self.block.len();
     }
 
     fn finish(&mut self) -> io::Result<()> {
@@ -301,28 +294,40 @@ fn decompress_block(stored: &[u8], out: &mut [u8]) -> Option<usize> {
     decompress_to_buffer(stored, Some(i32::try_from(out.len()).ok()?), out).ok()
 }
 
-/// Makes a linked block independent by prepending `history` to its first literals. The safe
-/// interface of liblz4 takes no dictionary.
-fn with_history<'a>(history: &[u8], mut stored: &'a [u8]) -> io::Result<Cow<'a, [u8]>> {
-    if history.is_empty() {
-        return Ok(Cow::Borrowed(stored));
+/// Appends a block to its history in `out`, up to a total of `limit_bytes`. This is for blocks that
+/// liblz4 cannot read: its safe interface takes no history, and it rejects blocks that end with too
+/// few literals, which a log may contain.
+fn append_sequences(mut stored: &[u8], out: &mut Vec<u8>, limit_bytes: usize) -> Option<()> {
+    loop {
+        let token = *stored.split_off_first()?;
+        let literal_bytes = sequence_length(token >> 4, &mut stored)?;
+        out.extend_from_slice(stored.split_off(..literal_bytes)?);
+        if stored.is_empty() {
+            return (out.len() <= limit_bytes).then_some(());
+        }
+        let distance = usize::from(u16::from_le_bytes(take(&mut stored).ok()?));
+        let end = out.len() + MIN_MATCH_BYTES + sequence_length(token & 15, &mut stored)?;
+        let from = out.len().checked_sub(distance).filter(|_| end <= limit_bytes)?;
+        // The format forbids this distance. liblz4 returns zeros, and both paths must agree.
+        if distance == 0 {
+            out.resize(end, 0);
+        }
+        // A match may overlap its own output.
+        while out.len() < end {
+            out.extend_from_within(from..out.len().min(from + end - out.len()));
+        }
     }
-    // The number of literals is the token's upper half. From 15, bytes are added until one is less
-    // than 255.
-    let [token] = take(&mut stored)?;
-    let mut literal_count = history.len() + usize::from(token >> 4);
-    let mut continues = token >> 4 == 15;
+}
+
+/// Completes a length in half of a token: from 15, bytes are added until one is less than 255.
+fn sequence_length(first: u8, stored: &mut &[u8]) -> Option<usize> {
+    let (mut length, mut continues) = (usize::from(first), first == 15);
     while continues {
-        let [more] = take(&mut stored)?;
-        literal_count += usize::from(more);
+        let more = *stored.split_off_first()?;
+        length += usize::from(more);
         continues = more == 255;
     }
-    let mut head = vec![((literal_count.min(15) as u8) << 4) | (token & 15)];
-    if let Some(more) = literal_count.checked_sub(15) {
-        head.resize(1 + more / 255, 255);
-        head.push((more % 255) as u8);
-    }
-    Ok(Cow::Owned([head.as_slice(), history, stored].concat()))
+    Some(length)
 }
 
 fn take<const N: usize>(rest: &mut &[u8]) -> io::Result<[u8; N]> {
@@ -395,14 +400,36 @@ mod tests {
     }
 
     #[test]
-    fn a_linked_block_refers_to_a_history_of_any_size() {
-        for history_bytes in (4..600).chain([HISTORY_BYTES - 1]) {
-            let history: Vec<u8> = (0..history_bytes).map(|n| n as u8).collect();
-            let block = [&[0][..], &(history_bytes as u16).to_le_bytes(), b"\x80literals"].concat();
-            let mut out = vec![0; history_bytes + 12];
-            decompress_block(&with_history(&history, &block).unwrap(), &mut out).unwrap();
-            assert!(out == [&history[..], &history[..4], b"literals"].concat(), "{history_bytes}");
+    fn both_decoders_agree_on_mutated_blocks() {
+        let mut random = milena_seeds::Rng::new(2);
+        let plain =
+            [&b"order 17, ".repeat(40)[..], &[7; 300], b"and more than 15 literals"].concat();
+        let good = lz4::block::compress(&plain, None, false).unwrap();
+        assert_eq!(append_sequences(&good, &mut Vec::new(), plain.len() - 1), None);
+        for _ in 0..5000 {
+            let (mut block, mut expected, mut out) = (good.clone(), vec![1; 800], Vec::new());
+            block[random.index(good.len())] = random.draw() as u8 >> random.index(8);
+            let appended = append_sequences(&block, &mut out, expected.len());
+            if let Some(length) = decompress_block(&block, &mut expected) {
+                assert!(appended.is_some() && out == expected[..length], "{block:?}");
+            }
         }
+    }
+
+    #[test]
+    fn a_block_with_too_few_last_literals_is_read() {
+        let bytes = [&WRITTEN_HEADER[..], &[6, 0, 0, 0, 0x10, b'a', 1, 0, 0x10, b'b'], &[0; 4]];
+        assert_eq!(read_through_window(&bytes.concat()).0, b"aaaaab");
+    }
+
+    #[test]
+    fn small_linked_blocks_keep_a_bounded_history() {
+        let plain = b"order 17, ".repeat(50_000);
+        let mut encoder = EncoderBuilder::new().auto_flush(true).build(Vec::new()).unwrap();
+        plain.chunks(97).for_each(|chunk| encoder.write_all(chunk).unwrap());
+        let (out, memory_bytes) = read_through_window(&encoder.finish().0);
+        assert!(out == plain);
+        assert!(memory_bytes < 5 * HISTORY_BYTES, "{memory_bytes}");
     }
 
     /// liblz4 accepts this invalid offset, and the buffers hold the records of earlier batches.

@@ -401,7 +401,6 @@ mod tests {
         }
     }
 
-    #[cold]
     fn batch(compression: Compression, timestamps: &[i64]) -> Vec<u8> {
         let mut builder = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
         for timestamp in timestamps {
