@@ -22,6 +22,7 @@ pub(super) struct Follower {
 /// Followers in the order of their ids. Those of the usual replication factors are inline, which
 /// saves each visit a cache miss.
 #[derive(Clone, Debug)]
+#[repr(u8)]
 pub(super) enum FollowerList {
     One([Follower; 1]),
     Two([Follower; 2]),

@@ -34,6 +34,8 @@ struct PlannedPartition {
     is_in_session: bool,
     /// Its time in the queue, while it is there.
     queued_until: Option<MonotonicTime>,
+    /// When the last fetch was planned whose response has set `next`.
+    advanced_at: Option<MonotonicTime>,
     sync_pause_ms: u8,
 }
 
@@ -122,6 +124,7 @@ impl FetchPlan {
             is_unsent: false,
             is_in_session: false,
             queued_until: Some(self.now),
+            advanced_at: None,
             sync_pause_ms: 0,
         };
         match self.partitions.get_mut(index) {
@@ -165,7 +168,13 @@ impl FetchPlan {
             stale.extend(0..count);
             self.sweep = Sweep::new(now);
         } else {
-            stale.extend(self.sweep.step(count, sweep_interval(count), now));
+            // A recent response has been a visit too.
+            let interval = sweep_interval(count);
+            let is_due = |index: &usize| {
+                let advanced_at = self.partitions[*index].as_ref().and_then(|it| it.advanced_at);
+                advanced_at.is_none_or(|at| self.now.since(at) >= interval / 4)
+            };
+            stale.extend(self.sweep.step(count, interval, now).filter(is_due));
         }
         stale.sort_unstable();
         stale.dedup();
@@ -307,11 +316,11 @@ impl FetchPlan {
 
     /// Sets the fetch with which a [requested](Self::requested) partition continues.
     pub(super) fn advance(&mut self, index: usize, fetch: ReplicaFetch) {
-        if let Some(Some(PlannedPartition { next: Some(next), is_unsent, .. })) =
+        if let Some(Some(PlannedPartition { next: Some(next), is_unsent, advanced_at, .. })) =
             self.partitions.get_mut(index)
             && *next != fetch
         {
-            (*next, *is_unsent) = (fetch, true);
+            (*next, *is_unsent, *advanced_at) = (fetch, true, Some(self.now));
             self.unsent.push(index);
         }
     }
@@ -409,6 +418,20 @@ mod tests {
         assert!(plan.requested(0).is_none(), "a response would apply to a fetch that was not sent");
         assert_eq!(next_request(&mut plan, false), [true]);
         assert_eq!(plan.requested(0).map(|it| *it.1), Some(next));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sweep_skips_a_partition_only_while_its_last_response_is_recent() {
+        let (_directory, partitions, mut plan) = followers(1);
+        tokio::time::advance(Duration::from_millis(50)).await;
+        assert!(next_request(&mut plan, false).is_empty());
+        let AfterResponse::Fetch(next) = respond(&partitions[0], 1) else { panic!("it waits") };
+        plan.advance(0, next);
+        for (pause, is_visited) in [(Duration::from_millis(100), false), (SECOND, true)] {
+            tokio::time::advance(pause).await;
+            partitions[0].rest(SECOND);
+            assert_eq!(next_request(&mut plan, false), [!is_visited]);
+        }
     }
 
     #[tokio::test(start_paused = true)]

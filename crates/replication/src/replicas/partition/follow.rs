@@ -102,6 +102,8 @@ impl Partition {
         responded: &FetchPartitionResponse,
         time: &FetchResponseTiming,
     ) -> Option<AfterResponse> {
+        // Before the lock, so that their cache misses overlap.
+        let is_throttled = self.throttle.is_follower_throttled();
         let mut state = self.lock_to_follow();
         let end_before = state.log.log_end_offset();
         let high_watermark_before = state.log.high_watermark();
@@ -147,7 +149,6 @@ impl Partition {
         if let Some(event) = event {
             self.notify(event);
         }
-        let is_throttled = self.throttle.is_follower_throttled();
         if is_throttled {
             let (bytes, high_watermark) = (records.len(), responded.high_watermark);
             self.throttle.record_received(bytes);
