@@ -102,6 +102,7 @@ impl LogState {
         space.admit(incoming.purpose)?;
         let (mut active, position) = space.write_for(incoming.purpose, bytes as u64, || {
             let mut active = tail.active.take().unwrap_or_else(|| self.find_active());
+            self.check_position(tail, &active.segment)?;
             if self.must_roll(tail, &active, incoming, bytes, now)? {
                 self.roll(tail, log_end, now)?;
                 active = self.find_active();
@@ -153,6 +154,18 @@ impl LogState {
         self.publish_append(tail, incoming.last_offset, bytes as u64);
         tail.active = Some(active);
         Ok(())
+    }
+
+    /// Fails unless the writer is at the segment's size, on which index entries and readers rely.
+    /// A new writer starts there.
+    fn check_position(&self, tail: &LogTail, segment: &Segment) -> Result<(), StorageError> {
+        let (base, size) = (segment.base_offset, segment.size());
+        let published = tail.writer.as_ref().map_or(size, |it| it.map().published() as u64);
+        if published == size {
+            return Ok(());
+        }
+        let what = format_args!("segment {base} has {size} bytes, its file {published}");
+        Err(self.fail_inconsistent_write("append a batch", what))
     }
 
     #[cold]
@@ -319,6 +332,10 @@ impl LogState {
         incoming: IncomingBatch<'_>,
         position: usize,
     ) -> Result<(), StorageError> {
+        // With many logs, this page and the segment's both miss the TLB. Here the misses overlap.
+        if let Some(slot) = &self.mark_slot {
+            slot.touch_written();
+        }
         for _ in 0..WRITE_ATTEMPTS {
             self.make_room(tail, segment, position, incoming.total_bytes(), incoming.purpose)?;
             let outcome = self.copy(tail, segment, incoming, position)?;
@@ -347,13 +364,6 @@ impl LogState {
         let disk = &*environment.disk;
         let parts = [incoming.head, incoming.body];
         let writer = tail.writer.as_mut().expect("make_room attached a writer");
-        let published = writer.map().published();
-        if published != position {
-            // Index entries and readers rely on the segment's size.
-            let base = segment.base_offset;
-            let what = format_args!("segment {base} has {position} bytes, its file {published}");
-            return Err(self.fail_inconsistent_write("append a batch", what));
-        }
         let result = if tail.buffering.is_involved(environment, position, incoming.total_bytes()) {
             let target = AppendTarget {
                 environment,

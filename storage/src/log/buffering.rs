@@ -77,6 +77,7 @@ impl Buffering {
 
     /// Writes a batch window by window, in order, and publishes it. After a fault or a full disk,
     /// part of the batch may be in the buffer. Other errors are transient only if none is.
+    #[inline(never)]
     pub(crate) fn append(
         &mut self,
         target: &AppendTarget<'_>,

@@ -311,6 +311,11 @@ impl MarkSlot {
         StoredMarks { written: load(&self.tables.written), durable: load(&self.tables.durable) }
     }
 
+    /// Reads the page of the written mark.
+    pub(crate) fn touch_written(&self) {
+        self.tables.written.touch(self.index);
+    }
+
     #[inline]
     pub(crate) fn store_written(&self, mark: &LogMark) {
         if !self.is_released.load(Ordering::Acquire) {

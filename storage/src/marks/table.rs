@@ -71,6 +71,10 @@ impl MarkTable {
         self.store_lines(slot, &mark.encode(log, self.seed));
     }
 
+    pub(super) fn touch(&self, slot: usize) {
+        self.lines.touch(2 * slot);
+    }
+
     pub(super) fn clear(&self, slot: usize) {
         self.store_lines(slot, &[0; LINE_BYTES]);
     }

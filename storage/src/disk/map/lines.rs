@@ -74,11 +74,17 @@ impl MappedLines {
         line
     }
 
+    /// Reads the page of a line.
+    #[inline]
+    pub(crate) fn touch(&self, index: usize) {
+        std::hint::black_box(self.words(index)[0].load(Ordering::Relaxed));
+    }
+
     /// Overwrites a line, after all earlier writes of this thread.
     #[inline]
     pub(crate) fn store(&self, index: usize, line: &Line) {
         // The page may have been evicted: see the parent module.
-        std::hint::black_box(self.words(index)[0].load(Ordering::Relaxed));
+        self.touch(index);
         fence(Ordering::Release);
         for (bytes, word) in line.as_chunks().0.iter().zip(self.words(index)) {
             word.store(u64::from_ne_bytes(*bytes), Ordering::Relaxed);

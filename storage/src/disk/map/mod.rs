@@ -62,21 +62,23 @@ const READ_ATTEMPTS: usize = 16;
 
 /// A mapped file, of which the first `published` bytes may be read.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct SegmentMap {
     /// Declared before `raw`: the addresses must be unregistered before they can be reused.
     registration: Registration,
     raw: MmapRaw,
     published: AtomicUsize,
+    sentinel: AtomicUsize,
+    pub(crate) residency: Residency,
+    // Most appends, and reads of recent batches, use only the fields above.
     is_writable: bool,
     /// Whether the system is known to report which of the file's pages are not cached.
     reports_evictions: AtomicBool,
-    sentinel: AtomicUsize,
     /// The position from which a fault reads only its own page.
     slow_from: budget::Split,
     /// The device and inode of a segment's file.
     identity: OnceLock<Option<(u64, u64)>>,
     loader: OnceLock<Box<page_cache::BlockLoader>>,
-    pub(crate) residency: Residency,
 }
 
 /// The last published byte that is not zero, or the last byte if a whole page of zeros ends the
