@@ -648,6 +648,8 @@ impl<'a> ClientConnection<'a> {
     }
 
     fn try_reserve(&mut self) -> bool {
+        let budget = self.limits.requests();
+        self.buffer.grow_for_pipeline(|bytes| !budget.is_scarce() && self.memory.try_resize(bytes));
         self.memory.try_resize(self.wanted_capacity())
     }
 

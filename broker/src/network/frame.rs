@@ -90,11 +90,17 @@ impl FrameBuffer {
         };
         let is_full = received + SPARE_BYTES > self.capacity();
         let allowed = if is_full { 2 * received } else { self.capacity() };
-        // The last read has completed a frame and filled the buffer, so more were waiting.
+        announced.min(allowed).max(received + SPARE_BYTES).max(FIRST_BYTES)
+    }
+
+    /// Doubles a small buffer if the last read has completed a frame and filled it, so that a
+    /// client's pipelined frames share reads. `reserve` may refuse the new capacity.
+    pub fn grow_for_pipeline(&mut self, reserve: impl FnOnce(usize) -> bool) {
+        let (received, doubled) = (self.bytes.len(), 2 * self.allocated);
         let is_pipelined = received == self.bytes.capacity() && received < self.allocated;
-        let is_small = 2 * self.allocated <= PIPELINE_BYTES.min(max_bytes);
-        let least = if is_pipelined && is_small { 2 * self.allocated } else { 0 };
-        announced.min(allowed).max(received + SPARE_BYTES).max(least).max(FIRST_BYTES)
+        if is_pipelined && doubled <= PIPELINE_BYTES && reserve(doubled) {
+            self.reallocate(doubled);
+        }
     }
 
     /// The capacity that the buffer may have after [`Self::prepare_read`].
@@ -111,10 +117,15 @@ impl FrameBuffer {
             return;
         }
         if !self.bytes.try_reclaim(needed - received) {
-            let mut grown = BytesMut::with_capacity(needed);
-            grown.extend_from_slice(&self.bytes);
-            (self.allocated, self.bytes) = (grown.capacity(), grown);
+            self.reallocate(needed);
         }
+    }
+
+    #[cold]
+    fn reallocate(&mut self, capacity: usize) {
+        let mut grown = BytesMut::with_capacity(capacity);
+        grown.extend_from_slice(&self.bytes);
+        (self.allocated, self.bytes) = (grown.capacity(), grown);
     }
 
     /// The buffer into which the next bytes are read.
@@ -205,12 +216,13 @@ mod tests {
         }
     }
 
-    #[test]
-    fn pipelined_frames_share_reads_in_a_bounded_buffer() {
+    /// Receives 100 frames of 16 kB that have all arrived. Returns the reads and the capacity.
+    fn receive_pipelined(has_memory: bool) -> (usize, usize) {
         let stream = [&16_000i32.to_be_bytes()[..], &[7; 16_000]].concat().repeat(100);
         let (mut buffer, mut rest, mut reads, mut frames) =
             (FrameBuffer::default(), &*stream, 0, 0);
         while !rest.is_empty() {
+            buffer.grow_for_pipeline(|_| has_memory);
             let reserved = buffer.wanted_capacity(usize::MAX);
             buffer.prepare_read(usize::MAX);
             assert!(buffer.capacity() <= reserved.min(PIPELINE_BYTES));
@@ -221,7 +233,19 @@ mod tests {
             frames += std::iter::from_fn(|| buffer.next_frame(usize::MAX).unwrap()).count();
         }
         assert_eq!(frames, 100);
+        (reads, buffer.capacity())
+    }
+
+    #[test]
+    fn pipelined_frames_share_reads_in_a_bounded_buffer() {
+        let (reads, _) = receive_pipelined(true);
         assert!(reads <= 20, "{reads} reads");
+    }
+
+    #[test]
+    fn pipelined_frames_need_the_memory_of_only_one() {
+        let (_, capacity) = receive_pipelined(false);
+        assert!(capacity <= 16_004 + SPARE_BYTES, "{capacity} bytes");
     }
 
     /// Growing with every read would copy a large frame thousands of times.
