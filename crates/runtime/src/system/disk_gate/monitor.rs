@@ -69,6 +69,8 @@ struct Samples {
     slots: Vec<(u64, u32)>,
     /// The number of sections that have started without a worker.
     thread_sections: u64,
+    /// The age of the oldest section of each directory.
+    ages: Vec<Option<u32>>,
     count: u32,
 }
 
@@ -77,9 +79,12 @@ impl Samples {
     /// since the previous sample.
     fn take(&mut self, node: &NodeSections) -> bool {
         self.count = self.count.wrapping_add(1);
-        let (started, mut ages): (Vec<_>, Vec<_>) =
-            node.directories.iter().map(|directory| directory.sample()).unzip();
-        let started = started.iter().sum();
+        let (ages, mut started) = (&mut self.ages, 0);
+        ages.clear();
+        for (count, age) in node.directories.iter().map(|directory| directory.sample()) {
+            started += count;
+            ages.push(age);
+        }
         let mut is_active = std::mem::replace(&mut self.thread_sections, started) != started;
         if let Some(workers) = node.workers.get() {
             self.slots.resize(workers.slots.len(), (0, 0));
