@@ -20,7 +20,7 @@
 #   WINDOW_SECONDS       how long row A is measured (default: 30)
 #   AGE_SECONDS          how long row C waits before its first read (default: 35)
 # See brokers.sh for more variables.
-# It needs Java, Maven, OpenSSL, Python 3.11, a C compiler and librdkafka-dev.
+# It needs Java, Maven, OpenSSL, Python 3.11, a C compiler, librdkafka-dev, Valgrind and lz4.
 set -euo pipefail
 # shellcheck source=benches/brokers.sh
 . "$(dirname "$0")/brokers.sh"

@@ -6,12 +6,14 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from . import idle, late_reads, one_node, replicated
+from . import counted, idle, late_reads, one_node, replicated
 from .setup import Cluster, Setup
 from .table import Table
 
 ROWS: dict[str, Callable[[Setup, str], None]] = {
-    "A": replicated.measure,
+    "A-time": replicated.measure,
+    "A-counts": counted.measure,
+    "E-counts": counted.measure,
     "E-16": one_node.measure_requests,
     "E-1": one_node.measure_requests,
     "F": one_node.measure_requests,

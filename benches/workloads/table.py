@@ -6,7 +6,8 @@ from typing import NamedTuple
 
 SYSTEMS = ("milena", "kafka", "floor")
 TITLES = {
-    "A": "A. Three nodes, 1,000 partitions, at a fixed rate",
+    "A-time": "A. Three nodes, 1,000 partitions, at a fixed rate",
+    "A-counts": "A. Per record, with 16 in a request",
     "B-12": "B. Java producer, 12 partitions",
     "B-lz4": "B. The same with lz4",
     "B-1000": "B. Java producer, 1,000 partitions",
@@ -15,6 +16,7 @@ TITLES = {
     "D": "D. Batches of 900 kB without a rate limit",
     "E-1": "E. One record per request",
     "E-16": "E. The same on 16 connections",
+    "E-counts": "E. Per request",
     "F": "F. Batches of 16 kB",
     "G": "G. 50,000 partitions after a write",
 }
@@ -35,8 +37,11 @@ class Goal(NamedTuple):
 
 
 GOALS = {
-    ("A", CPU): Goal("ratio", "≥", 8),
-    ("A", DEVICE_BYTES): Goal("ratio", "≥", 1),
+    ("A-time", CPU): Goal("ratio", "≥", 8),
+    ("A-time", DEVICE_BYTES): Goal("ratio", "≥", 1),
+    ("A-counts", "instructions"): Goal("value", "≤", 28_000),
+    ("A-counts", "atomics"): Goal("value", "≤", 120),
+    ("A-counts", "allocations"): Goal("value", "≤", 5),
     ("B-12", CPU): Goal("ratio", "≥", 5),
     ("B-lz4", CPU): Goal("ratio", "≥", 3),
     ("B-1000", CPU): Goal("ratio", "≥", 3),
@@ -50,6 +55,8 @@ GOALS = {
     ("D", "p99 ms"): Goal("ratio", "≥", 1),
     ("E-1", CPU): Goal("ratio", "≥", 4),
     ("E-16", CPU): Goal("ratio", "≥", 4),
+    ("E-counts", "instructions"): Goal("value", "≤", 12_000),
+    ("E-counts", "atomics"): Goal("value", "≤", 70),
     ("F", CPU_PER_GIB): Goal("ratio", "≥", 5),
     ("G", IDLE_CPU): Goal("value", "≤", 3),
 }
