@@ -34,7 +34,7 @@ pub(super) struct ReplicaState {
     pub(super) follower_sync: FollowerSync,
     /// The gate of the log's directory.
     pub(super) gate: DiskGate,
-    stable: StableOffsetTracker,
+    pub(super) stable: StableOffsetTracker,
     pub(super) acks: PendingAcks,
     pub(super) role: ReplicaRole,
     pub(super) log: Log,
@@ -62,11 +62,6 @@ impl ReplicaState {
             stable,
             mirror: MirrorRole::default(),
         }
-    }
-
-    /// The last stable offset, for readers without the lock.
-    pub(super) fn stable(&self) -> &StableOffsetTracker {
-        &self.stable
     }
 
     /// Returns the leader's state machine.
@@ -242,9 +237,7 @@ impl ReplicaState {
     /// Updates the last stable offset after an append or truncation. Must be called before more is
     /// acknowledged, so that `read_committed` consumers never see undecided records.
     pub(super) fn log_changed(&mut self) {
-        let (log, stable) = (&self.log, &mut self.stable);
-        stable.log_changed(log.first_open_transaction_offset(), log.log_end_offset());
-        stable.publish(log.high_watermark());
+        self.stable.update(&self.log);
     }
 
     /// Handles a new high watermark: exposes more records to consumers and acknowledges appends.

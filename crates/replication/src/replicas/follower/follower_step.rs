@@ -18,6 +18,7 @@ use milena_runtime::telemetry::names::PartitionName;
 use milena_storage::{AppendError, Log, StorageError};
 
 use crate::replicas::event_digest::PartitionEvent;
+use crate::replicas::leader::stable_offset::StableOffsetTracker;
 use crate::replicas::role::{FollowerState, ReplicaFetch, position};
 
 thread_local! {
@@ -123,6 +124,7 @@ enum StepEnd {
 /// The processing of one fetch response on a follower's log.
 pub(crate) struct FollowerStep<'a> {
     log: &'a mut Log,
+    stable: &'a mut StableOffsetTracker,
     following: &'a mut FollowerState,
     records: &'a [u8],
     time: &'a FetchResponseTiming,
@@ -138,6 +140,7 @@ impl<'a> FollowerStep<'a> {
     /// partition.
     pub(in crate::replicas) fn take(
         log: &'a mut Log,
+        stable: &'a mut StableOffsetTracker,
         following: &'a mut FollowerState,
         fetch: &ReplicaFetch,
         (response, records): (ReplicaFetchResult, &'a [u8]),
@@ -154,7 +157,8 @@ impl<'a> FollowerStep<'a> {
             following.leader_high_watermark = Some(high_watermark);
         }
         let follow_up = FetchFollowUp::default();
-        let mut step = Self { log, following, records, time, mirror, follow_up, event: None };
+        let mut step =
+            Self { log, stable, following, records, time, mirror, follow_up, event: None };
         let input = FollowerInput::Fetched { epoch: fetch.leadership.epoch, response };
         OUTPUTS.with_borrow_mut(|outputs| step.run(input, outputs));
         let Self { following, follow_up, event, .. } = step;
@@ -211,6 +215,8 @@ impl<'a> FollowerStep<'a> {
                 *report = Some(FollowerInput::Truncated(position(self.log)));
             }
             FollowerOutput::AdvanceHighWatermark(offset) => {
+                // Consumers take no lock, and must not see a transaction that has just opened.
+                self.stable.update(self.log);
                 self.log.update_high_watermark(*offset);
             }
             FollowerOutput::AdvanceLogStart(offset) => self.follow_up.start_at = Some(*offset),
@@ -421,5 +427,53 @@ impl<'a> FollowerStep<'a> {
 
     fn partition(&self) -> PartitionName<'_> {
         PartitionName(self.log.topic(), self.log.partition())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use milena_cluster::replica::follower::LeaderAndEpoch;
+    use milena_protocol::codec::Records;
+    use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
+    use milena_protocol::record::batch::patch;
+    use milena_protocol::record::{BatchBuilder, BatchOptions};
+    use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
+
+    use super::*;
+
+    #[test]
+    fn the_step_that_commits_an_open_transaction_also_keeps_it_unstable() {
+        let root = tempfile::tempdir().unwrap();
+        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+        let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
+        let (id, epoch) = (Uuid::from_u128(9 << 64), LeaderEpoch(1));
+        let mut log = directory.open_log("t", id, PartitionIndex(0), LogConfig::default()).unwrap();
+        let mut following = FollowerState::begin(&log, LeaderAndEpoch { leader: NodeId(2), epoch });
+        let mut batch = BatchBuilder::new(BatchOptions {
+            producer_id: ProducerId(4),
+            producer_epoch: ProducerEpoch(0),
+            base_sequence: Sequence(0),
+            is_transactional: true,
+            ..Default::default()
+        });
+        batch.append(Timestamp(1), None, Some(b"v"), &[]);
+        let mut batch = batch.build().unwrap().to_vec();
+        patch::place(&mut batch, Offset(0), epoch);
+        let responded = FetchPartitionResponse {
+            high_watermark: Offset(1),
+            log_start_offset: Offset(0),
+            records: Some(Records(batch.into())),
+            ..Default::default()
+        };
+
+        let (fetch, mut stable) = (following.ask.unwrap(), StableOffsetTracker::new(None));
+        let response = (fetch_result(&responded, &fetch, |_| {}), records_of(&responded));
+        let (now, longest_rest, mirror) = <(_, _, MirrorRole)>::default();
+        let time = FetchResponseTiming { appended_at: Timestamp(1), now, longest_rest };
+        FollowerStep::take(&mut log, &mut stable, &mut following, &fetch, response, &time, &mirror);
+        assert_eq!(log.high_watermark(), Offset(1));
+        assert_eq!(stable.published().last_stable_offset(Offset(1)), Offset(0));
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use milena_protocol::ids::Offset;
+use milena_storage::Log;
 
 /// The bound where no transaction is open.
 const UNBOUNDED: Offset = Offset(i64::MAX);
@@ -59,6 +60,13 @@ impl StableOffsetTracker {
     /// Returns the handle for readers.
     pub(crate) fn published(&self) -> UndecidedFrom {
         self.published.clone()
+    }
+
+    /// Publishes the transactions that a log has now. Call it before the high watermark moves.
+    #[inline]
+    pub(crate) fn update(&mut self, log: &Log) {
+        self.log_changed(log.first_open_transaction_offset(), log.log_end_offset());
+        self.publish(log.high_watermark());
     }
 
     /// Records that the log now ends at `end` and its oldest open transaction starts at

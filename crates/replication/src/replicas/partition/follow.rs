@@ -115,12 +115,13 @@ impl Partition {
             has_batch_to_sync |= self.must_sync(batch, keeps_epoch);
         });
         let records = records_of(responded);
-        let ReplicaState { log, mirror, role: ReplicaRole::Following(following), .. } = &mut *state
+        let ReplicaState { log, stable, mirror, role: ReplicaRole::Following(following), .. } =
+            &mut *state
         else {
             return None;
         };
         let (mut follow_up, event) =
-            FollowerStep::take(log, following, fetch, (response, records), time, mirror)?;
+            FollowerStep::take(log, stable, following, fetch, (response, records), time, mirror)?;
         if responded.error_code.is_none() {
             state.log.release_offsets();
         } else if responded.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER

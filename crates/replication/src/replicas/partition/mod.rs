@@ -152,7 +152,7 @@ impl Partition {
             validates_schemas,
             is_compacted,
             is_mirror: AtomicBool::new(false),
-            undecided: state.stable().published(),
+            undecided: state.stable.published(),
             orphans_end: AtomicI64::new(0),
             progress: PartitionWaiters::default(),
             log_end_waiters: PartitionWaiters::default(),
