@@ -32,7 +32,7 @@ use super::slot::{
 
 /// How often deferred changes are reviewed while responses are being sent. A change is reported at
 /// the first review that no records have preceded.
-pub(super) const OFFSETS_DELAY: Duration = Duration::from_millis(200);
+pub(super) const OFFSETS_DELAY: Duration = Duration::from_secs(1);
 /// A response reports at most this many deferred changes, unless its fetch has timed out or the
 /// next review is due.
 const MAX_DUE: usize = 128;
@@ -179,7 +179,9 @@ impl FetchSession {
         let Some(slot) = find(&mut self.slots, id) else { return false };
         let (Some(sent), Some(interest)) = (slot.sent, slot.watched) else { return false };
         let (has_changed, defers) = (offsets != sent, interest == FetchInterest::LogEnd);
-        if has_changed && (!defers || slot.deferral == Deferral::Due) {
+        // DeleteRecords waits until the followers know the new start.
+        let has_new_start = offsets.log_start_offset != sent.log_start_offset;
+        if has_changed && (!defers || has_new_start || slot.deferral == Deferral::Due) {
             return false;
         }
         if defers && slot.deferral != Deferral::Queued {
@@ -290,7 +292,7 @@ impl FetchSession {
             let params = PartitionFetchParams::new(wanted, self.access.interest);
             if let Some(&id) = known.by_index.get(&wanted.partition) {
                 if let Some(slot) = find(&mut self.slots, id).filter(|it| it.params != params) {
-                    slot.params = params;
+                    (slot.params, slot.was_requested) = (params, true);
                     slot.activate(id, &mut self.active);
                 }
                 continue;
@@ -347,8 +349,13 @@ impl FetchSession {
         // Deferred changes cost less when a waiting fetch takes them, so that comes first.
         self.activate_changed(2 * OFFSETS_DELAY, now);
         let count = self.slots.len();
-        for index in self.sweep.step(count, sweep_interval(count).min(max_sweep_interval), now) {
-            if let Some(slot) = &mut self.slots[index] {
+        let interval = sweep_interval(count).min(max_sweep_interval);
+        // A visit since the last sweep replaces this one, which at most doubles the interval.
+        let may_skip = 2 * interval < max_sweep_interval;
+        for index in self.sweep.step(count, interval, now) {
+            if let Some(slot) = &mut self.slots[index]
+                && !(std::mem::take(&mut slot.was_requested) && may_skip)
+            {
                 slot.activate(SlotId(index as u32), &mut self.active);
             }
         }

@@ -90,7 +90,7 @@ pub struct SentOffsets {
 pub enum FetchInterest {
     /// That of the high watermark and the last stable offset.
     Committed,
-    /// That of the log end. Changes of the other offsets are deferred.
+    /// That of the log end. A new high watermark is deferred.
     LogEnd,
     Both,
 }
@@ -120,6 +120,8 @@ pub struct FetchSlot {
     /// The partition's lists that signal this slot.
     pub(super) watched: Option<FetchInterest>,
     pub(super) is_idle: bool,
+    /// Whether a request has changed its parameters since the last sweep.
+    pub(super) was_requested: bool,
     /// Whether records were sent since its deferred changes were last reviewed.
     pub(super) has_sent_records: bool,
     pub(super) deferral: Deferral,
@@ -152,6 +154,7 @@ impl FetchSlot {
             turn,
             watched: None,
             is_idle: false,
+            was_requested: false,
             has_sent_records: false,
             deferral: Deferral::None,
         }

@@ -448,3 +448,25 @@ fn a_short_lag_time_makes_a_follower_sweep_in_time() {
     let request = Request { max_sweep_interval, ..idle.request([]) };
     assert_eq!(idle.fetch(request, (max_lag - max_wait) / 2, active).len(), 600);
 }
+
+#[test]
+fn a_sweep_skips_a_requested_partition_once_if_the_lag_time_allows_it() {
+    let interval = sweep_interval(600);
+    for (max_sweep_interval, expected) in [(Duration::MAX, [599, 600]), (interval, [600, 600])] {
+        let idle = IdleSession::new();
+        idle.fetch(idle.request([(5, 1)]), Duration::ZERO, |session| {
+            session.update(SlotId(5), without_records(1));
+            assert!(session.mark_idle(SlotId(5), offsets(1)));
+        });
+        let request = || Request { max_sweep_interval, ..idle.request([]) };
+        assert_eq!([1, 2].map(|it| idle.fetch(request(), it * interval, active).len()), expected);
+    }
+}
+
+#[test]
+fn a_new_log_start_is_not_deferred() {
+    let idle = IdleSession::new();
+    let (mut session, _fetch) = idle.begin();
+    let moved = SentOffsets { log_start_offset: Offset(1), ..offsets(1) };
+    assert!(!session.mark_idle(SlotId(5), moved));
+}
