@@ -123,8 +123,10 @@ mod tests {
 
     use super::*;
 
+    const POLL_PAUSE: Duration = Duration::from_millis(1);
+
     fn until(what: &str, holds: impl Fn() -> bool) {
-        let mut polls = (0..60_000).inspect(|_| thread::sleep(Duration::from_millis(1)));
+        let mut polls = (0..60_000).inspect(|_| thread::sleep(POLL_PAUSE));
         assert!(polls.any(|_| holds()), "timed out until {what}");
     }
 

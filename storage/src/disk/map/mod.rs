@@ -78,7 +78,9 @@ pub(crate) struct SegmentMap {
     slow_from: budget::Split,
     /// The device and inode of a segment's file.
     identity: OnceLock<Option<(u64, u64)>>,
-    loader: OnceLock<Box<page_cache::BlockLoader>>,
+    /// A second map that loads huge pages, all of which one small append through `raw` would dirty.
+    /// It is kept, because mapping takes the address-space lock.
+    loader: OnceLock<Box<(Registration, MmapRaw)>>,
 }
 
 /// The last published byte that is not zero, or the last byte if a whole page of zeros ends the

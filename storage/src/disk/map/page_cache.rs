@@ -78,10 +78,10 @@ impl SegmentMap {
         open: &dyn Fn() -> io::Result<File>,
     ) -> io::Result<()> {
         if self.loader.get().is_none() {
-            let _ = self.loader.set(Box::new(BlockLoader::new(&open()?, self.raw.len())?));
+            let _ = self.loader.set(map_for_loading(&open()?, self.raw.len())?);
         }
-        let loader = self.loader.get().filter(|it| range.end <= it.raw.len());
-        let raw = &loader.ok_or(io::ErrorKind::InvalidInput)?.raw;
+        let loader = self.loader.get().map(|it| &it.1).filter(|raw| range.end <= raw.len());
+        let raw = loader.ok_or(io::ErrorKind::InvalidInput)?;
         let (start, len) = (range.start, range.len());
         let loaded = raw.advise_range(Advice::PopulateRead, start, len);
         // SAFETY: the range is inside the loader's map, to whose bytes nothing refers.
@@ -111,24 +111,15 @@ fn reports_evictions(file: &File) -> bool {
     })
 }
 
-/// A second map of a segment, whose faults read whole blocks. In a writer's map, one small append
-/// would then dirty a whole huge page. It is kept, because mapping takes the address-space lock.
-#[derive(Debug)]
-pub(super) struct BlockLoader {
-    /// Counts the map against the budget. Declared before `raw`, so that it is dropped first.
-    _registration: Registration,
-    raw: MmapRaw,
-}
-
-impl BlockLoader {
-    fn new(file: &File, len: usize) -> io::Result<Self> {
-        let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
-        // Without `Random` the kernel reads further, into bytes that may still be written.
-        if *FAULTS_READ_BLOCKS && raw.advise(Advice::HugePage).is_ok() {
-            raw.advise(Advice::Random)?;
-        }
-        Ok(Self { _registration: Registration::new(raw.as_ptr().addr(), raw.len()), raw })
+/// Maps a file so that its faults read whole blocks.
+fn map_for_loading(file: &File, len: usize) -> io::Result<Box<(Registration, MmapRaw)>> {
+    let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
+    // Without `Random` the kernel reads further, into bytes that may still be written.
+    if *FAULTS_READ_BLOCKS && raw.advise(Advice::HugePage).is_ok() {
+        raw.advise(Advice::Random)?;
     }
+    // The registration counts against the budget of maps, and is dropped first.
+    Ok(Box::new((Registration::new(raw.as_ptr().addr(), raw.len()), raw)))
 }
 
 #[cfg(test)]

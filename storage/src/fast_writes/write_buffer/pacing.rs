@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 const PACED_FROM: f64 = 1.0 / 8.0;
 /// The share at which appends are as fast as the disk. Their speed halves with each further one.
 const STEADY_AT: f64 = 1.0 / 4.0;
-/// The share from which chunks spill, until appends are no longer paced.
-const SPILLS_FROM: f64 = 1.0 / 2.0;
+/// The shares from and down to which chunks spill. Appends stay paced, so that few have to.
+const SPILLS_FROM: f64 = 5.0 / 8.0;
+const SPILLS_DOWN_TO: f64 = 3.0 / 8.0;
 /// The longest delay. If the disk is slower still, the page cache takes the rest.
 const MAX_DELAY: Duration = Duration::from_millis(10);
 /// The disk's speed until it is measured, in bytes per second.
@@ -51,7 +52,7 @@ impl Pacer {
     /// Sets the share of the buffer that waits for the disk, and returns whether appends are paced.
     pub(super) fn set_backlog(&mut self, share: f64) -> bool {
         self.backlog = share;
-        self.is_spilling = share > if self.is_spilling { PACED_FROM } else { SPILLS_FROM };
+        self.is_spilling = share > if self.is_spilling { SPILLS_DOWN_TO } else { SPILLS_FROM };
         share > PACED_FROM
     }
 
@@ -105,9 +106,9 @@ mod tests {
     }
 
     #[test]
-    fn chunks_spill_from_half_of_the_buffer_until_the_backlog_is_gone() {
+    fn chunks_spill_from_a_large_backlog_until_it_is_much_smaller() {
         let mut pacer = Pacer::default();
-        for (share, spills) in [(0.4, false), (0.6, true), (0.2, true), (0.1, false), (0.4, false)]
+        for (share, spills) in [(0.6, false), (0.7, true), (0.4, true), (0.3, false), (0.6, false)]
         {
             pacer.set_backlog(share);
             assert_eq!(pacer.is_spilling(), spills, "at {share}");

@@ -70,6 +70,8 @@ pub(crate) struct WriteBuffer {
     /// Comes after the locks of a span.
     pool: Mutex<Pool>,
     writes: Arc<WorkQueue<Weak<Chunk>>>,
+    /// Held by the one thread of `writes` that spills. Several would take the cores from appends.
+    spilling: Mutex<()>,
     changed: Condvar,
     /// Held while the files are created, grown or removed. Comes before `pool`.
     resizing: Mutex<()>,
@@ -185,6 +187,7 @@ impl WriteBuffer {
             pacer: Mutex::default(),
             pool: Mutex::default(),
             writes: WorkQueue::new("storage-write"),
+            spilling: Mutex::default(),
             changed: Condvar::new(),
             resizing: Mutex::default(),
             attaching: RwLock::default(),
@@ -500,8 +503,10 @@ impl WriteBuffer {
     }
 
     fn write_closed(&self, chunk: &Chunk) -> Result<(), StorageError> {
+        let turn = Some(self.spilling.lock()).filter(|_| self.pacer.lock().is_spilling());
         let started_at = Instant::now();
         let bytes = self.write_chunk(chunk)?;
+        drop(turn);
         if bytes == self.options.chunk_bytes {
             // The disk has done the other threads' writes in the same time.
             let bytes = bytes * self.writes.running_count();

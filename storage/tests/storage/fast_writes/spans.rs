@@ -14,6 +14,8 @@ use super::fixture::{
 };
 use crate::support::{open_log, values, values_at_start};
 
+const POLL_PAUSE: Duration = Duration::from_millis(10);
+
 /// A log with 40 synced records, and then about `chunks` that wait for the disk.
 fn with_backlog(root: &Path, disk: &FaultDisk, chunks: usize) -> (LogDirectory, Log, Vec<Vec<u8>>) {
     let directory = open_with(root, span_options(), Arc::new(disk.clone()));
@@ -54,7 +56,7 @@ fn a_span_can_be_released_in_any_of_its_chunks() {
 /// The larger backlog spills into the page cache.
 #[test]
 fn a_crash_between_writes_that_end_out_of_order_keeps_what_was_promised() {
-    for (chunks, cuts_power) in [(6, false), (6, true), (36, false), (36, true)] {
+    for (chunks, cuts_power) in [(6, false), (6, true), (44, false), (44, true)] {
         let mut has_left_hole = false;
         for step in 1..=12 {
             let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
@@ -88,7 +90,7 @@ fn several_chunks_of_one_log_are_written_at_once() {
     let mut log = open_log(&directory, config.clone());
     let mut expected = vec![append_numbered(&mut log, 2 * CHUNK_BYTES)];
     let buffer = root.path().join("write-buffer");
-    let mut polls = (0..6_000).inspect(|_| std::thread::sleep(Duration::from_millis(10)));
+    let mut polls = (0..6_000).inspect(|_| std::thread::sleep(POLL_PAUSE));
     let has_grown = polls.any(|_| fs::metadata(&buffer).is_ok_and(|it| it.len() == buffer_bytes));
     assert!(has_grown);
     expected.push(append_numbered(&mut log, CHUNK_BYTES));
