@@ -22,6 +22,11 @@
 # See brokers.sh for more variables.
 # It needs Java, Maven, OpenSSL, Python 3.11, a C compiler, librdkafka-dev, Valgrind and lz4.
 set -euo pipefail
+if [[ $# -gt 1 || ${1:-} == -* ]]; then
+    sed -n '2,/^set /s/^# \?//p' "$0"
+    [[ $1 == --help || $1 == -h ]] || exit 2
+    exit
+fi
 # shellcheck source=benches/brokers.sh
 . "$(dirname "$0")/brokers.sh"
 out=${1:-$root/target/bench}
