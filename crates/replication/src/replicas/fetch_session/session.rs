@@ -32,7 +32,7 @@ use super::slot::{
 
 /// How often deferred changes are reviewed while responses are being sent. A change is reported at
 /// the first review that no records have preceded.
-pub(super) const OFFSETS_DELAY: Duration = Duration::from_secs(1);
+pub(super) const OFFSETS_DELAY: Duration = Duration::from_millis(200);
 /// A response reports at most this many deferred changes, unless its fetch has timed out or the
 /// next review is due.
 const MAX_DUE: usize = 128;
