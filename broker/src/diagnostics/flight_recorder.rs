@@ -223,6 +223,7 @@ impl FlightRecorder {
     }
 
     /// Notes that a connection begins to handle a request. Returns the mark for its later stages.
+    #[inline]
     pub fn begin(&self, connection: &ConnectionActivity, context: &RequestContext) -> RequestMark {
         if connection.client.get().is_none() && !context.client_id.is_empty() {
             let _ = connection.client.set(context.client_id.detach());

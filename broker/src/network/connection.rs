@@ -658,6 +658,7 @@ impl<'a> ClientConnection<'a> {
     }
 
     /// Reads the bytes that have arrived, into reserved memory. Returns false if there are none.
+    #[inline]
     fn try_read(&mut self) -> Result<bool, DisconnectReason> {
         self.buffer.prepare_read(self.limits.request_max_bytes(&self.peer));
         match self.stream.try_read_buf(self.buffer.incoming()) {

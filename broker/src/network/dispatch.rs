@@ -315,6 +315,7 @@ fn finish(
     reply
 }
 
+#[inline(always)]
 fn count(
     broker: &Subsystems,
     context: &RequestContext,

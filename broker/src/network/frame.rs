@@ -52,6 +52,7 @@ pub struct FrameBuffer {
 
 impl FrameBuffer {
     /// The next frame, without its length, if all of it has arrived.
+    #[inline]
     pub fn next_frame(&mut self, max_bytes: usize) -> Result<Option<Bytes>, BadFrame> {
         let Some(length) = self.announced(max_bytes)? else {
             return Ok(None);
@@ -109,6 +110,7 @@ impl FrameBuffer {
     }
 
     /// Makes space for the next read.
+    #[inline]
     pub fn prepare_read(&mut self, max_bytes: usize) {
         self.allocated = self.capacity();
         let (received, needed) = (self.bytes.len(), self.needed_bytes(max_bytes));

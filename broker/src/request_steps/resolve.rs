@@ -56,7 +56,7 @@ pub fn topic(
 }
 
 /// As [`topic`], but borrows the topic from an image.
-#[inline]
+#[inline(always)]
 pub fn topic_in<'a>(
     image: &'a MetadataImage,
     broker: &Broker,

@@ -253,7 +253,7 @@ fn append(
     let responses = run_in_place_if(is_costly, || {
         topics.map(|(topic_at, topic)| run.topic(topic_at, topic, rejected)).collect()
     });
-    run.finish(ProduceResponse { responses, ..Default::default() })
+    run.finish(ProduceResponse { responses, throttle_time_ms: 0, node_endpoints: Vec::new() })
 }
 
 impl DeferredProduce {
@@ -542,6 +542,7 @@ impl<'a> ProduceAppender<'a> {
     }
 
     /// Appends or rejects a batch. Returns false if the schema registry must first catch up.
+    #[inline(always)]
     fn try_append(
         &mut self,
         partition: &Arc<Partition>,
@@ -574,6 +575,7 @@ impl<'a> ProduceAppender<'a> {
 
     /// Stores a batch. If its rejected predecessor has not reached the log since, it gets the same
     /// error.
+    #[inline(always)]
     fn store(
         &mut self,
         partition: &Partition,
@@ -638,6 +640,7 @@ impl<'a> ProduceAppender<'a> {
     }
 
     /// Counts a stored batch, and notes what the response must wait for.
+    #[inline(always)]
     fn appended(
         &mut self,
         partition: &Arc<Partition>,

@@ -225,6 +225,7 @@ impl Partition {
             Some(WriteAccess::Open) | None => false,
         };
         leader.check_append(acks)?;
+        let has_followers = leader.followers().next().is_some();
         let admitted = match appender {
             // A producer must not take a stored batch for a rejected one, and send it elsewhere.
             _ if is_read_only => admitted?.only_as_retry(READ_ONLY),
@@ -271,8 +272,9 @@ impl Partition {
         };
         let end = state.log.log_end_offset();
         assert!(appended.duplicate || acknowledgement.end == end, "a batch is not the log's last");
-        let has_moved =
-            !appended.duplicate && !must_flush && state.appended(end, self.append_time());
+        // The time only serves to measure the lag of followers.
+        let time = if has_followers { self.append_time() } else { MonotonicTime::default() };
+        let has_moved = !appended.duplicate && !must_flush && state.appended(end, time);
         drop(state);
         if has_moved {
             PartitionWaiters::wake_all([&self.log_end_waiters, &self.progress]);
