@@ -2,7 +2,8 @@
 //!
 //! A wrong name is a wrong base offset: it cuts a batch of this segment or of the one before in
 //! two, and no other replica has such a boundary. The checksum does not cover the base offset of a
-//! batch, so a file is renamed only if the manifest, index files or the previous segment agree.
+//! batch, so a file is renamed only if the manifest, the marks, index files or the previous segment
+//! agree.
 
 use std::fs::File;
 use std::io;
@@ -58,6 +59,8 @@ impl SegmentNames<'_> {
         let unknown: Vec<Offset> = logs.iter().copied().filter(|base| !is_known(base)).collect();
         let mut vacant: OrdSet<Offset> = self.manifest.keys().copied().collect();
         vacant.extend(holes::orphans(self.entries).into_iter().chain(self.last_saved));
+        // A short log may never be saved, and then has neither indexes nor a tail checkpoint.
+        vacant.extend(self.last_marked);
         vacant.retain(|base| !logs.contains(base));
         let mut repairs = Vec::new();
         for name in unknown {
