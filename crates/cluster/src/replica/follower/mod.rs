@@ -409,6 +409,7 @@ fn is_retriable(code: ErrorCode) -> bool {
             | ErrorCode::KAFKA_STORAGE_ERROR
             | ErrorCode::BROKER_NOT_AVAILABLE
             | ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
+            | ErrorCode::TOPIC_AUTHORIZATION_FAILED
     )
 }
 

@@ -146,6 +146,13 @@ fn it_is_reset_to_the_leaders_log_start() {
     assert_eq!(fetched(&mut follower, passing), [FollowerOutput::BackOff]);
 }
 
+/// Granting the permission starts no new leader epoch, which a failed follower would wait for.
+#[test]
+fn a_denied_fetch_is_retried() {
+    let denied = failure(ErrorCode::TOPIC_AUTHORIZATION_FAILED, Offset::NONE);
+    assert_eq!(fetched(&mut follower(), denied), [FollowerOutput::BackOff]);
+}
+
 /// After DeleteRecords, a leader's log may start within a batch. A new follower must accept that
 /// batch without serving the deleted records.
 #[test]
