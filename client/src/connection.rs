@@ -96,7 +96,7 @@ pub struct Connection {
     versions: BTreeMap<i16, Versions>,
     features: Vec<Feature>,
     /// When the authenticated session is about to expire.
-    renew_at: Option<Instant>,
+    pub(crate) renew_at: Option<Instant>,
     /// `None` without a client certificate.
     retirement: Option<Retirement>,
     certificate: Option<Vec<u8>>,
@@ -253,9 +253,12 @@ impl Connection {
     /// Whether the connection is lost, or the broker is about to close it. Further requests need a
     /// new one.
     pub fn is_lost(&self) -> bool {
-        self.wire.is_lost()
-            || self.renew_at.is_some_and(|at| at <= Instant::now())
-            || self.is_retired()
+        self.wire.is_lost() || self.needs_renewal()
+    }
+
+    /// Whether its session is about to expire, or its key has been replaced.
+    pub(crate) fn needs_renewal(&self) -> bool {
+        self.renew_at.is_some_and(|at| at <= Instant::now()) || self.is_retired()
     }
 
     /// Whether the connection uses a client key that has been replaced, and will soon be rejected.

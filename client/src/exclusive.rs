@@ -95,9 +95,9 @@ impl<R: Request> ExclusiveConnection<R> {
         self.connection.features()
     }
 
-    /// See [`Connection::is_retired`].
+    /// Whether its session is about to expire, or its key has been replaced.
     pub fn is_retired(&self) -> bool {
-        self.connection.is_retired()
+        self.connection.needs_renewal()
     }
 }
 
@@ -189,6 +189,14 @@ mod tests {
         server.write_all(&response(1)).await.unwrap();
         connection.connection.close();
         assert!(matches!(connection.receive().await, Err(ClientError::Disconnected { .. })));
+    }
+
+    #[tokio::test]
+    async fn it_retires_before_its_session_expires() {
+        let (mut connection, _server) = connect().await;
+        assert!(!connection.is_retired());
+        connection.connection.renew_at = Some(Instant::now());
+        assert!(connection.is_retired());
     }
 
     #[tokio::test]

@@ -46,7 +46,7 @@ pub trait LeaderChannel: Send + 'static {
     /// Makes the leader respond to the fetch in flight at once. Returns false if it cannot.
     fn interrupt(&mut self, in_flight: &FetchRequest) -> bool;
 
-    /// Whether the next fetch needs a new channel, because this node has a new key.
+    /// Whether the next fetch needs a new channel, for a new key or a new SASL session.
     fn is_retired(&self) -> bool {
         false
     }
