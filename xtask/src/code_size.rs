@@ -15,21 +15,21 @@ use crate::long_build::plain_cargo;
 /// Kilobytes of x86-64 code, including the crate's copies of generic functions. To raise one, lower
 /// another, or measure that the build times of CONTRIBUTING.md still hold.
 const BUDGETS: &[(&str, u64)] = &[
-    ("milena", 4380),
+    ("milena", 4340),
     ("milena_admin", 580),
     ("milena_auth", 540),
     ("milena_base", 20),
-    ("milena_broker", 6120),
+    ("milena_broker", 6210),
     ("milena_client", 1260),
     ("milena_cluster", 1390),
     ("milena_coordinators", 1050),
-    ("milena_http", 3750),
+    ("milena_http", 3660),
     ("milena_protocol", 1350),
-    ("milena_replication", 740),
+    ("milena_replication", 750),
     ("milena_reports", 890),
-    ("milena_runtime", 1040),
+    ("milena_runtime", 1050),
     ("milena_schemas", 1170),
-    ("milena_storage", 1420),
+    ("milena_storage", 1440),
     ("milena_tier", 380),
     ("milena_zookeeper", 170),
 ];
