@@ -110,7 +110,7 @@ impl SegmentNames<'_> {
         }
         let previous_end = match previous {
             Some(previous) => Some(self.end(previous)?),
-            None => None,
+            None => self.is_unsaved().then_some(Offset::ZERO).filter(|start| *start == first),
         };
         if name < first && previous_end.is_none_or(|end| end <= name) {
             return None;
@@ -119,6 +119,14 @@ impl SegmentNames<'_> {
         let former = former.filter(|base| Some(*base) >= previous_end);
         let base = former.or(previous_end.filter(|end| *end == first))?;
         (!others.contains(&base)).then_some(Misnamed::MovedFrom(base))
+    }
+
+    /// Whether the log is one file that nothing names. Only a log that starts at 0 stays unsaved.
+    fn is_unsaved(&self) -> bool {
+        let files = self.entries.iter().filter_map(|entry| SegmentFileKind::parse(&entry.name));
+        files.count() == 1
+            && self.manifest.keys().next().is_none()
+            && self.last_saved.or(self.last_marked).is_none()
     }
 
     fn path(&self, base: Offset) -> std::path::PathBuf {

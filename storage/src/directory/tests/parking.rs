@@ -123,13 +123,20 @@ fn a_log_that_is_released_unsaved_keeps_its_records_and_producers() {
 
 #[test]
 fn the_renamed_segment_of_an_unsaved_log_gets_its_name_back() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    let (directory, mut log) = open(root.path(), &disk);
-    (0..3).for_each(|_| write(&directory, &mut log, 100));
-    assert!(directory.stop().unwrap());
-    drop((log, directory));
-    let segment = |base: u32| root.path().join(format!("t-0/{base:020}.log"));
-    std::fs::rename(segment(0), segment(7)).unwrap();
-    let (_directory, log) = open(root.path(), &FaultDisk::new());
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset::ZERO, Offset(3)));
+    for lost in [&[][..], &["milena-written-marks", "milena-durable-marks"]] {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let (directory, mut log) = open(root.path(), &disk);
+        (0..3).for_each(|_| write(&directory, &mut log, 100));
+        assert!(directory.stop().unwrap());
+        drop((log, directory));
+        let segment = |base: u32| root.path().join(format!("t-0/{base:020}.log"));
+        std::fs::rename(segment(0), segment(7)).unwrap();
+        lost.iter().for_each(|name| std::fs::remove_file(root.path().join(name)).unwrap());
+        let (_directory, log) = open(root.path(), &FaultDisk::new());
+        assert_eq!(
+            (log.log_start_offset(), log.log_end_offset()),
+            (Offset::ZERO, Offset(3)),
+            "{lost:?}"
+        );
+    }
 }
