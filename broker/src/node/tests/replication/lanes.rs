@@ -129,12 +129,12 @@ async fn a_fetch_is_interrupted_over_the_wire() {
     // The interruption arrives together with the fetch, or while that waits.
     for is_waiting in [false, true] {
         let sessions = leader.replicas.fetch_sessions().count();
-        let interrupt = async {
-            if is_waiting {
-                eventually("the fetch waits", || {
-                    leader.replicas.fetch_sessions().count() > sessions
-                })
-                .await;
+        connection.send(&request).unwrap();
+        if is_waiting {
+            let has_session = || leader.replicas.fetch_sessions().count() > sessions;
+            tokio::select! {
+                early = connection.receive() => panic!("the fetch did not wait: {early:?}"),
+                () = eventually("the fetch waits", has_session) => {}
             }
         }
         assert!(connection.interrupt(&request));
