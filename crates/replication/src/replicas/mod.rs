@@ -15,6 +15,7 @@ pub mod maintenance;
 pub mod partition;
 pub mod partition_waiters;
 pub mod planted;
+pub mod push;
 pub mod registry;
 pub mod replay;
 mod replica_manager;
