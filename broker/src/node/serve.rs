@@ -336,7 +336,6 @@ fn start_replication(broker: &Arc<Broker>) {
     let leaders = BrokerConnector::new(PeerPurpose::Replication, config, broker.metadata.clone());
     let (lanes, shared) = (broker.replicas.lanes().clone(), broker.replicas.shared().clone());
     let rules = FetchRules::new(config);
-    milena_replication::replicas::push::start(&broker.replicas);
     tasks.spawn(
         "fetchers",
         fetcher::run(lanes, shared.clone(), Arc::new(leaders), rules, broker.tracer.clone()),

@@ -173,10 +173,6 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
     if size != ExplorationSize::Quick {
         runs.extend([
             right(two),
-            right(ReplicationScope { pushes: true, epochs: 2, changes: 3, ..two }),
-            right(ReplicationScope { pushes: true, min_insync: 1, crashes: 0, ..two }),
-            right(ReplicationScope { pushes: true, epochs: 2, changes: 2, ..durable }),
-            pushed_after_divergence(ReplicationDesign::Correct),
             right(ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
             right(ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
         ]);
@@ -218,12 +214,6 @@ pub fn wrong_replications() -> Vec<ReplicationModel> {
         wrong(ReplicationDesign::NoEligibleLeaders, two),
         wrong(ReplicationDesign::IncompleteLeads, one_damaged_log()),
         wrong(ReplicationDesign::LogsNotCompared, one_damaged_log()),
-        wrong(ReplicationDesign::SkippedEntryCounts, ReplicationScope { pushes: true, ..single }),
-        pushed_after_divergence(ReplicationDesign::PushAfterAnyEpoch),
-        wrong(
-            ReplicationDesign::OldEpochPushes,
-            ReplicationScope { pushes: true, records: 2, ..single },
-        ),
         diverged(ReplicationDesign::LastEpochWins),
         diverged(ReplicationDesign::HighWatermarkDecides),
         diverged(ReplicationDesign::ShortPrefixWins),
@@ -231,15 +221,6 @@ pub fn wrong_replications() -> Vec<ReplicationModel> {
         diverged(ReplicationDesign::FirstFetchCounts),
         diverged(ReplicationDesign::EpochRecordedAtFetch),
     ]
-}
-
-/// Returns a model that starts with another first record on each of two in-sync replicas.
-fn pushed_after_divergence(design: ReplicationDesign) -> ReplicationModel {
-    use ReplicationAction::{Append, Elect, Learn};
-    let scope =
-        ReplicationScope { min_insync: 1, records: 3, changes: 3, pushes: true, ..two_replicas() };
-    let opening = vec![Append(0), Elect(1), Learn(1), Append(1)];
-    ReplicationModel { design, scope, opening }
 }
 
 fn two_replicas() -> ReplicationScope {
@@ -253,7 +234,6 @@ fn two_replicas() -> ReplicationScope {
         damages: 0,
         is_durable: false,
         compares_logs: false,
-        pushes: false,
     }
 }
 

@@ -15,7 +15,6 @@ pub mod maintenance;
 pub mod partition;
 pub mod partition_waiters;
 pub mod planted;
-pub mod push;
 pub mod registry;
 pub mod replay;
 mod replica_manager;

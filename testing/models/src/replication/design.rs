@@ -1,7 +1,5 @@
 //! The variants of the protocol, and the messages that its parties exchange.
 
-use crate::log::Record;
-
 /// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationDesign {
@@ -42,12 +40,6 @@ pub enum ReplicationDesign {
     FirstFetchCounts,
     /// A follower records an epoch when it fetches, before the leader has accepted its log.
     EpochRecordedAtFetch,
-    /// A follower appends an entry from the leader of an older epoch.
-    OldEpochPushes,
-    /// A follower appends an entry at its offset without comparing the preceding epoch.
-    PushAfterAnyEpoch,
-    /// A sequence number also acknowledges an entry that the follower has skipped.
-    SkippedEntryCounts,
 }
 
 /// A request. It stays in the network for ever.
@@ -63,16 +55,6 @@ pub enum ReplicationMessage {
         log_end: (u8, u8),
         /// Whether the follower has recorded that its log is a prefix of this leader's.
         has_followed: bool,
-    },
-    /// An entry that a leader sends without a fetch.
-    Push {
-        from: u8,
-        to: u8,
-        epoch: u8,
-        /// The last epoch and end offset of the leader's log before the record.
-        previous: (u8, u8),
-        record: Record,
-        high_watermark: u8,
     },
     Alter {
         from: u8,
@@ -106,9 +88,6 @@ pub struct ReplicationScope {
     /// Whether every state is checked for the log that would win if logs were damaged right then.
     /// The leadership also moves without a fault, and to make room for that, no fetch is late.
     pub compares_logs: bool,
-    /// Whether leaders also push records. Pushes and fetches interleave freely, which covers every
-    /// switch between them.
-    pub pushes: bool,
 }
 
 impl ReplicationScope {

@@ -69,10 +69,6 @@ pub enum ReplicationAction {
     Serve(ReplicationMessage, bool),
     /// A follower fetches, and the leader receives that fetch at once and never again.
     Replicate(u8, bool),
-    /// A leader pushes its last record to a follower.
-    Push(u8, u8),
-    /// A follower receives an entry, and acknowledges it.
-    Receive(ReplicationMessage),
     /// A leader proposes that a follower leaves or joins the ISR.
     Propose(u8, u8),
     Alter(ReplicationMessage),
@@ -182,53 +178,6 @@ impl ReplicationModel {
         Some(())
     }
 
-    fn push(state: &mut ReplicationState, from: u8, to: u8) -> Option<()> {
-        let leader = &state.replicas[usize::from(from)];
-        leader.maximal_isr().filter(|(isr, _)| to != from && contains_replica(*isr, to))?;
-        let Replica { epoch, high_watermark, log, .. } = *leader;
-        let record = *log.records().last().filter(|record| record.epoch == epoch)?;
-        let before = log.prefix(log.end_offset() - 1);
-        let previous = (before.last_epoch(), before.end_offset());
-        let entry = ReplicationMessage::Push { from, to, epoch, previous, record, high_watermark };
-        state.messages.insert(entry);
-        Some(())
-    }
-
-    /// The leader looks up a sequence number in what it has sent, so an acknowledgement counts as a
-    /// fetch at the entry's end, whatever the follower has.
-    fn receive(&self, state: &mut ReplicationState, entry: ReplicationMessage) -> Option<()> {
-        let ReplicationMessage::Push { from, to, epoch, previous, record, high_watermark } = entry
-        else {
-            return None;
-        };
-        let follower = state.replicas.get_mut(usize::from(to)).filter(|it| it.is_up)?;
-        let is_current =
-            follower.epoch == epoch || self.design == ReplicationDesign::OldEpochPushes;
-        let continues = match self.design {
-            ReplicationDesign::PushAfterAnyEpoch => follower.log.end_offset() == previous.1,
-            _ => follower.log_end() == previous,
-        };
-        if is_current && continues {
-            follower.record_followed_epoch(self.rules());
-            follower.log.append(record);
-            follower.high_watermark = follower.high_watermark.max(high_watermark);
-        } else if self.design != ReplicationDesign::SkippedEntryCounts {
-            return None;
-        }
-        // A durable follower acknowledges after its sync, which is the step `Fetch`.
-        if !self.scope.is_durable {
-            state.messages.insert(ReplicationMessage::Fetch {
-                from: to,
-                to: from,
-                broker_epoch: state.controller.broker_epochs[usize::from(to)],
-                epoch,
-                log_end: (record.epoch, previous.1 + 1),
-                has_followed: true,
-            });
-        }
-        Some(())
-    }
-
     fn alter(&self, state: &mut ReplicationState, proposal: ReplicationMessage) -> Option<()> {
         if state.controller.alter_partition(self.rules(), proposal) {
             state.has_returned |= state.lost & state.controller.isr != 0;
@@ -297,8 +246,6 @@ impl ReplicationModel {
                 let fetch = self.begin_fetch(state, id)?;
                 self.serve(state, fetch, has_response)?;
             }
-            ReplicationAction::Push(id, follower) => Self::push(state, id, follower)?,
-            ReplicationAction::Receive(entry) => self.receive(state, entry)?,
             ReplicationAction::Propose(id, follower) => {
                 let proposal = state.replicas[usize::from(id)].propose(rules, id, follower)?;
                 state.messages.insert(proposal);
@@ -414,9 +361,6 @@ impl Model for ReplicationModel {
                 if state.records < self.scope.records && replica.has_min_isr(self.rules()) {
                     actions.push(ReplicationAction::Append(id));
                 }
-                if self.scope.pushes {
-                    actions.extend((0..replicas).map(|to| ReplicationAction::Push(id, to)));
-                }
                 // Fencing also removes a follower, with fewer states.
                 let is_proposed = |follower: &u8| {
                     !compares_logs || !contains_replica(state.controller.isr, *follower)
@@ -443,9 +387,6 @@ impl Model for ReplicationModel {
                     actions.extend(
                         [false, true].map(|response| ReplicationAction::Serve(*message, response)),
                     );
-                }
-                ReplicationMessage::Push { .. } => {
-                    actions.push(ReplicationAction::Receive(*message))
                 }
                 ReplicationMessage::Alter { .. } => {
                     actions.push(ReplicationAction::Alter(*message))
@@ -568,26 +509,19 @@ impl DesignModel for ReplicationModel {
             damages,
             is_durable,
             compares_logs,
-            pushes,
         } = self.scope;
-        let pushed = if pushes { ", pushed" } else { "" };
         let compared = if compares_logs { ", logs compared" } else { "" };
         let durable = if is_durable { ", durable" } else { "" };
         format!(
             "{replicas} replicas, min.insync {min_insync}, {records} records, {epochs} epochs, \
              {changes} partition epochs, {crashes} crashes, {damages} damaged logs{durable}\
-             {compared}{pushed}, {} steps given",
+             {compared}, {} steps given",
             self.opening.len()
         )
     }
 
     fn refuted_by(&self) -> Option<&'static str> {
-        let property = match self.design {
-            ReplicationDesign::PushAfterAnyEpoch => ELECTABLE,
-            ReplicationDesign::OldEpochPushes => SHOWN,
-            _ if self.scope.compares_logs => COMPARED,
-            _ => KEPT,
-        };
+        let property = if self.scope.compares_logs { COMPARED } else { KEPT };
         (self.design != ReplicationDesign::Correct).then_some(property)
     }
 }

@@ -275,7 +275,7 @@ impl LaneAssignments {
 
     fn take_out(&mut self, id: TopicIdPartition) {
         let Some(key) = self.of.remove(&id) else { return };
-        let Some(lane) = self.lanes.get(&key) else { return };
+        let lane = self.lanes.get(&key).expect("a lane with partitions stays open");
         lane.changes.lock().partitions.insert(id, None);
         lane.mark();
     }

@@ -92,11 +92,7 @@ impl FetchPlan {
         changes: OrdMap<TopicIdPartition, Option<Arc<Partition>>>,
     ) -> Vec<Arc<Partition>> {
         let removed = changes.keys().filter_map(|key| self.remove(*key)).collect();
-        changes
-            .into_values()
-            .flatten()
-            .filter(|it| !it.is_pushed)
-            .for_each(|partition| self.add(partition));
+        changes.into_values().flatten().for_each(|partition| self.add(partition));
         while matches!(self.partitions.last(), Some(None)) {
             self.partitions.pop();
             self.free_indexes.remove(&self.partitions.len());

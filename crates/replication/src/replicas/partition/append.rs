@@ -264,9 +264,6 @@ impl Partition {
             }
         }
         state.log_changed();
-        if self.is_pushed && !appended.duplicate {
-            super::super::push::add(self, batch.bytes(), appended.base_offset, leader_epoch);
-        }
         let must_flush = must_sync || self.is_durable();
         let acknowledgement = AckRequirement {
             end: appended.last_offset.plus(1),

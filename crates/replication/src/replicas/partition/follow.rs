@@ -104,29 +104,7 @@ impl Partition {
     ) -> Option<AfterResponse> {
         // Before the lock, so that their cache misses overlap.
         let is_throttled = self.throttle.is_follower_throttled();
-        self.take_locked(self.lock_to_follow(), fetch, responded, time, is_throttled)
-    }
-
-    /// Applies a part of a pushed entry.
-    pub(crate) fn take_pushed(
-        &self,
-        part: &FetchPartitionResponse,
-        time: &FetchResponseTiming,
-    ) -> Option<AfterResponse> {
-        let state = self.lock_to_follow();
-        let fetch = state.following()?.ask?;
-        self.take_locked(state, &fetch, part, time, false)
-    }
-
-    #[inline(always)]
-    fn take_locked(
-        &self,
-        mut state: WatchedGuard<'_, ReplicaState>,
-        fetch: &ReplicaFetch,
-        responded: &FetchPartitionResponse,
-        time: &FetchResponseTiming,
-        is_throttled: bool,
-    ) -> Option<AfterResponse> {
+        let mut state = self.lock_to_follow();
         let end_before = state.log.log_end_offset();
         let high_watermark_before = state.log.high_watermark();
         // The leader acknowledges some batches only once they are synced.

@@ -96,7 +96,6 @@ pub struct Partition {
     undecided: UndecidedFrom,
     leadership: Leadership,
     is_retired: AtomicBool,
-    pub(super) is_pushed: bool,
     /// Whether the topic has `flush.messages=1`, or this replica replaces another.
     is_durable: AtomicBool,
     /// Spares the producers of other topics a look at the log's configuration.
@@ -140,7 +139,6 @@ impl Partition {
         let directory = identity.directory_id;
         let state = ReplicaState::new(log, context.gate(directory).clone());
         Self {
-            is_pushed: super::push::is_pushed(&identity.topic),
             identity,
             place: RwLock::new(LogPlace { directory, announced: directory }),
             gate_index: AtomicUsize::new(context.gate_index(directory)),
