@@ -20,8 +20,7 @@ def measure(setup: Setup, row: str) -> None:
         for count in range(STEP, PARTITIONS + 1, STEP):
             action = "create" if count == STEP else "alter"
             setup.call(cluster, f"topic {action} {TOPIC} --partitions {count} --timeout 120")
-        # The logs are created in the background, and this waits for them.
-        setup.create_topic(cluster, TOPIC, PARTITIONS)
+        setup.await_logs(cluster, TOPIC)
         # With a rate, it writes to all partitions in turn.
         setup.call(cluster, f"bench produce --topic {TOPIC} --rate {PARTITIONS} --seconds 1")
         for metric, seconds in WINDOWS.items():

@@ -84,6 +84,10 @@ class Setup:
             f"topic create {topic} --if-not-exists --partitions {partitions} "
             f"--replicas {len(cluster.pids)} --config file.delete.delay.ms=0",
         )
+        self.await_logs(cluster, topic)
+
+    def await_logs(self, cluster: Cluster, topic: str) -> None:
+        """Waits for the leaders' logs, which are created in the background."""
         deadline = time.monotonic() + READY_TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             try:
