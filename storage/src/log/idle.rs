@@ -36,7 +36,7 @@ impl LogState {
         if self.log_end() != end || !self.is_idle(idle_seconds) {
             return Ok(());
         }
-        // The sync thread will no longer age the newest bytes.
+        // The sync thread does not age the newest bytes of a parked log.
         let active = self.active();
         active.end_fresh_bytes();
         let was_busy = is_worth_saving
@@ -140,7 +140,7 @@ impl LogState {
         self.leave_write_buffer(&mut tail)?;
         self.drop_prepared(&mut tail);
         tail.pace.claim = None;
-        // The sync thread will no longer age the newest bytes.
+        // The sync thread does not age the newest bytes of a parked log.
         self.active().end_fresh_bytes();
         Ok(Some(tail))
     }

@@ -114,7 +114,7 @@ impl PublishedLog {
     }
 
     /// Returns the log end, if `epoch` was the latest while it was read. An epoch is published
-    /// before its first record, so whoever sees that record's end sees the change too.
+    /// before its first record, so a reader that sees that record's end sees the change too.
     #[inline]
     pub(super) fn end_of_latest(&self, epoch: LeaderEpoch) -> Option<Offset> {
         let before = self.latest_epoch.load(Acquire);
