@@ -21,8 +21,8 @@ def measure(setup: Setup, row: str) -> None:
             action = "create" if count == STEP else "alter"
             setup.call(cluster, f"topic {action} {TOPIC} --partitions {count} --timeout 120")
         setup.await_logs(cluster, TOPIC)
-        # With a rate, it writes to all partitions in turn.
-        setup.call(cluster, f"bench produce --topic {TOPIC} --rate {PARTITIONS} --seconds 1")
+        # With a rate, it writes to all partitions in turn. First writes are too slow for more.
+        setup.call(cluster, f"bench produce --topic {TOPIC} --rate {PARTITIONS // 4} --seconds 5")
         for metric, seconds in WINDOWS.items():
             before = cpu_seconds(cluster.pids)
             time.sleep(seconds)
