@@ -182,7 +182,7 @@ mod tests {
         assert!(matches!(connection.receive().await, Err(ClientError::TimedOut { .. })));
     }
 
-    /// The transport closes when the server's certificate is no longer trusted.
+    /// The transport closes when the server's certificate becomes untrusted.
     #[tokio::test]
     async fn a_closed_transport_delivers_no_response() {
         let (mut connection, mut server) = connect().await;

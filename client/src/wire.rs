@@ -279,7 +279,7 @@ impl TransportShared {
         ClientError::Garbled { address: self.address.clone(), why: why.to_string() }
     }
 
-    /// Why the connection can no longer be used.
+    /// Why the connection is unusable.
     fn loss(&self) -> ClientError {
         self.state().lost.clone().unwrap_or_else(|| self.disconnected("it was closed"))
     }
