@@ -4,7 +4,7 @@ use crate::avro::definition::AvroDefinition;
 use crate::json_schema::definition::JsonDefinition;
 pub use crate::language::{
     CompatibilityPolicy, Direction, Incompatibility, InvalidSchema, MAX_INCOMPATIBILITIES,
-    TooComplex, WorkBudget,
+    SchemaWarning, TooComplex, WorkBudget,
 };
 use crate::protobuf::definition::ProtobufDefinition;
 use crate::schema::SchemaType;
@@ -58,6 +58,15 @@ impl Definition {
             Language::Avro(schema) => schema.validate_new(),
             Language::Protobuf(_) => Ok(()),
             Language::Json(schema) => schema.validate_new(),
+        }
+    }
+
+    /// Returns the rules of the schema and its references that are ignored or cannot be enforced.
+    pub fn warnings(&self) -> Vec<SchemaWarning> {
+        match &self.0 {
+            Language::Avro(_) => Vec::new(),
+            Language::Protobuf(_) => Vec::new(),
+            Language::Json(_) => Vec::new(),
         }
     }
 

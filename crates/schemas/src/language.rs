@@ -82,3 +82,21 @@ impl Display for Incompatibility {
         write!(formatter, "{kind} at {path}: {problem} {remedy}")
     }
 }
+
+/// A part of a valid schema that does not have the effect that its author probably expects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchemaWarning {
+    /// The field or keyword, such as `Order.price` or `#/properties/name/pattern`.
+    pub path: String,
+    /// What is ignored and why, as a sentence.
+    pub problem: String,
+    /// What to change in the schema, as a sentence.
+    pub remedy: String,
+}
+
+impl Display for SchemaWarning {
+    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
+        let Self { path, problem, remedy } = self;
+        write!(formatter, "{path}: {problem} {remedy}")
+    }
+}
