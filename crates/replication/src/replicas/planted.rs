@@ -18,6 +18,22 @@ pub enum MirrorBug {
     AppendsAfterPromotion,
     /// A recreated topic passes for the source.
     TopicIdIgnored,
+    /// A group keeps its offset in a mirror if the source's is lower.
+    HigherOffsetWins,
+    /// A DENY is copied only for topics that are mirrors.
+    DenialNotCopied,
+    /// A reversal does not adopt the ACLs and quotas that both clusters have.
+    AccessNotAdopted,
+    /// A reversal does not inherit the settings of the link that it reverses.
+    ReversalForgetsLink,
+    /// After a failover, the registry continues with the next schema id.
+    SchemaIdsNotSkipped,
+    /// A reversal lets the transactions that are open at the former source commit.
+    TransactionSurvivesReversal,
+    /// A setting that a topic inherits from the source's brokers is not copied.
+    InheritedSettingDropped,
+    /// A mirror stops when the source has deleted records before they were copied.
+    PurgeStopsMirror,
 }
 
 /// A rule about syncs or full disks that a simulation can break.
