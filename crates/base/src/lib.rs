@@ -9,3 +9,4 @@ pub mod entropy;
 pub mod protobuf;
 pub mod sort;
 pub mod sorted_map;
+pub mod spelling;

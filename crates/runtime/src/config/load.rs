@@ -389,34 +389,7 @@ fn unknown(key: &str, source: &SettingSource) -> ConfigWarning {
 
 /// Returns the declared key most similar to this one, if any is close enough.
 pub fn nearest(key: &str) -> Option<&'static str> {
-    let bound = 2 + key.len() / 10;
-    let names = configs::of_brokers().iter().map(|declaration| declaration.name);
-    names
-        .filter(|name| name.len().abs_diff(key.len()) <= bound)
-        .map(|name| (distance(key, name), name))
-        .min()
-        .filter(|(distance, _)| *distance <= bound)
-        .map(|(_, name)| name)
-}
-
-/// Returns the Levenshtein distance between two strings.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = i;
-        let mut left = i + 1;
-        for (cell, to) in row.iter_mut().skip(1).zip(&b) {
-            let changed = diagonal + usize::from(from != *to);
-            diagonal = *cell;
-            left = changed.min(diagonal + 1).min(left + 1);
-            *cell = left;
-        }
-        if let Some(first) = row.first_mut() {
-            *first = i + 1;
-        }
-    }
-    row.last().copied().unwrap_or_default()
+    milena_base::spelling::nearest(key, configs::of_brokers().iter().map(|known| known.name))
 }
 
 #[cfg(test)]
@@ -425,9 +398,6 @@ mod tests {
 
     #[test]
     fn the_nearest_key_is_suggested() {
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("", "ab"), 2);
-        assert_eq!(distance("ab", ""), 2);
         assert_eq!(nearest("listener"), Some("listeners"));
         assert_eq!(nearest("num.partition"), Some("num.partitions"));
         assert_eq!(nearest("completely.different.thing"), None);
