@@ -11,7 +11,7 @@ module.exports = [
     languageOptions: { sourceType: "script", globals: globals.browser },
   },
   {
-    files: [".ci/*.js", "testing/interop/node/*.js", "testing/interop/registry/node/*.js"],
+    files: [".ci/*.js", "packaging/npm/*/*.js", "testing/interop/{fixtures,node,registry/node}/*.js"],
     languageOptions: { sourceType: "commonjs", globals: globals.node },
   },
   {

@@ -60,12 +60,13 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
           apt-get install -y --no-install-recommends \
-            binutils iproute2 libssl-dev make perl pkg-config procps
+            binutils iproute2 libssl-dev make npm perl pkg-config procps python3-venv
+          rustup target add aarch64-unknown-linux-gnu
       - name: Build and try the packages
-        run: cargo xtask dist --try 2>&1 | tee target/dist.log
+        run: cargo xtask dist --arch amd64 --arch arm64 --try 2>&1 | tee target/dist.log
       - name: Check the binary
         run: |
-          if grep 'without profile-guided optimization' target/dist.log >&2; then
+          if grep 'amd64 without profile-guided optimization' target/dist.log >&2; then
             exit 1
           fi
           reported=$(target/dist/milena --version)
@@ -77,8 +78,10 @@ jobs:
         run: |
           mkdir target/release-page/files
           cd target/dist
-          cp "milena-$VERSION"{-linux-x86_64.tar.gz,-image-amd64.tar,-chart.tgz,.cdx.json} \
-            "milena_${VERSION}_amd64.deb" SHA256SUMS ../release-page/files
+          for directory in arm64 .; do
+            cut -d' ' -f3 "$directory/SHA256SUMS" | xargs -I{} cp "$directory/{}" ../release-page/files
+          done
+          sort --unique --key=2 SHA256SUMS arm64/SHA256SUMS > ../release-page/files/SHA256SUMS
       - uses: actions/upload-artifact@v4
         with:
           name: release-page

@@ -22,6 +22,7 @@ mod delegation_tokens;
 mod disks;
 mod dump;
 mod files;
+mod fixtures;
 mod franz;
 mod handshakes;
 mod holes;

@@ -11,8 +11,8 @@ use milena_programs::parallel;
 use super::server::{TestTarget, TestedBroker};
 use super::{
     acls, avro, client, clients, configurations, connect, console, coordination, copies,
-    delegation_tokens, disks, files, franz, handshakes, holes, keystores, logins, migration, mixed,
-    nodes, operator, rdkafka, tier_rules, tools,
+    delegation_tokens, disks, files, fixtures, franz, handshakes, holes, keystores, logins,
+    migration, mixed, nodes, operator, rdkafka, tier_rules, tools,
 };
 
 const USAGE: &str = "usage: cargo xtask interop [--list] [--on milena|cluster|kafka] \
@@ -87,6 +87,7 @@ pub const SUITES: &[InteropSuite] = &[
         "tiered storage and restore with MinIO: outages, lost responses, a paused leader",
     )
     .on_request(),
+    on_own_nodes("fixtures", fixtures::run, "`milena dev` under pytest, Node.js, JUnit and Go"),
     on_own_nodes("kcat", clients::kcat, "kcat (librdkafka): every codec, kill -9"),
     on_any_broker(
         "java",

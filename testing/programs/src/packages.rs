@@ -67,12 +67,14 @@ pub fn minio(place: &TestEnvironment) -> TaskResult<PathBuf> {
 }
 
 /// Installs a package of conda-forge, `NAME=VERSION`, below a directory, and returns its prefix.
+/// More packages and options of `micromamba create` are separated by spaces.
 pub fn conda(directory: &Path, package: &str) -> TaskResult<PathBuf> {
     let prefix = directory.join("environment");
     install_unless_marked(directory, package.as_bytes(), || {
         ExternalProgram::new("micromamba", LIMIT)
-            .args(["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"])
+            .args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"])
             .arg(&prefix)
+            .args(package.split(' '))
             .run_for_stdout()
     })?;
     Ok(prefix)

@@ -1,18 +1,14 @@
 //! Adds the C library, a shell, small tools and CA certificates to the image.
 
-use std::env::consts::ARCH;
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use milena_programs::check::TaskResult;
-use milena_programs::program::ExternalProgram;
 
 use super::failure::cannot;
 use super::image_packages::ImagePackages;
 use super::tree::FileTree;
 
-const LIMIT: Duration = Duration::from_secs(10);
 /// The parts of glibc that the binary loads. Name resolution by files and DNS is in `libc.so.6`.
 const LIBRARIES: [&str; 6] =
     ["libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1"];
@@ -28,7 +24,7 @@ pub fn add(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
     let busybox = packages.file("bin/busybox")?;
     tree.copy("usr/bin/busybox", 0o755, &busybox)?;
     tree.copy("usr/bin/bash", 0o755, &packages.file("bin/bash-static")?)?;
-    for path in ExternalProgram::new(busybox, LIMIT).arg("--list-full").run_for_stdout()?.lines() {
+    for path in packages.program(&busybox).arg("--list-full").run_for_stdout()?.lines() {
         let path = if path.starts_with("usr/") { path.to_owned() } else { format!("usr/{path}") };
         if !tree.contains_path(&path) {
             tree.link(&path, "/usr/bin/busybox");
@@ -43,11 +39,8 @@ pub fn add(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
 }
 
 fn add_libraries(tree: &mut FileTree, packages: &ImagePackages) -> TaskResult {
-    let (loader, loader_folder) = match ARCH {
-        "aarch64" => ("ld-linux-aarch64.so.1", "lib"),
-        _ => ("ld-linux-x86-64.so.2", "lib64"),
-    };
-    let folder = format!("lib/{ARCH}-linux-gnu");
+    let [loader_folder, loader] = packages.architecture.loader;
+    let folder = format!("lib/{}-linux-gnu", packages.architecture.name);
     for name in LIBRARIES.into_iter().chain([loader, "libgcc_s.so.1"]) {
         let path = format!("{folder}/{name}");
         tree.copy(&format!("usr/{path}"), 0o755, &packages.file(&path)?)?;

@@ -38,7 +38,9 @@ pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
         },
         "components": components,
     });
-    let name = format!("milena-{}.cdx.json", product.version);
+    // The packages of both architectures are published side by side.
+    let suffix = if product.architecture.debian == "arm64" { "-arm64" } else { "" };
+    let name = format!("milena-{}{suffix}.cdx.json", product.version);
     product.write(&name, format!("{document:#}\n").as_bytes())
 }
 

@@ -1,6 +1,5 @@
 //! Compiles the binary with the Cargo profile of the packages.
 
-use std::env::consts::ARCH;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,6 +7,7 @@ use std::time::Duration;
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 
+use super::architecture::Architecture;
 use super::failure::cannot;
 use super::toolchain::{C_COMPILER, GLIBC_VERSION, Toolchain};
 
@@ -26,8 +26,8 @@ pub struct Compiler<'a> {
 
 impl<'a> Compiler<'a> {
     /// Installs the tools.
-    pub fn install(root: &'a Path) -> TaskResult<Self> {
-        let toolchain = Toolchain::of(root);
+    pub fn install(root: &'a Path, architecture: Architecture) -> TaskResult<Self> {
+        let toolchain = Toolchain::of(root, architecture);
         toolchain.prepare_builds()?;
         Ok(Self { root, toolchain })
     }
@@ -48,7 +48,7 @@ impl<'a> Compiler<'a> {
 
     /// Builds the binary with extra compiler flags, and returns its path.
     pub fn build(&self, extra_flags: &[&str]) -> TaskResult<PathBuf> {
-        let target = target();
+        let target = self.toolchain.architecture.rust_target();
         let local_paths = self.local_paths()?;
         let with = |flag: &str| -> Vec<String> {
             local_paths.iter().map(|mapping| format!("{flag}={mapping}")).collect()
@@ -58,8 +58,10 @@ impl<'a> Compiler<'a> {
         flags.extend(extra_flags.iter().map(|&flag| flag.to_owned()));
         let c_flags: Vec<String> =
             with("-ffile-prefix-map").iter().map(|flag| format!("'{flag}'")).collect();
-        let messages = ExternalProgram::new(env!("CARGO"), LIMIT)
-            .args(["build", "--locked", "--package", "milena", "--bin", "milena"])
+        let messages = self
+            .toolchain
+            .cargo_build(LIMIT)?
+            .args(["--locked", "--package", "milena", "--bin", "milena"])
             .args(["--profile", "packaged", "--target", &target])
             .args(["--message-format", "json-render-diagnostics"])
             .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"))
@@ -110,11 +112,6 @@ impl<'a> Compiler<'a> {
         let mapping = commit.map(|commit| format!("{}=/rustc/{commit}", sources.display()));
         Ok(mapping.filter(|_| sources.exists()))
     }
-}
-
-/// The Rust target of the packages.
-pub fn target() -> String {
-    format!("{ARCH}-unknown-linux-gnu")
 }
 
 /// Extracts the binary's path from Cargo's messages.

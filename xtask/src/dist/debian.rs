@@ -8,7 +8,7 @@ use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 
 use super::documents;
-use super::product::{ReleaseBuild, architecture};
+use super::product::ReleaseBuild;
 use super::tree::{FileTree, gzip};
 
 /// The directory of the package's own files in the source tree.
@@ -29,7 +29,8 @@ pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
     append_ar_member(&mut package, "debian-binary", at, b"2.0\n");
     append_ar_member(&mut package, "control.tar.gz", at, &gzip(&control.archive(at)?)?);
     append_ar_member(&mut package, "data.tar.gz", at, &gzip(&files.archive(at)?)?);
-    product.write(&format!("milena_{}_{}.deb", product.version, architecture()), &package)
+    product
+        .write(&format!("milena_{}_{}.deb", product.version, product.architecture.debian), &package)
 }
 
 fn files(product: &ReleaseBuild) -> TaskResult<FileTree> {
@@ -56,7 +57,7 @@ fn files(product: &ReleaseBuild) -> TaskResult<FileTree> {
 }
 
 fn milena(product: &ReleaseBuild) -> ExternalProgram {
-    ExternalProgram::new(product.out.join("milena"), LIMIT)
+    product.image_packages.program(&product.out.join("milena"))
 }
 
 /// Adds the generated page of each command. The main page is the package's own, because it names
@@ -111,7 +112,7 @@ fn template(product: &ReleaseBuild, name: &str) -> TaskResult<String> {
     Ok(product
         .text(&format!("{SOURCES}/{name}"))?
         .replace("@VERSION@", &product.version)
-        .replace("@ARCHITECTURE@", architecture())
+        .replace("@ARCHITECTURE@", product.architecture.debian)
         .replace("@MAINTAINER@", &format!("The Milena project <{maintainer}>"))
         .replace("@DATE@", date.trim()))
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::base;
 use super::documents;
-use super::product::{ReleaseBuild, architecture};
+use super::product::ReleaseBuild;
 use super::tree::{FileTree, gzip, sha256};
 
 /// The image is not published. Without a host, its name would mean an image of Docker Hub.
@@ -35,46 +35,30 @@ const TOOLS: [&str; 7] = [
 /// The script that starts the broker.
 const RUN: &str = "etc/kafka/docker/run";
 
-/// Writes the image.
+const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+
+/// Writes the image of one architecture.
 pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
-    let layer = files(product)?.archive(product.changed_at)?;
     let mut layout = OciLayout::default();
-    let packed = layout.add("application/vnd.oci.image.layer.v1.tar+gzip", gzip(&layer)?);
-    let configuration = configuration(product, &digest(&layer)).to_string();
-    let configuration =
-        layout.add("application/vnd.oci.image.config.v1+json", configuration.into_bytes());
-    let (layer_path, configuration_path) = (blob(&packed), blob(&configuration));
-    let mut manifest = layout.add(
-        MANIFEST,
-        json!({
-            "schemaVersion": 2,
-            "mediaType": MANIFEST,
-            "config": configuration,
-            "layers": [packed],
-        })
-        .to_string()
-        .into_bytes(),
-    );
-    let name = format!("{REPOSITORY}:{}", product.version);
-    manifest["annotations"] = json!({
-        "io.containerd.image.name": &name,
-        "org.opencontainers.image.ref.name": product.version,
-    });
-    let index = json!({ "schemaVersion": 2, "manifests": [manifest] });
-    layout.files.file("index.json", 0o644, index.to_string());
-    layout.files.file("oci-layout", 0o644, json!({ "imageLayoutVersion": "1.0.0" }).to_string());
+    let (manifest, legacy) = layout.add_image(product)?;
     // Older versions of Docker read this file instead of the OCI layout.
-    let legacy = json!([{
-        "Config": configuration_path,
-        "RepoTags": [name],
-        "Layers": [layer_path],
-    }]);
-    layout.files.file("manifest.json", 0o644, legacy.to_string());
-    let name = format!("milena-{}-image-{}.tar", product.version, architecture());
-    product.write(&name, &layout.files.archive(product.changed_at)?)
+    layout.files.file("manifest.json", 0o644, json!([legacy]).to_string());
+    let name = format!("milena-{}-image-{}.tar", product.version, product.architecture.debian);
+    product.write(&name, &layout.archive(product, manifest)?)
 }
 
-const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+/// Writes one image for all architectures, beside the packages of the native one.
+pub fn write_multi_platform(native: &ReleaseBuild, all: &[ReleaseBuild]) -> TaskResult<PathBuf> {
+    let mut layout = OciLayout::default();
+    let mut manifests = Vec::new();
+    for product in all {
+        manifests.push(layout.add_image(product)?.0);
+    }
+    let index = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": manifests });
+    let index = layout.add(INDEX, index.to_string().into_bytes());
+    native.write(&format!("milena-{}-image.tar", native.version), &layout.archive(native, index)?)
+}
 
 /// The files of an OCI layout.
 #[derive(Default)]
@@ -83,6 +67,42 @@ struct OciLayout {
 }
 
 impl OciLayout {
+    /// Adds the blobs of an image. Returns the descriptor of its manifest, and its entry in
+    /// Docker's older format.
+    fn add_image(&mut self, product: &ReleaseBuild) -> TaskResult<(Value, Value)> {
+        let layer = files(product)?.archive(product.changed_at)?;
+        let packed = self.add("application/vnd.oci.image.layer.v1.tar+gzip", gzip(&layer)?);
+        let configuration = configuration(product, &digest(&layer)).to_string().into_bytes();
+        let configuration = self.add("application/vnd.oci.image.config.v1+json", configuration);
+        let legacy = json!({
+            "Config": blob(&configuration),
+            "RepoTags": [format!("{REPOSITORY}:{}", product.version)],
+            "Layers": [blob(&packed)],
+        });
+        let manifest = json!({
+            "schemaVersion": 2,
+            "mediaType": MANIFEST,
+            "config": configuration,
+            "layers": [packed],
+        });
+        let mut manifest = self.add(MANIFEST, manifest.to_string().into_bytes());
+        manifest["platform"] =
+            json!({ "architecture": product.architecture.debian, "os": "linux" });
+        Ok((manifest, legacy))
+    }
+
+    /// Tags a manifest or an index with the version, and returns the archive.
+    fn archive(mut self, product: &ReleaseBuild, mut tagged: Value) -> TaskResult<Vec<u8>> {
+        tagged["annotations"] = json!({
+            "io.containerd.image.name": format!("{REPOSITORY}:{}", product.version),
+            "org.opencontainers.image.ref.name": product.version,
+        });
+        let index = json!({ "schemaVersion": 2, "manifests": [tagged] });
+        self.files.file("index.json", 0o644, index.to_string());
+        self.files.file("oci-layout", 0o644, json!({ "imageLayoutVersion": "1.0.0" }).to_string());
+        self.files.archive(product.changed_at)
+    }
+
     /// Adds a blob and returns its descriptor.
     fn add(&mut self, media_type: &str, bytes: Vec<u8>) -> Value {
         let (digest, size) = (digest(&bytes), bytes.len());
@@ -104,7 +124,7 @@ fn digest(bytes: &[u8]) -> String {
 fn configuration(product: &ReleaseBuild, layer: &str) -> Value {
     let volumes = VOLUMES.map(|path| (format!("/{path}"), json!({})));
     json!({
-        "architecture": architecture(),
+        "architecture": product.architecture.debian,
         "os": "linux",
         // Testcontainers for Java fails without a time, and a real one would make builds differ.
         "created": "1970-01-01T00:00:00Z",

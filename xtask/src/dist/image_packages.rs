@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 
+use super::architecture::Architecture;
 use super::failure::cannot;
 
 const LIMIT: Duration = Duration::from_secs(300);
@@ -17,6 +18,7 @@ const PACKAGES: [&str; 6] =
 #[derive(Debug)]
 pub struct ImagePackages {
     root: PathBuf,
+    pub architecture: Architecture,
     pub versions: Vec<PackageVersion>,
 }
 
@@ -28,21 +30,29 @@ pub struct PackageVersion {
 
 impl ImagePackages {
     /// Unpacks the packages into `base` below a directory.
-    pub fn download(out: &Path) -> TaskResult<Self> {
+    pub fn download(out: &Path, architecture: Architecture) -> TaskResult<Self> {
         let root = out.join("base");
         if root.exists() {
             fs::remove_dir_all(&root).map_err(cannot("delete", &root))?;
         }
+        let options = apt_options(out, architecture)?;
         let mut versions = Vec::new();
         for name in PACKAGES {
-            versions.push(PackageVersion { name, version: unpack(name, &root)? });
+            versions.push(PackageVersion { name, version: unpack(name, &root, &options)? });
         }
         // The copyright file of libgcc is in the package that its versions share.
         let link = root.join("usr/share/doc/libgcc-s1");
         if let Ok(shared) = fs::read_link(&link) {
-            unpack(&shared.to_string_lossy(), &root)?;
+            unpack(&shared.to_string_lossy(), &root, &options)?;
         }
-        Ok(Self { root, versions })
+        Ok(Self { root, architecture, versions })
+    }
+
+    /// Prepares a program of the packages' architecture, which is emulated if necessary.
+    pub fn program(&self, path: &Path) -> ExternalProgram {
+        let is_merged = !self.root.join("lib").exists() || self.root.join("lib").is_symlink();
+        let root = if is_merged { self.root.join("usr") } else { self.root.clone() };
+        self.architecture.program(path, &root, LIMIT)
     }
 
     /// Returns the id and the version of the packages' distribution, such as `debian` and `12`. The
@@ -62,12 +72,32 @@ impl ImagePackages {
     }
 }
 
+/// Returns the options of `apt-get` for an architecture. A foreign one gets package lists of its
+/// own, which leaves those of the machine unchanged.
+fn apt_options(out: &Path, architecture: Architecture) -> TaskResult<Vec<String>> {
+    if architecture.is_native() {
+        return Ok(Vec::new());
+    }
+    let lists = out.join("apt");
+    fs::create_dir_all(lists.join("partial")).map_err(cannot("create", &lists))?;
+    let options = vec![
+        format!("-oAPT::Architecture={}", architecture.debian),
+        format!("-oAPT::Architectures={}", architecture.debian),
+        format!("-oDir::State::Lists={}", lists.display()),
+        format!("-oDir::Cache={}", lists.display()),
+        "-oDir::State::status=/dev/null".to_owned(),
+    ];
+    let update = ExternalProgram::new("apt-get", LIMIT).args(["update", "-qq"]);
+    update.args(&options).run_for_stdout()?;
+    Ok(options)
+}
+
 /// Downloads and unpacks a package, and returns its version.
-fn unpack(package: &str, root: &Path) -> TaskResult<String> {
+fn unpack(package: &str, root: &Path, apt_options: &[String]) -> TaskResult<String> {
     let folder = root.join("archives").join(package);
     fs::create_dir_all(&folder).map_err(cannot("create", &folder))?;
     let download = ExternalProgram::new("apt-get", LIMIT).args(["download", "-qq", package]);
-    let downloaded = download.current_dir(&folder).run_for_stdout();
+    let downloaded = download.args(apt_options).current_dir(&folder).run_for_stdout();
     downloaded.map_err(TaskError::context("run `apt-get update` first"))?;
     let mut archives = fs::read_dir(&folder).map_err(cannot("read", &folder))?.flatten();
     let archive =

@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
-use super::compiler::{Compiler, target};
+use super::architecture::Architecture;
+use super::compiler::Compiler;
 use super::components::{self, Component};
 use super::failure::cannot;
 use super::image_packages::ImagePackages;
@@ -23,9 +25,23 @@ pub enum BinarySource<'a> {
     /// An earlier build.
     File(&'a Path),
     /// A build that is optimized with the profile in the sources.
-    Sources,
+    Sources(Architecture),
     /// A build that is optimized with a new profile, which replaces that in the sources.
     Training,
+}
+
+impl BinarySource<'_> {
+    /// Returns the binary's architecture, without building it.
+    pub fn architecture(self) -> TaskResult<Architecture> {
+        match self {
+            Self::File(path) => {
+                Architecture::of_binary(&fs::read(path).map_err(cannot("read", path))?)
+                    .map_err(TaskError::context(path.display().to_string()))
+            }
+            Self::Sources(architecture) => Ok(architecture),
+            Self::Training => Architecture::native(),
+        }
+    }
 }
 
 /// The binary to package, and its metadata.
@@ -36,6 +52,7 @@ pub struct ReleaseBuild {
     /// The output directory for the packages.
     pub out: PathBuf,
     pub version: String,
+    pub architecture: Architecture,
     /// The contents of the binary.
     pub binary: Vec<u8>,
     /// The works of others that the binary contains.
@@ -50,13 +67,18 @@ pub struct ReleaseBuild {
 impl ReleaseBuild {
     /// Uses the given binary, or builds one.
     pub fn of(root: &Path, source: BinarySource<'_>) -> TaskResult<Self> {
-        let out = root.join("target/dist");
+        let architecture = source.architecture()?;
+        let mut out = root.join("target/dist");
+        if !architecture.is_native() {
+            out.push(architecture.debian);
+            packages::ensure_program(&architecture.emulator(), "qemu-user-static")?;
+        }
         fs::create_dir_all(&out).map_err(cannot("make", &out))?;
         let binary = match source {
             BinarySource::File(path) => path.to_owned(),
-            BinarySource::Sources => compile(&Compiler::install(root)?)?,
+            BinarySource::Sources(_) => compile(&Compiler::install(root, architecture)?)?,
             BinarySource::Training => {
-                let compiler = Compiler::install(root)?;
+                let compiler = Compiler::install(root, architecture)?;
                 profile::record(&compiler)?;
                 compile(&compiler)?
             }
@@ -66,13 +88,15 @@ impl ReleaseBuild {
         fs::write(&program, &binary)
             .and_then(|()| fs::set_permissions(&program, Permissions::from_mode(0o755)))
             .map_err(cannot("write", &program))?;
+        let image_packages = ImagePackages::download(&out, architecture)?;
         Ok(Self {
             root: root.to_owned(),
-            image_packages: ImagePackages::download(&out)?,
+            version: version(&program, &image_packages)?,
+            architecture,
+            image_packages,
             out,
-            version: version(&program)?,
             binary,
-            components: components::of(root, &target())?,
+            components: components::of(root, &architecture.rust_target())?,
             changed_at: changed_at(root)?,
         })
     }
@@ -92,29 +116,21 @@ impl ReleaseBuild {
 }
 
 fn compile(compiler: &Compiler<'_>) -> TaskResult<PathBuf> {
-    if let Some(profile) = profile::unpack(compiler.root)? {
+    if let Some(profile) = profile::unpack(compiler)? {
         return compiler.optimize(&profile);
     }
     println!(
-        "building without profile-guided optimization: the profile is for another compiler, \
-         architecture or set of dependencies; --train records a new one"
+        "building for {} without profile-guided optimization: the profile is for another \
+         compiler, architecture or set of dependencies; --train records a new one",
+        compiler.toolchain.architecture.debian
     );
     compiler.build(&[])
 }
 
-fn version(binary: &Path) -> TaskResult<String> {
-    let line = ExternalProgram::new(binary, LIMIT).arg("--version").run_for_stdout()?;
+fn version(binary: &Path, libraries: &ImagePackages) -> TaskResult<String> {
+    let line = libraries.program(binary).arg("--version").run_for_stdout()?;
     let version = line.trim().strip_prefix("milena ").map(str::to_owned);
     version.ok_or_else(|| TaskError::new(format!("{} is not milena", binary.display())))
-}
-
-/// Returns the architecture name used in Debian packages and images.
-pub fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
 }
 
 fn changed_at(root: &Path) -> TaskResult<u64> {

@@ -5,14 +5,14 @@
 
 use std::fs;
 use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use flate2::read::GzDecoder;
 use milena_programs::check::TaskResult;
 use milena_programs::program::ExternalProgram;
 
-use super::compiler::{Compiler, target};
+use super::compiler::Compiler;
 use super::failure::cannot;
 use super::training;
 use super::tree::{gzip, sha256};
@@ -31,7 +31,9 @@ pub fn record(compiler: &Compiler<'_>) -> TaskResult {
     let merged = root.join("target/toolchain/milena.profdata");
     training::record(root, &compiler.instrument()?, &profdata, &merged)?;
     let bytes = fs::read(&merged).map_err(cannot("read", &merged))?;
-    for (name, content) in [(PROFILE, gzip(&bytes)?), (RECORDED_WITH, inputs(root)?.into_bytes())] {
+    for (name, content) in
+        [(PROFILE, gzip(&bytes)?), (RECORDED_WITH, inputs(compiler)?.into_bytes())]
+    {
         fs::write(root.join(name), content).map_err(cannot("write", &root.join(name)))?;
     }
     println!("recorded {PROFILE}; commit it");
@@ -39,9 +41,10 @@ pub fn record(compiler: &Compiler<'_>) -> TaskResult {
 }
 
 /// Unpacks the stored profile. Returns `None` if it was recorded for another build.
-pub fn unpack(root: &Path) -> TaskResult<Option<PathBuf>> {
+pub fn unpack(compiler: &Compiler<'_>) -> TaskResult<Option<PathBuf>> {
+    let root = compiler.root;
     let read = |name| fs::read(root.join(name)).map_err(cannot("read", &root.join(name)));
-    if read(RECORDED_WITH)? != inputs(root)?.as_bytes() {
+    if read(RECORDED_WITH)? != inputs(compiler)?.as_bytes() {
         return Ok(None);
     }
     let (packed, mut bytes) = (read(PROFILE)?, Vec::new());
@@ -55,7 +58,8 @@ pub fn unpack(root: &Path) -> TaskResult<Option<PathBuf>> {
     Ok(Some(path))
 }
 
-fn inputs(root: &Path) -> TaskResult<String> {
+fn inputs(compiler: &Compiler<'_>) -> TaskResult<String> {
+    let (root, target) = (compiler.root, compiler.toolchain.architecture.rust_target());
     let rustc = ExternalProgram::new("rustc", LIMIT).arg("--version").current_dir(root);
     let crates = ExternalProgram::new(env!("CARGO"), LIMIT)
         .args(["tree", "--locked", "--package", "milena", "--edges", "no-dev"])
@@ -67,8 +71,8 @@ fn inputs(root: &Path) -> TaskResult<String> {
     let path = root.join("Cargo.toml");
     let manifest = fs::read_to_string(&path).map_err(cannot("read", &path))?;
     let settings = sha256(build_settings(&manifest).join("\n").as_bytes());
-    let compiler = rustc.run_for_stdout()?;
-    Ok(format!("{compiler}{}\ndependencies {crates}\nsettings {settings}\n", target()))
+    let version = rustc.run_for_stdout()?;
+    Ok(format!("{version}{target}\ndependencies {crates}\nsettings {settings}\n"))
 }
 
 /// Returns the lines of the Cargo profiles that apply to the packages, without comments.

@@ -10,7 +10,7 @@ use super::tree::{FileTree, gzip};
 
 /// Writes the tarball.
 pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
-    let name = format!("milena-{}-linux-{}", product.version, std::env::consts::ARCH);
+    let name = format!("milena-{}-linux-{}", product.version, product.architecture.name);
     let mut tree = FileTree::default();
     tree.file(&format!("{name}/milena"), 0o755, product.binary.clone());
     // A manually installed binary belongs under /usr/local.

@@ -3,7 +3,6 @@
 //! The binary is linked against an old glibc and contains OpenSSL, so that it runs on every
 //! distribution with that glibc or a later one. Decision 0027 has the alternatives.
 
-use std::env::consts::ARCH;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -13,6 +12,7 @@ use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
+use super::architecture::Architecture;
 use super::failure::cannot;
 
 /// The oldest glibc that the binary runs with.
@@ -26,16 +26,42 @@ const OPENSSL_OPTIONS: &str = "--prefix=/usr --libdir=lib --openssldir=/etc/ssl 
     -ffunction-sections -fdata-sections no-shared no-module no-dso no-autoload-config no-apps \
     no-tests no-docs no-comp no-quic no-cmp no-http";
 
-/// The tools in `target/toolchain`.
+/// The tools in `target/toolchain`. Those for a foreign architecture are in a subdirectory.
 #[derive(Debug)]
 pub struct Toolchain {
+    pub architecture: Architecture,
     directory: PathBuf,
 }
 
 impl Toolchain {
     /// Each tool is installed when it is first needed.
-    pub fn of(root: &Path) -> Self {
-        Self { directory: root.join("target/toolchain") }
+    pub fn of(root: &Path, architecture: Architecture) -> Self {
+        let mut directory = root.join("target/toolchain");
+        if !architecture.is_native() {
+            directory.push(architecture.debian);
+        }
+        Self { architecture, directory }
+    }
+
+    /// Prepares `cargo build`. Unless `rustup target add` has installed the standard library for
+    /// the architecture, the same release of Rust from conda-forge compiles that too.
+    pub fn cargo_build(&self, timeout: Duration) -> TaskResult<ExternalProgram> {
+        let cargo = ExternalProgram::new(env!("CARGO"), timeout).arg("build");
+        let libraries = ExternalProgram::new("rustc", LIMIT)
+            .args(["--print=target-libdir", "--target", &self.architecture.rust_target()])
+            .run_for_stdout()?;
+        if Path::new(libraries.trim()).exists() {
+            return Ok(cargo);
+        }
+        let release = rustc_version("release")?;
+        let advice = format!("run `rustup target add {}`", self.architecture.rust_target());
+        let prefix = self.conda("rust", &format!("rust={release} rust-src={release}"));
+        Ok(cargo
+            .arg("-Zbuild-std=std,panic_abort")
+            .env("RUSTC", prefix.map_err(TaskError::context(advice))?.join("bin/rustc"))
+            // With the libraries of rustup on this path, it would look for the sources there.
+            .env("LD_LIBRARY_PATH", "")
+            .env("RUSTC_BOOTSTRAP", "1"))
     }
 
     /// Installs the C libraries and builds OpenSSL, unless an earlier run has done so.
@@ -46,14 +72,15 @@ impl Toolchain {
 
     /// Returns the root directory of the oldest supported glibc.
     pub fn sysroot(&self) -> TaskResult<PathBuf> {
-        let platform = if ARCH == "x86_64" { "64" } else { ARCH };
-        let prefix = self.conda("sysroot", &format!("sysroot_linux-{platform}={GLIBC_VERSION}"))?;
-        Ok(prefix.join(format!("{ARCH}-conda-linux-gnu/sysroot")))
+        let Architecture { name, conda, .. } = self.architecture;
+        let prefix = self.conda("sysroot", &format!("sysroot_{conda}={GLIBC_VERSION}"))?;
+        Ok(prefix.join(format!("{name}-conda-linux-gnu/sysroot")))
     }
 
     /// Returns the directory of a `libgcc_s` that works with the oldest supported glibc.
     pub fn libgcc(&self) -> TaskResult<PathBuf> {
-        Ok(self.conda("libgcc", "libgcc=14.2.0")?.join("lib"))
+        let package = format!("--no-deps --platform {} libgcc=15.2.0", self.architecture.conda);
+        Ok(self.conda("libgcc", &package)?.join("lib"))
     }
 
     /// Returns `PATH` with [`C_COMPILER`] on it.
@@ -72,9 +99,7 @@ impl Toolchain {
         if let Some(path) = std::env::var_os("LLVM_PROFDATA") {
             return Ok(path.into());
         }
-        let rustc = ExternalProgram::new("rustc", LIMIT).arg("-vV").run_for_stdout()?;
-        let version = rustc.lines().find_map(|line| line.strip_prefix("LLVM version: "));
-        let version = version.ok_or_else(|| TaskError::new("rustc names no LLVM version"))?;
+        let version = rustc_version("LLVM version")?;
         let advice = format!("set LLVM_PROFDATA to the llvm-profdata of LLVM {version}");
         let prefix = self.conda("llvm", &format!("llvm-tools={version}"));
         Ok(prefix.map_err(TaskError::context(advice))?.join("bin/llvm-profdata"))
@@ -104,9 +129,17 @@ impl Toolchain {
     fn write_c_compiler(&self) -> TaskResult {
         let (sysroot, libgcc) = (self.sysroot()?, self.libgcc()?);
         let (sysroot, libgcc) = (sysroot.display(), libgcc.display());
+        let mut compiler = "cc".to_owned();
+        if !self.architecture.is_native() {
+            let triple = format!("{}-linux-gnu", self.architecture.name);
+            let package = format!("gcc-{}", triple.replace('_', "-"));
+            packages::ensure_program(&format!("{triple}-gcc"), &package)?;
+            // A cross compiler prefers the headers of the distribution's newer glibc.
+            compiler = format!("{triple}-gcc -isystem '{sysroot}/usr/include'");
+        }
         // Despite --sysroot, GCC searches the directory of the machine's own libraries first.
         let script = format!(
-            "#!/bin/sh\nexec cc --sysroot='{sysroot}' -B'{sysroot}/usr/lib64' \
+            "#!/bin/sh\nexec {compiler} --sysroot='{sysroot}' -B'{sysroot}/usr/lib64' \
              -L'{sysroot}/usr/lib64' -L'{sysroot}/lib64' -L'{libgcc}' \"$@\"\n"
         );
         let (directory, mode) = (self.directory.join("bin"), Permissions::from_mode(0o755));
@@ -136,7 +169,8 @@ impl Toolchain {
                     .env("SOURCE_DATE_EPOCH", "1")
                     .current_dir(&build)
             };
-            let configure = tool("perl").args(["Configure", &format!("linux-{ARCH}")]);
+            let configure =
+                tool("perl").args(["Configure", &format!("linux-{}", self.architecture.name)]);
             configure.args(OPENSSL_OPTIONS.split_whitespace()).run_for_stdout()?;
             let jobs = std::thread::available_parallelism().map_or(1, usize::from);
             tool("make").args([&format!("--jobs={jobs}"), "build_libs"]).run_for_stdout()?;
@@ -144,6 +178,13 @@ impl Toolchain {
             tool("make").args(["install_dev", &destination]).run_for_stdout()
         })
     }
+}
+
+/// Returns a field of `rustc -vV`.
+fn rustc_version(field: &str) -> TaskResult<String> {
+    let fields = ExternalProgram::new("rustc", LIMIT).arg("-vV").run_for_stdout()?;
+    let value = fields.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(": "));
+    value.map(str::to_owned).ok_or_else(|| TaskError::new(format!("rustc names no {field}")))
 }
 
 /// Returns the version of the OpenSSL in the binary.

@@ -7,6 +7,7 @@ use milena_programs::check::{CheckReporter, TaskResult};
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
+use super::architecture::Architecture;
 use super::toolchain::Toolchain;
 
 /// How long one package may take.
@@ -17,11 +18,12 @@ const LINT_LIMIT: Duration = Duration::from_secs(600);
 
 /// Tests packages, each given with the name of its trial, in separate namespaces. The kernel
 /// removes their mounts, networks and processes afterwards.
-pub fn run(root: &Path, packages: &[(&str, PathBuf)]) -> TaskResult {
+pub fn run(root: &Path, architecture: Architecture, packages: &[(&str, PathBuf)]) -> TaskResult {
     packages::container_tools()?;
-    let toolchain = Toolchain::of(root);
+    packages::ensure_program("skopeo", "skopeo")?;
+    let toolchain = Toolchain::of(root, architecture);
     for (kind, package) in packages {
-        println!("== {kind}");
+        println!("== {kind} for {}", architecture.debian);
         let mut checks = CheckReporter::default();
         if *kind == "debian" {
             lint(package)?;
@@ -33,6 +35,7 @@ pub fn run(root: &Path, packages: &[(&str, PathBuf)]) -> TaskResult {
             .arg(kind)
             .arg(package)
             .args(tools(&toolchain, kind)?)
+            .env("EMULATED", if architecture.is_native() { "" } else { "1" })
             .display_name(kind)
             .run_checks(&mut checks)?;
     }
@@ -43,7 +46,7 @@ pub fn run(root: &Path, packages: &[(&str, PathBuf)]) -> TaskResult {
 fn tools(toolchain: &Toolchain, kind: &str) -> TaskResult<Vec<PathBuf>> {
     Ok(match kind {
         "tarball" => vec![toolchain.sysroot()?, toolchain.libgcc()?],
-        "debian" | "source" => vec![toolchain.debian()?],
+        "debian" | "source" if toolchain.architecture.is_native() => vec![toolchain.debian()?],
         "chart" => vec![toolchain.helm()?],
         _ => Vec::new(),
     })

@@ -1,0 +1,72 @@
+/// <reference lib="esnext.disposable" />
+
+/** The options of `start`. */
+export interface Options {
+  /** The number of nodes, 1 by default. Their ids start at 1. */
+  nodes?: number;
+  /** Topics to create, each as "NAME" or "NAME:PARTITIONS". */
+  topics?: readonly string[];
+  /** A file of `milena apply`, with topics and schemas. */
+  apply?: string;
+  /** Broker settings. */
+  settings?: Record<string, string | number | boolean>;
+  /** A data directory that is kept. By default, data is temporary. */
+  data?: string;
+  /** How long the start may take, in milliseconds; 60,000 by default. */
+  timeoutMs?: number;
+}
+
+/** Selects requests, and says what happens to them. */
+export type FaultRule = {
+  /** The name of a Kafka API, such as "Produce". */
+  api: string;
+  topic?: string;
+  group?: string;
+  clientId?: string;
+  node?: number;
+  /** The number of hits after which the rule ends. By default, it lasts until it is removed. */
+  count?: number;
+} & (
+  | { action: "error"; error: string }
+  | { action: "delay"; delayMs: number }
+  | { action: "disconnect" | "drop-response" }
+);
+
+/** A fault rule in a cluster. */
+export interface Fault {
+  /** Returns the number of requests to which the rule has been applied. */
+  hits(): Promise<number>;
+  remove(): Promise<void>;
+}
+
+/** A running cluster. It stops with `stop()`, its `await using` block or this process. */
+export interface Cluster extends AsyncDisposable {
+  /** The addresses of the nodes, separated by commas. */
+  readonly bootstrapServers: string;
+  /** The same addresses as a list. */
+  readonly brokers: string[];
+  readonly schemaRegistryUrl: string;
+  readonly consoleUrl: string;
+  readonly controlUrl: string;
+  readonly directory: string;
+  /** Stops all nodes, and deletes temporary data. Further calls do nothing. */
+  stop(): Promise<void>;
+  /** Kills a node with SIGKILL. */
+  kill(node: number): Promise<void>;
+  /** Starts a node again on the same ports, after killing it if it runs. */
+  restart(node: number): Promise<void>;
+  /** Suspends a node. Its connections stay open. */
+  freeze(node: number): Promise<void>;
+  /** Lets a frozen node continue. */
+  resume(node: number): Promise<void>;
+  /** Adds a rule. Rejects with the reason if it is invalid. */
+  addFault(rule: FaultRule): Promise<Fault>;
+  /** Removes all fault rules. */
+  clearFaults(): Promise<void>;
+}
+
+/**
+ * Runs `milena dev`, and resolves once the cluster is ready. Rejects with the reason if the start
+ * fails or times out. The variable MILENA_BIN selects another binary than that of this package.
+ */
+export function start(options?: Options): Promise<Cluster>;
