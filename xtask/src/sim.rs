@@ -141,6 +141,13 @@ const SUITES: &[SimulationSuite] = &[
         prefix: "MIRROR",
         seeds: 20,
     },
+    SimulationSuite {
+        name: "regions",
+        target: "simulations",
+        test: "mirror::offsets_permissions_settings_and_schemas_follow_every_switch",
+        prefix: "REGIONS",
+        seeds: 20,
+    },
 ];
 
 const USAGE: &str = "usage: cargo xtask sim [--seeds N] [--first S] [--seconds N] [--suite NAME] \

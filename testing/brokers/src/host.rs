@@ -20,6 +20,7 @@ use milena_runtime::system::simulated_waits::{self, DiskWork};
 use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, OpenMode};
 use milena_storage::{Disk, LogDirectory, WriteOptions};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use turmoil::{Builder, Sim};
 
@@ -113,7 +114,11 @@ pub struct ProcessStatus {
     pub error: Option<String>,
     directory: Weak<LogDirectory>,
     broker: Weak<Broker>,
+    runtime: Option<Handle>,
 }
+
+/// A broker, and the runtime on which calls to it must run.
+pub(crate) type ServingProcess = (Weak<Broker>, Handle);
 
 impl ProcessStatus {
     pub(crate) fn time_to_next_sync(&self) -> Duration {
@@ -236,6 +241,11 @@ impl SimulatedHost {
     /// Returns the broker, while its process runs.
     pub(crate) fn broker(&self) -> Option<Arc<Broker>> {
         self.status.borrow().broker.upgrade().filter(|_| self.is_up())
+    }
+
+    pub(crate) fn process(&self) -> Option<ServingProcess> {
+        let status = self.status.borrow();
+        Some((status.broker.clone(), status.runtime.clone().filter(|_| status.is_serving)?))
     }
 
     /// Returns the ISR size of a topic's first partition, as this node knows it.
@@ -424,6 +434,7 @@ impl BrokerProcess {
                     started_at: turmoil::sim_elapsed().unwrap_or_default(),
                     directory: directory.unwrap_or_default(),
                     broker: Arc::downgrade(node.broker()),
+                    runtime: Some(Handle::current()),
                     ..ProcessStatus::default()
                 });
                 let ready = |_: &_| {

@@ -6,8 +6,8 @@
 //! `simulate-brokers steps [PATTERN [N [BUG]]]`: the same for the faults at every step of an
 //! operation. `step CASE [BUG]` prints the transcript of one case, and `step SCENARIO` its cases.
 //!
-//! `simulate-brokers bucket|mirror SEED [BUG]`: runs one seed of the simulation with a bucket, or
-//! of that with two clusters. `cargo xtask sim` runs many seeds.
+//! `simulate-brokers bucket|mirror|regions SEED [BUG]`: runs one seed of the simulation with a
+//! bucket, or of one with two clusters. `cargo xtask sim` runs many seeds.
 //!
 //! `mad_turmoil` replaces `getrandom` and `clock_gettime` in this process. The order of hash maps,
 //! tokio's random choices and every `Instant` therefore follow from the seed, in the product and in
@@ -35,7 +35,7 @@ use tracing_subscriber::fmt::format::Writer;
 
 const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]], \
                      steps [PATTERN [N [BUG]]], step CASE|SCENARIO [BUG], or \
-                     bucket|mirror SEED [BUG]";
+                     bucket|mirror|regions SEED [BUG]";
 const STACK_BYTES: usize = 16 << 20;
 
 type CommandResult = Result<ExitCode, Box<dyn Error>>;
@@ -60,7 +60,7 @@ fn main() -> CommandResult {
         "steps" => run_steps(arguments),
         "step" => run_step(arguments, directory.path()),
         "bucket" => run_bucket(arguments, directory.path()),
-        "mirror" => run_mirror(arguments, directory.path()),
+        suite @ ("mirror" | "regions") => run_mirror(suite, arguments, directory.path()),
         seed => run_seed(seed.parse().map_err(|_| USAGE)?, arguments.next(), directory.path()),
     }
 }
@@ -113,11 +113,15 @@ fn run_bucket(mut arguments: impl Iterator<Item = String>, directory: &Path) -> 
     Ok(print_outcome(with_seed(seed, || bucket::simulate(plan, bug, directory))?))
 }
 
-fn run_mirror(mut arguments: impl Iterator<Item = String>, directory: &Path) -> CommandResult {
+fn run_mirror(
+    suite: &str,
+    mut arguments: impl Iterator<Item = String>,
+    directory: &Path,
+) -> CommandResult {
     let seed: u64 = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
     let find_bug = |name: String| mirror::BUGS.into_iter().find(|bug| bug.name == name);
     let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    let plan = mirror::Plan::new(seed, std::env::var("MIRROR_ACTIONS").ok().as_deref())?;
+    let plan = mirror::Plan::new(suite, seed, std::env::var("MIRROR_ACTIONS").ok().as_deref())?;
     Ok(print_outcome(with_seed(seed, || mirror::simulate(plan, bug, directory))?))
 }
 

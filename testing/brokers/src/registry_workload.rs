@@ -90,10 +90,21 @@ impl RegistryWorkload {
         query: &str,
         body: &str,
     ) -> Result<Response, RegistryError> {
-        let request = HttpRequest { method, path, query, body: body.as_bytes() }.parse("", "")?;
-        let requester = Requester::anonymous(Ipv4Addr::LOCALHOST.into());
-        self.broker.started_registry().call(&requester, request).await
+        call_registry(&self.broker, method, path, query, body).await
     }
+}
+
+/// Handles an HTTP request to a broker's registry. It must run within that node.
+pub(crate) async fn call_registry(
+    broker: &Broker,
+    method: &str,
+    path: &str,
+    query: &str,
+    body: &str,
+) -> Result<Response, RegistryError> {
+    let request = HttpRequest { method, path, query, body: body.as_bytes() }.parse("", "")?;
+    let requester = Requester::anonymous(Ipv4Addr::LOCALHOST.into());
+    broker.started_registry().call(&requester, request).await
 }
 
 /// A client that keeps the run going until every node has looked up all schemas.

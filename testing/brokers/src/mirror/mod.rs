@@ -9,6 +9,7 @@
 //! | `operator`, `commands`, `mishaps` | the course of a run, its commands, and its faults |
 //! | `batches`, `observer` | read the logs and the metadata of all nodes after every tick |
 //! | `partition`, `offsets`, `ending` | the invariants of batches, offsets and the end |
+//! | `step`, `regions` | another course, which checks the state around the logs |
 //! | `run` | runs one seed |
 
 mod applications;
@@ -22,8 +23,10 @@ mod offsets;
 mod operator;
 mod partition;
 mod plan;
+mod regions;
 mod run;
 mod site;
+mod step;
 
 pub use bugs::{BUGS, PlantedMirrorBug};
 pub use plan::Plan;

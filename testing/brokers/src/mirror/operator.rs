@@ -3,9 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_client::admin::{Admin, Election, LevelChange, NewTopic};
+use milena_client::admin::{Admin, Election, NewTopic};
 use milena_client::error::ClientError;
-use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::{FenceMethod, MirrorPhase};
 use milena_seeds::Rng;
@@ -13,13 +12,12 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::applications::{Applications, WRITERS};
-use super::commands::{Commands, link};
+use super::commands::{Commands, allow_mirroring, link};
 use super::mishaps::Mishaps;
 use super::observer::EVENTS;
 use super::plan::Action;
 use super::site::{LOCAL, Site, now};
 use super::{ending, offsets};
-use crate::clients::set_features;
 use crate::layout::{COPIES, PARTITIONS, TOPIC};
 use crate::plan::Fault;
 use crate::progress::REST;
@@ -40,9 +38,9 @@ struct Operator {
 }
 
 /// Returns the violation, if the clusters do not recover or have the wrong records.
-pub(super) async fn operate(site: Rc<Site>) -> Result<(), String> {
+pub(super) async fn operate(site: Rc<Site>, actions: Vec<Action>) -> Result<(), String> {
     let mut operator = Operator::set_up(&site).await;
-    for &action in &site.plan.actions {
+    for action in actions {
         site.note(format_args!("== {action}"));
         operator.act(action).await;
         sleep(Duration::from_millis(operator.rng.within(20, 1_000))).await;
@@ -207,9 +205,7 @@ impl Operator {
 }
 
 async fn prepare(admin: &Admin, topics: &[&str]) -> Result<(), ClientError> {
-    set_features(admin, None).await?;
-    let level = (MILENA_VERSION.to_owned(), MIRROR_LEVEL);
-    admin.update_features(&[level], LevelChange::Upgrade, false).await?;
+    allow_mirroring(admin).await?;
     let partitions = |name: &str| if name == LOCAL { 1 } else { PARTITIONS };
     let topics: Vec<_> =
         topics.iter().map(|it| NewTopic::new(*it).partitions(partitions(it))).collect();

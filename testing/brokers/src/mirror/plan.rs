@@ -4,6 +4,8 @@ use std::fmt;
 
 use milena_seeds::Rng;
 
+use super::step::{STEPS, Step};
+
 const ACTION_COUNT: usize = 14;
 /// The number of nodes in the two clusters, by seed.
 const SIZES: [[usize; 2]; 5] = [[1, 1], [3, 3], [3, 1], [1, 3], [3, 3]];
@@ -89,41 +91,64 @@ impl fmt::Display for Action {
 }
 
 #[derive(Clone, Debug)]
+pub(super) enum Course {
+    /// The suite `mirror`: every batch is checked, under load.
+    Mirror(Vec<Action>),
+    /// The suite `regions`: offsets, permissions, settings and schemas are checked.
+    Regions(Vec<Step>),
+}
+
+#[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) seed: u64,
     /// The number of nodes in each cluster.
     pub(super) sizes: [usize; 2],
-    pub(super) actions: Vec<Action>,
+    pub(super) course: Course,
 }
 
 impl Plan {
-    /// Derives a plan from a seed, or takes its actions from a list of names with commas.
+    /// Derives a plan of the suite `mirror` or `regions` from a seed, or takes its actions from a
+    /// list of names with commas.
     ///
     /// # Errors
-    /// If an action is unknown.
-    pub fn new(seed: u64, actions: Option<&str>) -> Result<Self, String> {
-        let actions = match actions {
-            Some(names) => names.split(',').map(parse).collect::<Result<_, _>>()?,
-            None => draw(&mut Rng::new(seed)),
+    /// If the suite or an action is unknown.
+    pub fn new(suite: &str, seed: u64, actions: Option<&str>) -> Result<Self, String> {
+        let course = match suite {
+            "mirror" => Course::Mirror(choose(&ACTIONS, seed, ACTION_COUNT, actions)?),
+            // The quick tests run seed 0.
+            "regions" if seed == 0 => Course::Regions(choose(&STEPS, seed, 1, actions)?),
+            "regions" => Course::Regions(choose(&STEPS, seed, ACTION_COUNT, actions)?),
+            _ => return Err(format!("no such suite: {suite}")),
         };
-        Ok(Self { seed, sizes: SIZES[(seed % SIZES.len() as u64) as usize], actions })
+        Ok(Self { seed, sizes: SIZES[(seed % SIZES.len() as u64) as usize], course })
     }
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<String> = self.actions.iter().map(Action::to_string).collect();
+        let names: Vec<String> = match &self.course {
+            Course::Mirror(actions) => actions.iter().map(Action::to_string).collect(),
+            Course::Regions(steps) => steps.iter().map(Step::to_string).collect(),
+        };
         write!(f, "{:?} nodes, MIRROR_ACTIONS={}", self.sizes, names.join(","))
     }
 }
 
-fn parse(name: &str) -> Result<Action, String> {
-    let found = ACTIONS.iter().find(|it| it.1 == name);
-    found.map(|it| it.0).ok_or_else(|| format!("no such action: {name}"))
-}
-
-fn draw(rng: &mut Rng) -> Vec<Action> {
-    let repeated = |(action, _, frequency)| std::iter::repeat_n(action, frequency);
-    let pool: Vec<Action> = ACTIONS.into_iter().flat_map(repeated).collect();
-    (0..ACTION_COUNT).map(|_| pool[rng.index(pool.len())]).collect()
+/// Looks up the names in a table, or draws `count` from it by frequency.
+fn choose<T: Copy>(
+    table: &[(T, &str, usize)],
+    seed: u64,
+    count: usize,
+    names: Option<&str>,
+) -> Result<Vec<T>, String> {
+    let parse = |name: &str| {
+        let found = table.iter().find(|it| it.1 == name);
+        found.map(|it| it.0).ok_or_else(|| format!("no such action: {name}"))
+    };
+    if let Some(names) = names {
+        return names.split(',').map(parse).collect();
+    }
+    let pool: Vec<T> = table.iter().flat_map(|it| std::iter::repeat_n(it.0, it.2)).collect();
+    let mut rng = Rng::new(seed);
+    Ok((0..count).map(|_| pool[rng.index(pool.len())]).collect())
 }

@@ -10,7 +10,8 @@ use turmoil::Sim;
 use super::bugs::PlantedMirrorBug;
 use super::ending::check_quarantine;
 use super::operator::operate;
-use super::plan::Plan;
+use super::plan::{Course, Plan};
+use super::regions;
 use super::site::Site;
 use crate::check::InvariantViolation;
 use crate::faults::FaultInjector;
@@ -23,7 +24,7 @@ use crate::run::{SimulationOutcome, note_segments};
 
 /// The interval between two network deliveries.
 const TICK: Duration = Duration::from_millis(10);
-const LONGEST: Duration = Duration::from_secs(400);
+const LONGEST: Duration = Duration::from_secs(600);
 const CPU_SECONDS: u64 = 120;
 /// The start of every run, in seconds since the Unix epoch.
 const EPOCH: u64 = 4_000_000_000;
@@ -58,8 +59,12 @@ pub fn simulate(
         }
     }
     let mut faults = FaultInjector::new(hosts, vec![CLIENTS.to_owned()]);
-    let operator = operate(Rc::clone(&site));
-    sim.client(CLIENTS, async move { Ok(operator.await?) });
+    match (Rc::clone(&site), site.plan.course.clone()) {
+        (site, Course::Mirror(actions)) => {
+            sim.client(CLIENTS, async move { Ok(operate(site, actions).await?) });
+        }
+        (site, Course::Regions(steps)) => sim.client(CLIENTS, regions::operate(site, steps)),
+    }
     let result = loop {
         let step = sim.step().map_err(|error| error.to_string());
         let violation = panics::first().or_else(|| site.violation.take());
@@ -82,7 +87,7 @@ pub fn simulate(
 
 fn setup(site: &Site, cluster: usize) -> ClusterSetup {
     let (first_host, nodes) = (site.hosts(cluster).start, site.hosts(cluster).len());
-    let settings = vec![
+    let mut settings = vec![
         "offsets.topic.num.partitions=1".to_owned(),
         format!("offsets.topic.replication.factor={nodes}"),
         "transaction.state.log.num.partitions=1".to_owned(),
@@ -93,6 +98,9 @@ fn setup(site: &Site, cluster: usize) -> ClusterSetup {
         "group.consumer.session.timeout.ms=2000".to_owned(),
         "group.consumer.heartbeat.interval.ms=500".to_owned(),
     ];
+    if matches!(site.plan.course, Course::Regions(_)) {
+        settings.extend(regions::broker_settings(cluster));
+    }
     let seed = site.plan.seed * 2 + cluster as u64;
     ClusterSetup { first_host, seed, ..ClusterSetup::new(nodes, SMALL_WRITES, settings) }
 }
@@ -100,6 +108,7 @@ fn setup(site: &Site, cluster: usize) -> ClusterSetup {
 fn observe(site: &Site, faults: &FaultInjector) -> Result<(), String> {
     let clusters = [0, 1].map(|cluster| &faults.hosts[site.hosts(cluster)]);
     site.is_serving.set(clusters.map(|hosts| hosts.iter().all(|host| host.status().is_serving)));
+    site.processes.replace(clusters.map(|hosts| hosts.iter().find_map(SimulatedHost::process)));
     let nodes = clusters.map(|hosts| hosts.iter().map(SimulatedHost::broker).collect());
     site.observer.borrow_mut().sample(&nodes)
 }

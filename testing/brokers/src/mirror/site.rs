@@ -13,6 +13,7 @@ use super::observer::Observer;
 use super::plan::Plan;
 use crate::clients::options_for;
 use crate::history::{RecordId, RunHistory};
+use crate::host::ServingProcess;
 use crate::plan::Fault;
 use crate::progress::REST;
 
@@ -61,6 +62,8 @@ pub(super) struct Site {
     pub(super) ambush: Cell<Option<Ambush>>,
     /// Whether all nodes of each cluster serve.
     pub(super) is_serving: Cell<[bool; 2]>,
+    /// A node of each cluster that serves.
+    pub(super) processes: RefCell<[Option<ServingProcess>; 2]>,
     /// Whether the applications of a former primary keep running.
     pub(super) is_split: Cell<bool>,
     /// Whether the topic `events` has lost records in either cluster.
@@ -79,6 +82,7 @@ impl Site {
             faults: RefCell::default(),
             ambush: Cell::default(),
             is_serving: Cell::default(),
+            processes: RefCell::default(),
             is_split: Cell::default(),
             has_lost_events: Cell::default(),
             has_recreated_events: Cell::default(),

@@ -17,7 +17,11 @@ pub fn simulation(seed: u64) -> Command {
 }
 
 pub fn example(seed: u64, actions: &str) -> Command {
-    let mut command = simulation(seed);
+    example_of("mirror", seed, actions)
+}
+
+pub fn example_of(suite: &str, seed: u64, actions: &str) -> Command {
+    let mut command = simulator(&[suite, &seed.to_string()]);
     command.env("MIRROR_ACTIONS", actions);
     command
 }
@@ -25,6 +29,23 @@ pub fn example(seed: u64, actions: &str) -> Command {
 #[test]
 fn two_clusters_stay_equal_whatever_their_operator_does() {
     campaign("MIRROR", 20, &|seed, is_traced| run_seed(simulation(seed), is_traced));
+}
+
+#[test]
+fn offsets_permissions_settings_and_schemas_follow_every_switch() {
+    let regions = |seed: u64| simulator(&["regions", &seed.to_string()]);
+    campaign("REGIONS", 20, &|seed, is_traced| run_seed(regions(seed), is_traced));
+}
+
+#[test]
+fn a_lost_region_returns_with_the_other_ones_offsets_permissions_and_schemas() {
+    assert_eq!(violation(&mut example_of("regions", 0, "lose-region,rewind,access")), None);
+}
+
+/// In this seed, the link keeps history.
+#[test]
+fn a_round_trip_keeps_the_archive_and_names_a_topic_that_it_leaves_out() {
+    assert_eq!(violation(&mut example_of("regions", 15, "trim,create-topic,promote")), None);
 }
 
 #[test]

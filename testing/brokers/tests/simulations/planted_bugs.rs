@@ -50,7 +50,7 @@ fn each_known_loss_with_a_bucket_is_found() {
 #[test]
 fn each_bug_of_two_clusters_violates_its_invariant() {
     for bug in milena_brokers::mirror::BUGS {
-        let example = |seed| mirror::example(seed, bug.example);
+        let example = |seed| mirror::example_of(bug.suite, seed, bug.example);
         let run = |seed| violation(example(seed).arg(bug.name));
         let is_found = |seed: &u64| run(*seed).is_some_and(|it| it.starts_with(bug.violates));
         let seed = (0..mirror::EXAMPLE_SEEDS).map(|it| it * mirror::SIZE_PERIOD).find(is_found);

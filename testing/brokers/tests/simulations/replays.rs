@@ -34,6 +34,7 @@ fn a_seed_with_a_bucket_replays_exactly() {
 #[test]
 fn a_seed_of_two_clusters_replays_exactly() {
     on_all_cores(3..8, |seed| _ = replay(mirror::example(seed, "ambush,split,reverse,promote")));
+    on_all_cores(0..2, |seed| _ = replay(mirror::example_of("regions", seed, "kill,lose-region")));
 }
 
 #[test]
