@@ -57,15 +57,23 @@ impl Log {
             || (is_tiered && offset < self.local_start_offset())
     }
 
-    /// Removes the records from `offset` on, and keeps all of them in quarantined files. If the
-    /// rest [depends on them](Self::depends_on_tail), it is quarantined too, and the log is left
-    /// empty and incomplete. Blocks.
+    /// The first offset that a cut at `offset` must keep: a transaction that is open there loses
+    /// its marker, and with it its earlier records. Zero if the producers cannot be read. Blocks.
+    pub fn first_affected_by_cut(&self, offset: Offset) -> Offset {
+        let producers = self.reader().producers_at(offset.max(self.local_start_offset()));
+        producers.map_or(Offset::ZERO, |it| it.first_open_offset().unwrap_or(offset).min(offset))
+    }
+
+    /// Removes the records from `offset` on, and keeps them in quarantined files, with their
+    /// [whole transactions](Self::first_affected_by_cut). If the rest
+    /// [depends on them](Self::depends_on_tail), it is quarantined too, and the log is left empty
+    /// and incomplete. Blocks.
     ///
     /// # Errors
     /// When the disk fails or is full. No record is removed before it is kept.
     pub fn cut_tail(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         if !self.depends_on_tail(offset) {
-            self.quarantine(offset, self.log_end_offset(), now)?;
+            self.quarantine(self.first_affected_by_cut(offset), self.log_end_offset(), now)?;
             return self.truncate_to(offset, now);
         }
         self.quarantine(Offset::ZERO, self.log_end_offset(), now)?;

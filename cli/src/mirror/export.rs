@@ -32,7 +32,8 @@ pub struct Export {
     /// replica of each partition.
     #[arg(required = true, value_name = "FILE|DIRECTORY")]
     paths: Vec<PathBuf>,
-    /// Leaves out earlier records. The files of a compacted topic can contain its whole log.
+    /// Leaves out earlier records, which the other cluster has, unless their transaction was still
+    /// open at this offset.
     #[arg(long, value_name = "OFFSET")]
     from_offset: Option<i64>,
     /// Also prints the records of aborted transactions, with a mark.
@@ -56,8 +57,8 @@ struct Truncation {
 /// The files of each truncation, whose names sort by offset.
 type QuarantinedFiles = OrdMap<Truncation, OrdSet<PathBuf>>;
 
-/// Whether a transaction is committed, by producer and the offset of its marker.
-type Outcomes = OrdMap<(ProducerId, Offset), bool>;
+/// Whether a transaction is committed, by producer and the leader epoch and offset of its marker.
+type Outcomes = OrdMap<(ProducerId, LeaderEpoch, Offset), bool>;
 
 /// The offsets of a partition that have been read. Files can overlap, and a leader epoch with an
 /// offset names one record. Maps an epoch and the start of a range to its end.
@@ -96,14 +97,14 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
     }
     require_one_replica(&files, arguments.from_offset.is_some())?;
     let (mut out, mut counts) = (BufWriter::new(out), RecordCounts::default());
-    let mut read: OrdMap<(&str, PartitionIndex), ReadOffsets> = OrdMap::new();
+    let mut read: OrdMap<(&str, PartitionIndex), (ReadOffsets, Outcomes)> = OrdMap::new();
     let mut damage = Vec::new();
     for (truncation, paths) in &files {
-        let read = read.entry((&truncation.topic, truncation.partition)).or_default();
-        let mut outcomes = Outcomes::new();
+        // A tiered log keeps its local records, with their markers, before the uploaded ones.
+        let (read, outcomes) = read.entry((&truncation.topic, truncation.partition)).or_default();
         // The second pass reports damage.
         let _ = for_each_batch(paths, &mut |batch| {
-            let key = (batch.producer_id(), batch.base_offset());
+            let key = (batch.producer_id(), batch.leader_epoch(), batch.base_offset());
             outcomes.extend(marker_type(batch).map(|kind| (key, kind == ControlType::Commit)));
             Ok(())
         });
@@ -111,7 +112,7 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> CliResult {
             if !read.insert(batch.leader_epoch(), batch.base_offset()..batch.next_offset()) {
                 return Ok(());
             }
-            print_batch(arguments, truncation, batch, &outcomes, &mut counts, &mut out)
+            print_batch(arguments, truncation, batch, outcomes, &mut counts, &mut out)
         })?;
         damage.extend(found);
     }
@@ -260,13 +261,18 @@ fn print_batch(
     counts: &mut RecordCounts,
     out: &mut impl Write,
 ) -> CliResult {
-    let from = Offset(arguments.from_offset.unwrap_or(0));
+    let producer = batch.producer_id();
+    let marker = outcomes.range((producer, batch.leader_epoch(), batch.base_offset())..).next();
+    let marker = marker.filter(|(key, _)| key.0 == producer);
+    let mut from = Offset(arguments.from_offset.unwrap_or(0));
+    // The other cluster has these records without their marker, so a failover has aborted them.
+    if batch.attributes().is_transactional() && marker.is_none_or(|(key, _)| key.2 >= from) {
+        from = Offset::ZERO;
+    }
     if batch.attributes().is_control() || batch.last_offset() < from {
         return Ok(());
     }
-    let producer = batch.producer_id();
-    let later = (producer, batch.base_offset())..=(producer, Offset(i64::MAX));
-    let mark = match outcomes.range(later).next() {
+    let mark = match marker {
         _ if !batch.attributes().is_transactional() => None,
         Some((_, true)) => None,
         Some((_, false)) => Some(Uncommitted::Aborted),

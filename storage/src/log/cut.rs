@@ -51,6 +51,11 @@ impl ProducerSnapshot {
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.0.active()
     }
+
+    /// Returns the first offset of the earliest open transaction.
+    pub fn first_open_offset(&self) -> Option<Offset> {
+        self.producers().iter().filter_map(|it| it.transaction_start_offset).min()
+    }
 }
 
 /// The point at which a tiered log continues after the records of the remote tier.

@@ -110,7 +110,8 @@ async fn a_failover_names_torn_transactions_and_the_lost_records_can_be_exported
     let (east, west) = linked();
     let producer = transactional_producer(&connect(&east.process.address).await, "p").await;
     write_transaction(&producer, "torn", &["a", "b"]).await;
-    await_records(&west, "a", "1\n2\ntorn\n");
+    east.run_with_input("topic produce a", "shared\n");
+    await_records(&west, "a", "1\n2\ntorn\nshared\n");
     west.run("mirror pause l --topic a");
     producer.commit_transaction().await.unwrap();
     write_transaction(&producer, "aborted", &["a"]).await;
@@ -125,13 +126,13 @@ async fn a_failover_names_torn_transactions_and_the_lost_records_can_be_exported
     west.assert_prints("mirror failover l", &["nothing to do", "Torn transactions"]);
 
     east.run(&format!("mirror reverse back --from {}", west.process.address));
-    let tail = &catch_up(&east, "back")["topics"][0]["partitions"][0]["kept_tail"];
+    catch_up(&east, "back");
     east.run("mirror verify back");
-    let files = tail["files"].as_object().and_then(|files| files.values().next()).unwrap();
-    let export = format!("mirror export {}", files[0].as_str().unwrap());
-    let lines = stdout_of(&mut milena_line(&export));
+    let status = east.run("mirror status back");
+    let export = status.split('`').find(|it| it.starts_with("milena mirror export")).unwrap();
+    let lines = stdout_of(&mut milena_line(export.trim_start_matches("milena ")));
     west.run_with_input("topic produce a --input json", lines);
-    assert_eq!(west.run("topic consume a --committed -e"), "1\n2\nlost\n");
+    assert_eq!(west.run("topic consume a --committed -e"), "1\n2\nshared\ntorn\nlost\n");
 }
 
 #[test]

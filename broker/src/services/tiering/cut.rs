@@ -125,7 +125,7 @@ fn transaction_of(producer: &ActiveProducer) -> (ProducerId, Option<Offset>) {
 }
 
 /// Loads the state at a batch boundary of the manifest.
-async fn load_cut(
+pub(super) async fn load_cut(
     tiering: &Tiering,
     log: &RemoteLog,
     manifest: &Manifest,

@@ -9,6 +9,7 @@ use milena_protocol::record::run::Batches;
 use milena_runtime::system::clock::WallClock;
 use milena_tier::TierWriter;
 
+use super::cut::load_cut;
 use super::error::{TieringError, on_disk};
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
@@ -23,12 +24,10 @@ pub(super) async fn follow_cut(
 ) -> Result<(), TieringError> {
     let manifest = Arc::clone(writer.manifest());
     let last_epoch = manifest.epochs.last().map_or(LeaderEpoch::NONE, |last| last.epoch);
-    let cut = log.partition.pending_cut();
-    let Some(cut) = cut.filter(|cut| cut.applies_to(manifest.end_offset, last_epoch)) else {
+    let Some(cut) = log.partition.pending_cut() else { return Ok(()) };
+    keep_on_disk(tiering, log, &manifest, cut.offset).await?;
+    if !cut.applies_to(manifest.end_offset, last_epoch) {
         return Ok(());
-    };
-    if log.partition.is_blank() {
-        keep_on_disk(tiering, log, &manifest, cut.offset).await?;
     }
     // The tail may have superseded earlier records, which compaction has removed.
     let policy = tiering.resolve(|it| it.topic(log.partition.topic(), topic_keys::CLEANUP_POLICY));
@@ -40,15 +39,26 @@ pub(super) async fn follow_cut(
     Ok(())
 }
 
-/// Quarantines the uploaded records from `next` on, which may have left every disk.
+/// Quarantines the uploaded records that may have left every disk: those from `cut` on, and those
+/// of the transactions that are open there.
 async fn keep_on_disk(
     tiering: &Tiering,
     log: &RemoteLog,
     manifest: &Manifest,
-    next: Offset,
+    cut: Offset,
 ) -> Result<(), TieringError> {
-    let (mut next, now) = (next.max(manifest.log_start), WallClock.now());
-    while next < manifest.end_offset {
+    let missing_end = match log.partition.is_blank() {
+        true => manifest.end_offset,
+        false => manifest.end_offset.min(log.partition.reader().offsets().local_start_offset),
+    };
+    let mut first = cut.min(missing_end);
+    let may_have_open = log.partition.is_blank() || log.partition.has_undecided_records();
+    if may_have_open && first > manifest.log_start {
+        let producers = load_cut(tiering, log, manifest, first).await?.producers;
+        first = producers.first_open_offset().unwrap_or(first);
+    }
+    let (mut next, now) = (first.max(manifest.log_start), WallClock.now());
+    while next < missing_end {
         let slice = tiering.bucket()?.reader.read(manifest, next, READ_BYTES).await?;
         let records = slice.map(|slice| slice.records).unwrap_or_default();
         let mut batches = Batches::new(&records);

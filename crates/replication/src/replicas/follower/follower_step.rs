@@ -325,10 +325,12 @@ impl<'a> FollowerStep<'a> {
     #[cold]
     fn quarantine_from(&mut self, offset: Offset) -> Result<(), StepEnd> {
         let high_watermark = self.log.high_watermark();
-        let kept = self.log.quarantine_from(offset, self.time.appended_at);
+        let has_missed_cut = self.mirror.is_linked && offset < high_watermark;
+        let first = if has_missed_cut { self.log.first_affected_by_cut(offset) } else { offset };
+        let kept = self.log.quarantine_from(first, self.time.appended_at);
         let Some(kept) = kept.map_err(|error| self.storage_failed(&error))? else { return Ok(()) };
         let (partition, directory) = (self.partition(), self.log.path().display());
-        let (from, last) = (kept.from, kept.end.plus(-1));
+        let (from, last) = (kept.from.max(offset), kept.end.plus(-1));
         if self.following.machine.as_ref().is_some_and(|it| it.has_invalid_epoch()) {
             warn!(
                 %partition, %directory,
