@@ -63,6 +63,7 @@ impl Candidate<'_> {
             name: self.topic.name.to_string(),
             topic_id: id.map(|id| id.to_string()).unwrap_or_default(),
             upstream: upstream.take(100).map(sentence).collect(),
+            failover_epoch: self.linkage.and_then(|it| it.mirror.as_ref()?.failover_epoch()),
         }
     }
 

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::mirror::{epochs, ledger};
 use milena_cluster::tier::BucketOwner;
 use milena_coordinators::group::{GroupRequest, GroupRequestContext};
 use milena_protocol::api::describe_groups::{DescribeGroupsGroup, DescribeGroupsRequest};
@@ -11,6 +13,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_replication::replicas::partition::{AckRequirement, Partition, ProduceError};
+use milena_replication::replicas::planted::MirrorBug;
 use milena_runtime::system::clock::WallClock;
 use milena_schemas::registry::{
     Change, Decision, IdEvidence, NewRecord, Registry, RegistryError, Response, code,
@@ -121,6 +124,7 @@ impl SchemaRegistry {
     ) -> Result<Decision, RegistryError> {
         let owner = BucketOwner::of(&self.resources.metadata.image());
         evidence.restores = owner.map_or(0, |owner| owner.incarnation);
+        evidence.failovers = failover_count(&self.resources.metadata.image());
         let own = self.status.lock().evidence.highest_ids.clone();
         evidence.add(own.iter().map(|(context, id)| (context.as_str(), *id)));
         self.work(move |service, work| {
@@ -170,6 +174,17 @@ impl SchemaRegistry {
             ErrorCode::NONE | ErrorCode::GROUP_ID_NOT_FOUND => Ok(group),
             code => Err(code),
         }
+    }
+}
+
+/// Returns [`IdEvidence::failovers`]. The first stands for a source that has created `_schemas`
+/// while its link was down.
+fn failover_count(image: &MetadataImage) -> u32 {
+    let entry = image.topic(TOPIC).and_then(|topic| ledger::topic(image, topic.id()));
+    match entry {
+        _ if MirrorBug::SchemaIdsNotSkipped.is_planted() => 0,
+        Some(entry) => entry.failover_epoch().map_or(0, |it| 1 + epochs::promotion_count(it)),
+        None => ledger::topics(image).any(|(_, it)| it.failover_epoch().is_some()).into(),
     }
 }
 

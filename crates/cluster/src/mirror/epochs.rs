@@ -24,6 +24,11 @@ pub fn promoted(highest: LeaderEpoch) -> LeaderEpoch {
     LeaderEpoch(highest.0.saturating_add(PROMOTION_DISTANCE))
 }
 
+/// The most promotions that a log can have had up to `epoch`. Each one raises this number.
+pub fn promotion_count(epoch: i32) -> u32 {
+    (epoch / PROMOTION_DISTANCE).unsigned_abs()
+}
+
 /// Whether a former source can follow a topic that was promoted in `promoted`. Otherwise both may
 /// have written different records in one epoch.
 pub fn may_reverse(highest: LeaderEpoch, promoted: LeaderEpoch) -> bool {

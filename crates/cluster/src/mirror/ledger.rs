@@ -51,6 +51,8 @@ pub struct SourceTopic {
     pub topic_id: String,
     /// The ids of the clusters that it is a mirror of in turn.
     pub upstream: Vec<String>,
+    /// Its [`MirroredTopic::failover_epoch`], if it was a mirror itself.
+    pub failover_epoch: Option<i32>,
 }
 
 impl SourceTopic {
@@ -176,6 +178,12 @@ impl MirroredTopic {
     /// Whether it rejects writes.
     pub fn is_mirror(&self) -> bool {
         self.phase.promotion().is_none()
+    }
+
+    /// The epoch of the last failover that this log has gone through, in any cluster.
+    pub fn failover_epoch(&self) -> Option<i32> {
+        let failover = self.phase.promotion().filter(|it| it.is_failover);
+        failover.map(|it| it.epoch).or(self.source.failover_epoch)
     }
 
     pub fn pending_cut(&self, partition: i32) -> Option<TailCut> {

@@ -18,8 +18,10 @@ use super::state::{
 use super::version::Version;
 use crate::stored::record::{NOOP, SCHEMA, SchemaRecord, json_bytes, key_bytes};
 
-/// The number of ids that a restore skips.
+/// The number of ids that a restore or a failover skips.
 const RESTORE_GAP: u32 = 1_000_000;
+/// The most failovers that one gap accounts for. Their number is only an upper bound.
+const MAX_FAILOVERS: u32 = 100;
 /// The most ids that missing offsets skip. A restore may lose the record of that, so it skips more.
 const MAX_OFFSET_GAP: u32 = RESTORE_GAP / 2;
 /// The ids that are skipped beyond those that a node had replayed before they were lost.
@@ -32,6 +34,9 @@ const MAX_CONTEXTS: usize = 1_000;
 pub struct IdEvidence {
     /// How often the cluster was restored from its bucket.
     pub restores: u32,
+    /// Grows by at least one with each failover of `_schemas`, in any cluster.
+    #[serde(default)]
+    pub failovers: u32,
     /// The highest id of each context in a log that was truncated or deleted since.
     pub highest_ids: OrdMap<String, u32>,
 }
@@ -82,12 +87,14 @@ pub(super) struct Batch<'a> {
 impl<'a> Batch<'a> {
     pub fn new(registry: &'a Registry, evidence: &'a IdEvidence) -> Self {
         let restores = evidence.restores.saturating_sub(registry.restores);
+        let failovers = evidence.failovers.saturating_sub(registry.failovers).min(MAX_FAILOVERS);
         let unknown = u32::try_from(registry.unknown_offsets).unwrap_or(u32::MAX);
         let margin = if evidence.shows_loss(registry) { LOSS_MARGIN } else { 0 };
         Self {
             registry,
             evidence,
             gap: restores
+                .saturating_add(failovers)
                 .saturating_mul(RESTORE_GAP)
                 .saturating_add(unknown.min(MAX_OFFSET_GAP) + margin),
             records: Vec::new(),
@@ -186,7 +193,12 @@ impl<'a> Batch<'a> {
 
     /// Returns the records of a change; none if it changes nothing.
     pub fn finish(self, response: Response) -> Decision {
-        let needs_checkpoint = self.replaces_records || self.gap > 0 || self.takes_reserved_id();
+        // The restores of a mirror's source would hide as many of this cluster's.
+        let has_foreign_restores = self.registry.restores > self.evidence.restores;
+        let needs_checkpoint = has_foreign_restores
+            || self.replaces_records
+            || self.gap > 0
+            || self.takes_reserved_id();
         match needs_checkpoint && !self.records.is_empty() {
             true => self.with_checkpoint(response),
             false => Decision { records: self.records, response },
@@ -221,7 +233,9 @@ impl<'a> Batch<'a> {
             highest_ids.insert(context.to_owned(), highest);
         }
         let floor = self.registry.id_floor.saturating_add(self.gap).min(MAX_ID);
-        let checkpoint = IdCheckpoint { highest_ids, floor, restores: self.evidence.restores };
+        let failovers = Some(self.evidence.failovers).filter(|count| *count > 0);
+        let checkpoint =
+            IdCheckpoint { highest_ids, floor, restores: self.evidence.restores, failovers };
         let key = key_bytes(NOOP, CHECKPOINT_SUBJECT, None);
         records.extend(self.records);
         records.push(NewRecord { key, value: Some(json_bytes(&checkpoint)) });

@@ -272,11 +272,14 @@ impl Registry {
     }
 
     fn apply_checkpoint(&mut self, checkpoint: Option<IdCheckpoint>) {
-        let Some(IdCheckpoint { highest_ids, floor, restores }) = checkpoint else { return };
+        let Some(IdCheckpoint { highest_ids, floor, restores, failovers }) = checkpoint else {
+            return;
+        };
         for (context, id) in highest_ids {
             self.note_id(&context, id.min(MAX_ID), false);
         }
         (self.id_floor, self.restores) = (self.id_floor.max(floor), restores);
+        self.failovers = failovers.unwrap_or(0);
         self.unknown_offsets = 0;
     }
 

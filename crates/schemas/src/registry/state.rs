@@ -51,6 +51,7 @@ pub struct Registry {
     pub(super) contexts: NameMap<ContextIds>,
     pub(super) id_floor: u32,
     pub(super) restores: u32,
+    pub(super) failovers: u32,
     /// The offsets since the last checkpoint that may have had an id which is not known.
     pub(super) unknown_offsets: u64,
     pub(super) missing_offsets: u64,
@@ -82,6 +83,9 @@ pub(super) struct IdCheckpoint {
     pub floor: u32,
     /// The number of restores from a bucket whose lost ids have been skipped.
     pub restores: u32,
+    /// The same for failovers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failovers: Option<u32>,
 }
 
 /// The latest record of a key cannot be used.

@@ -125,6 +125,61 @@ fn mirrored_schemas_are_read_only_and_their_ids_go_on_after_a_promotion() {
     assert_contains(&register(old, "a", 4).to_string(), &["read-only"]);
 }
 
+fn register_id(cluster: &Cluster, index: usize) -> u64 {
+    until_some("a schema id", || register(cluster.nodes[0].process(), "a", index).as_u64())
+}
+
+/// Two registries after a failover, and the id of the schema that only the first has.
+fn lose_schema(copied: usize) -> (Cluster, Cluster, u64) {
+    let [old, new] = [(); 2].map(|()| start(1, &[REGISTRY]));
+    old.create("t", 1, 1, &[]);
+    let link = Link::create(&new, from(&old));
+    link.until_copied("t", write(&old, "t", "a=1") + 1);
+    for index in 0..copied {
+        register_id(&old, index);
+        link.until_progress("_schemas", "a schema", |it| it.committed_offset > 0);
+    }
+    link.pause(if copied > 0 { "_schemas" } else { "t" });
+    let lost = register_id(&old, 10);
+    link.fail_over("t");
+    (old, new, lost)
+}
+
+#[test]
+fn a_failover_skips_the_ids_of_lost_schemas_once() {
+    for copied in [0, 1] {
+        let (_old, mut new, lost) = lose_schema(copied);
+        let next = register_id(&new, 11);
+        assert!(next > lost, "id {next} is assigned again, with {copied} schemas copied");
+        new.node(1).restart();
+        assert_eq!(register_id(&new, 12), next + 1);
+    }
+}
+
+#[test]
+fn a_second_failover_skips_the_ids_that_the_first_has_skipped_to() {
+    let (mut old, new, _) = lose_schema(1);
+    let back = Link::reverse(&old, &new);
+    until_equal(&new, &old, "_schemas");
+    back.pause("_schemas");
+    let lost = register_id(&new, 11);
+    back.fail_over("_schemas");
+    old.node(1).restart();
+    assert!(register_id(&old, 12) > lost);
+}
+
+#[test]
+fn a_former_source_skips_the_ids_that_its_reversal_has_removed() {
+    let (mut old, new, lost) = lose_schema(1);
+    Link::reverse(&old, &new);
+    until_equal(&new, &old, "_schemas");
+    old.node(1).restart();
+    let (topics, fence) = (Vec::new(), FenceMethod::ReadOnly);
+    let back = Link::at(&old.nodes[0].process().address);
+    back.execute(MirrorCommand::Promote { link: NAME.into(), topics, fence });
+    assert!(register_id(&old, 11) > lost);
+}
+
 #[test]
 fn the_end_of_a_chain_follows_a_failover_in_the_middle_and_a_circle_is_skipped() {
     let ((first, middle, link), last) = (mirrored(&[]), start(1, &[]));
