@@ -74,8 +74,9 @@ Open transactions are aborted. Repeat the command to see its report again.")]
 Example:
   milena mirror reverse west --from west1:9092 --bootstrap east1:9092
 
-It runs against the former source. Records that only this cluster has are moved into quarantined
-files, which `milena mirror export` reads.")]
+It runs against the former source, and prints its plan first. Options that you omit are inherited
+from the former link. Open transactions are aborted, and records that only this cluster has are
+moved into quarantined files, which `milena mirror export` reads.")]
     Reverse(setup::Reverse),
     /// Read the topics in both clusters and compare them batch by batch. Fails unless all is equal.
     #[command(after_help = "\

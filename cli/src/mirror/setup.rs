@@ -85,16 +85,29 @@ pub fn alter(arguments: &Alter, out: &mut impl Write) -> CliResult {
 
 pub fn reverse(arguments: &Reverse, out: &mut impl Write) -> CliResult {
     let Reverse { from, settings, link, confirmation } = arguments;
-    warn(
-        "a reversal removes the records that the other cluster lacks, and keeps them in \
-         quarantined files. Stop the producers and consumers of this cluster first",
-    );
-    if !settings.dry_run {
-        let question =
-            format!("Follow {from}, make the topics read-only and quarantine what differs");
-        confirmation.confirm(&link.connect, &question)?;
+    let planned = execute(Change::Reverse, link, Some(from), settings, true)?;
+    if !planned.is_changed || settings.dry_run {
+        if !link.json {
+            write_plan(&planned, out)?;
+        }
+        return write_setup(Change::Reverse, link, &planned, settings.dry_run, out);
     }
+    // Where the question is asked, even if the output is redirected.
+    write_plan(&planned, &mut std::io::stderr())?;
+    reasons(&planned.skipped_topics).for_each(|line| warn(&format!("not copied: {line}")));
+    planned.warnings.iter().for_each(|line| warn(line));
+    warn("stop the producers and consumers of this cluster first");
+    confirmation.confirm(&link.connect, &format!("Follow {from} with this plan"))?;
     run(Change::Reverse, link, Some(from), settings, out)
+}
+
+/// Prints all lines, because any of them may give up records.
+fn write_plan(setup: &LinkSetup, out: &mut dyn Write) -> CliResult {
+    if !setup.plan.is_empty() {
+        let lines = Vec::from_iter(setup.plan.iter().cloned().map(printable));
+        writeln!(out, "The reversal will:\n  {}\n", lines.join("\n  "))?;
+    }
+    Ok(())
 }
 
 fn run(
@@ -104,8 +117,19 @@ fn run(
     settings: &LinkArguments,
     out: &mut impl Write,
 ) -> CliResult {
-    let (name, options, is_dry_run) = (&link.name, settings.options(from), settings.dry_run);
-    let setup = link.connect.run(async |admin| {
+    let setup = execute(change, link, from, settings, settings.dry_run)?;
+    write_setup(change, link, &setup, settings.dry_run, out)
+}
+
+fn execute(
+    change: Change,
+    link: &LinkTarget,
+    from: Option<&str>,
+    settings: &LinkArguments,
+    is_dry_run: bool,
+) -> CliResult<LinkSetup> {
+    let (name, options) = (&link.name, settings.options(from));
+    link.connect.run(async |admin| {
         let mut notice = ProgressNotice::new();
         let progress = &mut |text: &str| notice.update(text);
         let operation = async {
@@ -119,19 +143,19 @@ fn run(
         };
         let operation = await_controller(&admin, operation);
         await_step("waiting for the brokers and the source", operation).await
-    })?;
-    if link.json {
-        return Ok(write_json(&setup, out)?);
-    }
-    write_setup(change, &setup, is_dry_run, out)
+    })
 }
 
 fn write_setup(
     change: Change,
+    link: &LinkTarget,
     setup: &LinkSetup,
     is_dry_run: bool,
     out: &mut impl Write,
 ) -> CliResult {
+    if link.json {
+        return Ok(write_json(setup, out)?);
+    }
     let name = &setup.link;
     let outcome = match (change, setup.is_changed, is_dry_run) {
         (Change::Reverse, false, _) => "is reversed already, so there is nothing to do",

@@ -168,6 +168,24 @@ pub struct SourceCheck {
     pub warnings: Vec<String>,
     /// The source's SCRAM users that have no password in this cluster. Passwords cannot be copied.
     pub users_without_password: Vec<String>,
+    /// Only for [`CheckScope::Reversal`], and not from release 0.4.0.
+    pub reversal: Option<ReversalCheck>,
+}
+
+/// What a reversal of the selected topics would do, and what it waits for.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReversalCheck {
+    /// The settings that the link inherits.
+    pub settings: LinkSettings,
+    /// Why those are not the settings of the link that it reverses.
+    pub settings_warning: Option<String>,
+    /// What it truncates, deletes and takes over with the requested settings, one line each.
+    pub plan: Vec<String>,
+    /// The transactional ids that have an undecided transaction in the topics.
+    pub open_transactions: Vec<String>,
+    /// Why a topic may still lack the marker of a transaction.
+    pub wait: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

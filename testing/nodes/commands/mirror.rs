@@ -135,6 +135,79 @@ async fn a_failover_names_torn_transactions_and_the_lost_records_can_be_exported
     assert_eq!(west.run("topic consume a --committed -e"), "1\n2\nshared\ntorn\nlost\n");
 }
 
+fn reverse(link: &str, promoted: &Broker) -> String {
+    format!("mirror reverse {link} --from {}", promoted.process.address)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_is_open_during_a_reversal_cannot_commit() {
+    let (east, west) = linked();
+    let client = connect(&east.process.address).await;
+    let producer = transactional_producer(&client, "p").await;
+    write_transaction(&producer, "open", &["a"]).await;
+    await_records(&west, "a", "1\n2\nopen\n");
+    west.run("mirror failover l");
+    east.run("topic create own --partitions 1");
+    let unrelated = transactional_producer(&client, "q").await;
+    write_transaction(&unrelated, "kept", &["own"]).await;
+
+    let output = east.output(&reverse("back", &west));
+    assert!(producer.commit_transaction().await.is_err(), "a lost commit is acknowledged");
+    assert_exit(&output, 0, &["abort the open transaction of \"p\""]);
+    unrelated.commit_transaction().await.unwrap();
+    catch_up(&east, "back");
+    east.run("mirror verify back");
+}
+
+#[test]
+fn a_reversal_leaves_the_other_clusters_own_topics_alone() {
+    let (east, west) = (Broker::start(&[]), Broker::start(&[]));
+    east.run("topic create app1 --partitions 1");
+    west.run(&format!("mirror create l --from {} --topics app.* --groups g", east.process.address));
+    west.run("mirror promote l");
+    west.run("topic create app2 own --partitions 1");
+
+    let reversed = east.json(&reverse("back", &west));
+    assert_eq!(reversed["topics"], json!({"app1": 1, "app2": 1}));
+    assert_eq!(catch_up(&east, "back")["settings"]["groups"], json!(["g"]));
+    east.run("mirror promote back");
+    west.run_with_input("topic produce own", "1\n");
+}
+
+#[test]
+fn a_round_trip_keeps_the_archive_and_the_retention_of_both_clusters() {
+    let (east, west) = (Broker::start(&[]), Broker::start(&[]));
+    east.run("topic create a --partitions 1 --config retention.ms=3600000");
+    east.run_with_input("topic produce a", "x\n".repeat(100));
+    west.run(&format!("mirror create l --from {} --keep-history", east.process.address));
+    catch_up(&west, "l");
+    east.run("topic trim a --before 90");
+    west.run("mirror promote l");
+    east.run(&reverse("back", &west));
+    catch_up(&east, "back");
+    west.run("mirror delete l");
+    east.run("mirror promote back");
+
+    let without = format!("{} --keep-history=false --dry-run", reverse("l", &east));
+    let losses = ["delete offsets 0 to 89 of a-0", "change retention.ms of a from -1 to 3600000"];
+    west.assert_prints(&without, &losses);
+    west.run(&reverse("l", &east));
+    assert_eq!(catch_up(&west, "l")["settings"]["keeps_history"], true);
+    assert_eq!(west.run("topic consume a -e").lines().count(), 100);
+}
+
+#[test]
+fn the_plan_for_a_deleted_link_has_only_its_former_mirrors_and_changes_nothing() {
+    let (east, west) = linked();
+    west.run("mirror failover l");
+    west.run("mirror delete l");
+    west.run("topic create own --partitions 1");
+    east.run_with_input("topic produce a", "3\n4\n");
+    let plan = ["truncate a-0: offsets 2 to 3", "keep-history=true", "2 topics", "not inherited"];
+    east.assert_prints(&format!("{} --dry-run", reverse("back", &west)), &plan);
+    east.run_with_input("topic produce a", "5\n");
+}
+
 #[test]
 fn a_link_without_mirrors_neither_catches_up_nor_is_promoted() {
     let (source, destination) = (Broker::start(&[]), Broker::start(&[]));

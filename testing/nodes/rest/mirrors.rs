@@ -122,7 +122,13 @@ fn late_writes_after_a_failover_are_reported_and_kept_by_a_reversal() {
     let late = finding(&west, "warnings", "promoted topics with records at the former source");
     assert_eq!(late["which"], json!(["orders of link east: 1 offset"]));
 
-    let reversal = json!({"settings": {"bootstrap": west.process.address}});
+    let (from, cut) = (&west.process.address, "truncate orders-0: offsets 1 to 1");
+    let form = format!("name=west&from={from}");
+    assert_response(&east.submit("/console/cluster/reversal", &form), 400, cut);
+    let dry_run = json!({"settings": {"bootstrap": from}, "validate_only": true});
+    let planned = change(&east, "/links/west/mirrors:reverse", &dry_run, 200);
+    assert_contains(&planned["plan"].to_string(), &[cut]);
+    let reversal = json!({"settings": {"bootstrap": from}});
     change(&east, "/links/west/mirrors:reverse", &reversal, 200);
     until("the tail is listed", || {
         let page = east.page("/console/cluster/mirroring/west");

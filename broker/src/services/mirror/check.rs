@@ -15,15 +15,15 @@ use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_protocol::partition::TopicPartition;
 use milena_protocol::record::batch::MAGIC_POSITION;
-use milena_reports::mirror::{CheckRequest, CheckScope, CheckedTopic, SourceCheck};
+use milena_reports::mirror::{CheckRequest, CheckScope, CheckedTopic, ReversalCheck, SourceCheck};
 use tokio::time::timeout;
 
 use super::candidate::{Candidate, select_topics};
 use super::coordinator::{find_denied, read_groups};
-use super::reversal;
 use super::source::{self, EARLIEST, MIN_FETCH_VERSION, sentence};
 use super::state::Mirrors;
 use super::view::LinkView;
+use super::{reversal, reversal_plan};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the first batches of partitions are read. A partition that is left out stops later if
@@ -156,7 +156,11 @@ impl Mirrors {
             );
         }
         if request.scope == CheckScope::Reversal {
-            reversal::find_restarts(self, (client, &metadata), check).await?;
+            let (settings, settings_warning) =
+                reversal::inherit(&connection, &image, &linkage, request, check).await?;
+            let plan =
+                reversal_plan::plan(self, &image, (client, &metadata), request, check).await?;
+            check.reversal = Some(ReversalCheck { settings, settings_warning, ..plan });
         }
         // Milena has never stored the old formats.
         if !check.is_milena {

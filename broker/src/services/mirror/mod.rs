@@ -20,6 +20,7 @@ mod metrics;
 mod rejection;
 mod report;
 mod reversal;
+mod reversal_plan;
 mod source;
 mod state;
 mod view;

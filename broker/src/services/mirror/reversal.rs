@@ -1,19 +1,25 @@
-//! Checks which topics here can follow their former mirrors.
+//! Checks which topics here can follow their former mirrors, and with which settings.
 
-use std::fmt::Display;
-
-use milena_client::client::{Client, Topics};
-use milena_client::metadata::Metadata;
+use milena_base::collections::OrdMap;
+use milena_client::connection::Connection;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::commands::ReversedTopic;
-use milena_cluster::mirror::{epochs, ledger};
-use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
-use milena_protocol::partition::TopicPartition;
-use milena_reports::mirror::SourceCheck;
+use milena_cluster::mirror::epochs;
+use milena_cluster::mirror::inheritance::{self, FormerMirror};
+use milena_cluster::mirror::ledger::{self, MirroredTopic, TopicLinkage};
+use milena_cluster::mirror::settings::LinkSettings;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, NodeId};
+use milena_replication::replicas::planted::MirrorBug;
+use milena_reports::mirror::{CheckRequest, MirrorsQuery, SourceCheck};
+use milena_reports::status::query_over;
 
 use super::candidate::Candidate;
-use super::source::{EARLIEST, LATEST, read_offsets, sentence};
-use super::state::Mirrors;
+use super::source::sentence;
+
+const NOT_INHERITED: &str = "The former link's settings are not inherited: it is deleted, there \
+    are several, or the other cluster denies DESCRIBE on the cluster. Give its options, such as \
+    --topics and --acls, or select one link's topics.";
 
 /// If the source's topic was a mirror of one here, returns that one's name, and the evidence for
 /// reversing it or why it cannot be reversed.
@@ -52,54 +58,55 @@ pub(super) fn evidence(
             promoted_at: Some(promotion.at),
             source_epoch: candidate.topic.partitions.iter().map(|it| it.leader_epoch.0).max()?,
             restarted: Vec::new(),
+            is_fenced: is_following || ledger::fence(image, local.id()).is_some(),
         }),
     };
     Some((local.name().to_string(), reversed))
 }
 
-/// Finds the partitions that share no record with the source, so that no leader epoch can show
-/// where they have diverged. They are quarantined whole.
-pub(super) async fn find_restarts(
-    mirrors: &Mirrors,
-    (client, metadata): (&Client, &Metadata),
-    check: &mut SourceCheck,
-) -> Result<(), String> {
-    let reversed = check.topics.iter().filter(|(_, topic)| topic.reversed.is_some());
-    let (their_names, own_names): (Vec<&str>, Vec<&str>) =
-        reversed.map(|(name, topic)| (name.as_str(), topic.mirror.as_str())).unzip();
-    let local = mirrors.brokers.client().await.map_err(local_failure)?;
-    let own = local.refresh(Topics::Named(&own_names), false).await.map_err(local_failure)?;
-    let their_starts = read_offsets(client, metadata, &their_names, EARLIEST).await?;
-    let own_starts =
-        read_offsets(&local, &own, &own_names, EARLIEST).await.map_err(local_failure)?;
-    let own_ends = read_offsets(&local, &own, &own_names, LATEST).await.map_err(local_failure)?;
-    let image = mirrors.metadata.image_owned();
-    for (name, topic) in &mut check.topics {
-        let Some(reversed) = &mut topic.reversed else { continue };
-        let is_fenced = Uuid::parse(&reversed.topic_id).and_then(|id| ledger::fence(&image, id));
-        let is_fenced = is_fenced.is_some_and(|fence| fence.cluster_id == check.cluster_id);
-        for index in 0..image.topic(&topic.mirror).map_or(0, |it| it.partition_count()) {
-            let at = |name: &str| TopicPartition::new(name, PartitionIndex(index));
-            let (Some((their_start, epoch)), Some((start, _)), Some((end, _))) = (
-                their_starts.get(&at(name)),
-                own_starts.get(&at(&topic.mirror)),
-                own_ends.get(&at(&topic.mirror)),
-            ) else {
-                topic.problem = Some(format!("partition {index} has no leader; try again"));
-                break;
-            };
-            let has_expired = *their_start > Offset::ZERO && epoch.0 >= reversed.promoted_epoch;
-            let is_restarted = match has_expired {
-                true => end != their_start || !(is_fenced || start == end),
-                false => start == end && !is_fenced,
-            };
-            reversed.restarted.extend((is_restarted && end.0 > 0).then_some((index, end.0)));
-        }
-        topic.reversed.take_if(|_| topic.problem.is_some());
+/// Returns the settings for a link that reverses the checked topics, and a warning if the former
+/// link's are unknown. A link that has mirrors keeps its own, and adds the topics.
+pub(super) async fn inherit(
+    source: &Connection,
+    image: &MetadataImage,
+    linkage: &OrdMap<String, TopicLinkage>,
+    request: &CheckRequest,
+    check: &SourceCheck,
+) -> Result<(LinkSettings, Option<String>), String> {
+    if MirrorBug::ReversalForgetsLink.is_planted() {
+        return Ok((request.settings.clone(), None));
     }
-    Ok(())
+    let their_links = match query_over(source, NodeId::NONE, &MirrorsQuery("")).await {
+        _ if !check.is_milena => OrdMap::new(),
+        Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+            OrdMap::new()
+        }
+        report => report.map_err(sentence)?.unwrap_or_default().links,
+    };
+    let (mut mirrors, mut is_archive) = (Vec::new(), false);
+    for (name, topic) in check.topics.iter().filter(|(_, it)| it.reversed.is_some()) {
+        let own = entry(image, &topic.mirror);
+        if own.as_ref().is_some_and(MirroredTopic::is_mirror) {
+            continue;
+        }
+        let earlier_link = own.and_then(|it| ledger::link(image, &it.link));
+        is_archive |= earlier_link.is_some_and(|it| it.settings.keeps_history);
+        let link = linkage.get(name).and_then(|it| their_links.get(&it.mirror.as_ref()?.link));
+        let link = link.map(|it| &it.link.settings);
+        mirrors.push(FormerMirror { name, local_name: &topic.mirror, link });
+    }
+    let known = ledger::link(image, &request.link).map(|it| it.settings);
+    let is_active = ledger::topics(image).any(|(_, it)| it.link == request.link && it.is_mirror());
+    let inherited = inheritance::inherit(&request.settings, &mirrors).filter(|_| !is_active);
+    let warning = (inherited.is_none() && !is_active).then(|| NOT_INHERITED.to_owned());
+    let by_name = || LinkSettings { topics: Vec::new(), ..request.settings.clone() };
+    let mut settings = inherited.or(known).unwrap_or_else(by_name);
+    inheritance::extend(&mut settings, &mirrors)?;
+    settings.keeps_history |= is_archive;
+    Ok((settings, warning))
 }
 
-fn local_failure(error: impl Display) -> String {
-    sentence(format_args!("a broker of this cluster, not of the source, fails: {error}; try again"))
+/// The ledger's entry for a topic of this cluster.
+pub(super) fn entry(image: &MetadataImage, topic: &str) -> Option<MirroredTopic> {
+    ledger::topic(image, image.topic(topic)?.id())
 }

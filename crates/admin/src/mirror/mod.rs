@@ -11,6 +11,7 @@ pub mod options;
 pub mod promote;
 pub mod read;
 pub mod repair;
+mod reversal;
 pub mod setup;
 pub mod status;
 mod switch;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_client::admin::Admin;
 use milena_cluster::metadata::image::{MILENA_VERSION, MIRROR_LEVEL};
-use milena_cluster::mirror::commands::{MirrorCommand, ReversedTopic};
+use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::settings::{LinkSettings, validate_link_name};
 use milena_reports::format::controls::escape_controls;
 use milena_reports::mirror::{CheckScope, SourceCheck};
@@ -17,6 +17,7 @@ use super::control::send;
 use super::merge::LinkReports;
 use super::options::LinkOptions;
 use super::read::{self, Pace, Progress, Urgency};
+use super::reversal::Reversal;
 use crate::error::OperationError;
 
 /// How long the coordinator may take for the next mirror, before a command stops waiting.
@@ -43,6 +44,8 @@ pub struct LinkSetup {
     pub users_without_password: Vec<String>,
     /// Whether all of `topics` exist.
     pub has_listed_topics: bool,
+    /// What a reversal truncates, deletes, takes over and aborts, one line each.
+    pub plan: Vec<String>,
 }
 
 /// Creates a link, and waits until it has created its mirrors.
@@ -120,10 +123,11 @@ pub async fn alter(
 }
 
 /// Makes topics of this cluster follow their former mirrors, which have been promoted in the
-/// cluster at `options.bootstrap`.
+/// cluster at `options.bootstrap`. Absent options are inherited from the link of those mirrors.
 ///
 /// # Errors
-/// As [`create`], and when no topic there was promoted from one here.
+/// As [`create`], and when no topic there was promoted from one here. If transactions do not end
+/// in time, the topics stay read-only.
 pub async fn reverse(
     admin: &Admin,
     link: &str,
@@ -135,22 +139,29 @@ pub async fn reverse(
     let known = reports.link(link);
     let current = known.as_ref().map(|it| it.ledger.value);
     let base = current.map(|it| it.link.settings.clone()).unwrap_or_default();
-    let settings = validated(link, options, base)?;
+    let all = LinkSettings { topics: vec![".*".to_owned()], excluded_topics: Vec::new(), ..base };
+    let settings = validated(link, options, all)?;
+    let mut reversal = Reversal { admin, reports: &reports, link, settings };
     progress("checking the source");
-    let check = check_source(admin, &reports, link, &settings, CheckScope::Reversal).await?;
+    let survey = reversal.check().await?;
     if let Some(current) = current {
-        require_source(link, &current.link.source_cluster_id, &check)?;
+        require_source(link, &current.link.source_cluster_id, &survey)?;
     }
     let entries = || current.into_iter().flat_map(|it| it.topics.values());
-    let mirrors: Vec<&String> =
-        entries().filter(|it| it.entry.is_mirror()).map(|it| &it.topic_id).collect();
-    let reversed = check.topics.values().filter_map(|topic| topic.reversed.clone());
-    let topics: Vec<ReversedTopic> =
-        reversed.filter(|topic| !mirrors.contains(&&topic.topic_id)).collect();
+    let mut check = survey.clone();
+    if !reversal.topics(&survey).is_empty() {
+        check = reversal.inherit(survey, options).await?;
+    }
+    if !is_dry_run {
+        reversal.end_transactions(&mut check, progress).await?;
+    }
+    let (topics, settings) = (reversal.topics(&check), reversal.settings);
     let setup = LinkSetup::of_check(link, check);
     if topics.is_empty() {
         return match &known {
-            Some(known) if !mirrors.is_empty() => Ok(LinkSetup::of_existing(known)),
+            Some(known) if entries().any(|it| it.entry.is_mirror()) => {
+                Ok(LinkSetup::of_existing(known))
+            }
             _ => Err(setup.nothing_to_reverse(entries().next().is_some())),
         };
     }
@@ -257,6 +268,7 @@ impl LinkSetup {
             source_cluster_id: check.cluster_id,
             is_milena: Some(check.is_milena),
             warnings: check.warnings,
+            plan: check.reversal.unwrap_or_default().plan,
             users_without_password: check.users_without_password,
             ..Self::default()
         };

@@ -103,6 +103,9 @@ pub struct ReversedTopic {
     /// The partitions that share no record with the source and start again, with their ends here.
     #[serde(default)]
     pub restarted: Vec<(i32, i64)>,
+    /// Whether the topic was read-only when this was read. It must then still be.
+    #[serde(default)]
+    pub is_fenced: bool,
 }
 
 /// A change that the coordinator of a link requests. Whatever the metadata has outdated is ignored.

@@ -199,7 +199,7 @@ pub struct ReadOnlyFence {
     pub cluster_id: String,
     /// Its link.
     pub link: String,
-    /// Its [`PromotionAttempt::id`].
+    /// Its [`PromotionAttempt::id`]; 0 if a reversal has placed the fence.
     pub attempt: i64,
 }
 

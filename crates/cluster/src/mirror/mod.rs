@@ -6,6 +6,7 @@
 //! | Module | Responsibility |
 //! | --- | --- |
 //! | [`settings`] | What an operator chooses for a link |
+//! | [`inheritance`] | What a reversal takes from the link that it reverses |
 //! | [`ledger`] | What the metadata holds |
 //! | [`commands`] | The changes that operators and a link's coordinator request |
 //! | [`epochs`] | How the leader epochs of two clusters stay comparable |
@@ -19,6 +20,7 @@
 pub mod barrier;
 pub mod commands;
 pub mod epochs;
+pub mod inheritance;
 pub mod ledger;
 pub mod name_selector;
 pub mod partition;

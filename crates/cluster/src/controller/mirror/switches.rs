@@ -120,6 +120,8 @@ impl<'a> LedgerEdit<'a> {
             self.set_topic(topic, &entry);
             if ledger::fence(self.image, topic.id()).is_some() {
                 self.records.push(ledger::fence_record(topic.id(), None));
+            } else if reversed.is_fenced {
+                return invalid(format!("Topic {name} was just released. Run the command again."));
             }
         }
         Ok(true)

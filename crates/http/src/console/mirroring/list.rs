@@ -6,6 +6,7 @@ use milena_admin::mirror::status::{FencedTopic, LinkStatus};
 use milena_protocol::ids::NodeId;
 
 use super::display::{format_age, lag_cells, link_path, state_badge};
+use super::reverse;
 use crate::console::cluster::header::{MIRRORING, cluster_page, unresponsive_alert};
 use crate::console::topics::header::topic_path;
 use crate::console::ui::format::number;
@@ -23,7 +24,11 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
             (section("Topics that another cluster has taken over", &html! {}, &fenced))
         }
     };
-    Ok(cluster_page(MIRRORING).command("milena mirror list").live().render(&context, &content))
+    Ok(cluster_page(MIRRORING)
+        .action(reverse::dialog(&context))
+        .command("milena mirror list")
+        .live()
+        .render(&context, &content))
 }
 
 fn links(query: &TableQuery, links: &[LinkStatus]) -> Markup {

@@ -4,3 +4,4 @@ pub mod actions;
 mod display;
 pub mod link;
 pub mod list;
+pub mod reverse;

@@ -90,7 +90,8 @@ pub async fn alter(
 /// Makes this cluster's topics mirrors of their promoted mirrors, and creates the link.
 ///
 /// Send it to the former source. Its records that the other cluster lacks are moved to quarantined
-/// files.
+/// files, and its open transactions are aborted. Absent settings are inherited from the former
+/// link. Send `validate_only` first, and read the `plan`.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/links/{link_name}/mirrors:reverse",
     operation_id = "reverseLink", tag = "Links", params(LinkPath), request_body = NewLinkSettings,
     responses((status = 200, description = "Begun or checked.", body = LinkSetup), Failure))]

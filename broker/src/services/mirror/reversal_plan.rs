@@ -1,0 +1,250 @@
+//! Compares both clusters before a reversal: what it truncates, deletes, takes over and aborts.
+
+use std::fmt::Display;
+
+use milena_base::collections::{OrdMap, OrdSet};
+use milena_client::ClientError;
+use milena_client::admin::{Admin, TransactionFilter};
+use milena_client::client::{Client, Topics};
+use milena_client::consumer::{Isolation, OffsetSpec};
+use milena_client::metadata::Metadata;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::mirror::{ledger, selection};
+use milena_protocol::api::offset_for_leader_epoch::{
+    OffsetForLeaderEpochPartition, OffsetForLeaderEpochRequest, OffsetForLeaderEpochTopic,
+};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use milena_protocol::partition::TopicPartition;
+use milena_replication::replicas::planted::MirrorBug;
+use milena_reports::mirror::{CheckRequest, ReversalCheck, SourceCheck};
+
+use super::reversal::entry;
+use super::source::{EARLIEST, LATEST, TopicSettings, describe_settings, read_offsets, sentence};
+use super::state::Mirrors;
+
+/// The settings by which a topic deletes records.
+const DELETING_SETTINGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+
+type Offsets = OrdMap<TopicPartition, (Offset, LeaderEpoch)>;
+
+/// Makes the plan, and notes in `check` the partitions that share no record with the source. No
+/// leader epoch can show where those have diverged, so they are quarantined whole.
+pub(super) async fn plan(
+    mirrors: &Mirrors,
+    image: &MetadataImage,
+    (client, metadata): (&Client, &Metadata),
+    request: &CheckRequest,
+    check: &mut SourceCheck,
+) -> Result<ReversalCheck, String> {
+    let is_mirror = |name: &str| entry(image, name).is_some_and(|it| it.is_mirror());
+    let reversed = check.topics.iter().filter(|(_, topic)| topic.reversed.is_some());
+    let (their_names, own_names): (Vec<&str>, Vec<&str>) =
+        reversed.map(|(name, topic)| (name.as_str(), topic.mirror.as_str())).unzip();
+    let local = mirrors.brokers.client().await.map_err(local_failure)?;
+    let own = local.refresh(Topics::Named(&own_names), false).await.map_err(local_failure)?;
+    let (their_starts, their_settings) = read_starts(client, metadata, &their_names).await?;
+    let (own_starts, own_settings) =
+        read_starts(&local, &own, &own_names).await.map_err(local_failure)?;
+    let own_ends = read_offsets(&local, &own, &own_names, LATEST).await.map_err(local_failure)?;
+    let before_switch = |at: &TopicPartition| {
+        let reversed = check.topics.get(&*at.topic)?.reversed.as_ref()?;
+        Some(LeaderEpoch(reversed.promoted_epoch.saturating_sub(1)))
+    };
+    let switches = read_epoch_ends(client, metadata, &before_switch).await.map_err(sentence)?;
+    // This cluster may have lost records that were mirrored, and written others in their place.
+    let renamed: OrdMap<&str, &str> = own_names.into_iter().zip(their_names).collect();
+    let last_shared = |at: &TopicPartition| {
+        Some(switches.get(&TopicPartition::new(*renamed.get(&*at.topic)?, at.partition))?.1)
+    };
+    let shared_ends = read_epoch_ends(&local, &own, &last_shared).await.map_err(local_failure)?;
+    drop(renamed);
+    let (link, mut found, mut names) = (&request.settings, ReversalCheck::default(), OrdSet::new());
+    found.plan.extend([
+        format!("select the topics {:?}, except {:?}", link.topics, link.excluded_topics),
+        format!(
+            "replace the offsets of groups {:?}, except {:?}",
+            link.groups, link.excluded_groups
+        ),
+        format!(
+            "use --acls={} --quotas={} --keep-history={}",
+            link.copies_acls, link.copies_quotas, link.keeps_history
+        ),
+    ]);
+    for (name, topic) in &mut check.topics {
+        let mirror = &topic.mirror;
+        if topic.problem.is_some() || is_mirror(mirror) {
+            continue;
+        }
+        let (Some(reversed), Some(known)) = (&mut topic.reversed, image.topic(mirror)) else {
+            found.plan.push(format!(
+                "take over {name}, which only the other cluster has: it is copied, and a promotion \
+                 makes it read-only there"
+            ));
+            continue;
+        };
+        let mut lines = vec![format!("take over {mirror}: it becomes a read-only mirror")];
+        // Only a promotion's fence shows that nothing was written here since the switch.
+        let fence = ledger::fence(image, known.id()).filter(|it| it.attempt > 0);
+        let is_fenced = fence.is_some_and(|fence| fence.cluster_id == check.cluster_id);
+        let is_planned = reversed.source.failover_epoch != Some(reversed.promoted_epoch);
+        let has =
+            |key, part: &str| value(&own_settings, mirror, key).is_some_and(|it| it.contains(part));
+        let may_restart = has("cleanup.policy", "compact") || has("remote.storage.enable", "true");
+        let rest = if may_restart { ", and the rest may be replaced by a new copy" } else { "" };
+        for (index, partition) in known.partitions() {
+            let (there, here) =
+                (TopicPartition::new(&**name, index), TopicPartition::new(&**mirror, index));
+            let (
+                Some(&(their_start, epoch)),
+                Some(&(switch, _)),
+                Some(&(start, _)),
+                Some(&(end, led_in)),
+            ) = (
+                their_starts.get(&there),
+                switches.get(&there),
+                own_starts.get(&here),
+                own_ends.get(&here),
+            )
+            else {
+                topic.problem = Some(format!("partition {index} has no leader; try again"));
+                break;
+            };
+            if led_in < partition.leader_epoch {
+                found.wait = Some(format!("the leader of {here} to stop taking writes"));
+            }
+            let has_expired = their_start > Offset::ZERO && epoch.0 >= reversed.promoted_epoch;
+            let is_restarted = match has_expired {
+                // An archive stops at the gap instead.
+                true if link.keeps_history && is_fenced && is_planned => end > their_start,
+                true => end != their_start || !(is_fenced || start == end),
+                false => start == end && !is_fenced,
+            };
+            reversed.restarted.extend((is_restarted && end.0 > 0).then_some((index.0, end.0)));
+            let shared = shared_ends.get(&here).map_or(switch, |it| it.0.min(switch));
+            let cut = if is_restarted { start } else { shared.max(start).min(end) };
+            if cut < end {
+                let last = end.plus(-1);
+                lines.push(format!(
+                    "truncate {here}: offsets {cut} to {last} are quarantined{rest}"
+                ));
+            }
+            let last = their_start.min(cut).plus(-1);
+            if !link.keeps_history && start <= last {
+                lines.push(format!(
+                    "delete offsets {start} to {last} of {here}, as the other cluster has; \
+                     --keep-history keeps them"
+                ));
+            }
+        }
+        for key in DELETING_SETTINGS.into_iter().filter(|key| selection::is_copied(link, key)) {
+            let values = value(&own_settings, mirror, key).zip(value(&their_settings, name, key));
+            if let Some((old, new)) = values.filter(|(old, new)| old != new) {
+                lines.push(sentence(format_args!("change {key} of {mirror} from {old} to {new}")));
+            }
+        }
+        if topic.problem.is_none() {
+            found.plan.extend(lines);
+            names.insert(mirror.clone());
+        }
+    }
+    for topic in check.topics.values_mut() {
+        topic.reversed.take_if(|_| topic.problem.is_some());
+    }
+    if !MirrorBug::TransactionSurvivesReversal.is_planted()
+        && let Err(error) =
+            find_transactions(&Admin::new(local), &names, &own_ends, &mut found).await
+    {
+        found.wait = Some(sentence(format_args!("the state of transactions: {error}")));
+    }
+    Ok(found)
+}
+
+/// Finds the transactions that have yet to end in some topics. The stable offsets also show those
+/// whose coordinator is offline, or whose marker was lost in a power cut.
+async fn find_transactions(
+    admin: &Admin,
+    topics: &OrdSet<String>,
+    ends: &Offsets,
+    found: &mut ReversalCheck,
+) -> Result<(), ClientError> {
+    for topic in topics {
+        let stable =
+            admin.list_offsets(topic, OffsetSpec::Latest, Isolation::ReadCommitted).await?;
+        for (index, stable) in (0..).zip(stable) {
+            let at = TopicPartition::new(&**topic, PartitionIndex(index));
+            if ends.get(&at).is_some_and(|(end, _)| stable.offset < *end) {
+                found.wait = Some(format!(
+                    "a transaction or damage in {at}; see `milena txn list --hanging` and `milena \
+                     cluster health`"
+                ));
+            }
+        }
+    }
+    let states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(str::to_owned).to_vec();
+    for listed in
+        admin.list_transactions(&TransactionFilter { states, ..Default::default() }).await?
+    {
+        let id = listed.transactional_id;
+        let described = admin.describe_transaction(&id).await?;
+        if described.partitions.iter().any(|(topic, _)| topics.contains(topic)) {
+            found.wait = Some(format!("the transaction of {id:?} to end"));
+            if described.state == "Ongoing" {
+                found.plan.push(format!("abort the open transaction of {id:?}"));
+                found.open_transactions.push(id);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads the log start offsets of some topics, and the settings that move them.
+async fn read_starts(
+    client: &Client,
+    metadata: &Metadata,
+    names: &[&str],
+) -> Result<(Offsets, TopicSettings), String> {
+    let settings = describe_settings(&*client.any().await.map_err(sentence)?, names).await;
+    Ok((read_offsets(client, metadata, names, EARLIEST).await?, settings.map_err(sentence)?))
+}
+
+/// Reads where one leader epoch of each selected partition ends. Leaves out those that fail.
+async fn read_epoch_ends(
+    client: &Client,
+    metadata: &Metadata,
+    epoch_of: &(dyn Fn(&TopicPartition) -> Option<LeaderEpoch> + Sync),
+) -> Result<Offsets, ClientError> {
+    let mut requests: OrdMap<NodeId, OffsetForLeaderEpochRequest> = OrdMap::new();
+    for topic in metadata.topics.values() {
+        for partition in &topic.partitions {
+            let at = TopicPartition::new(&*topic.name, partition.index);
+            let Some((leader, leader_epoch)) = partition.leader.zip(epoch_of(&at)) else {
+                continue;
+            };
+            let partitions = vec![OffsetForLeaderEpochPartition {
+                partition: partition.index,
+                current_leader_epoch: partition.leader_epoch,
+                leader_epoch,
+            }];
+            let wanted = OffsetForLeaderEpochTopic { topic: at.topic, partitions };
+            requests.entry(leader).or_default().topics.push(wanted);
+        }
+    }
+    let mut ends = OrdMap::new();
+    for (leader, request) in requests {
+        for topic in client.broker(leader).await?.ask(&request).await?.topics {
+            for found in topic.partitions.iter().filter(|it| it.end_offset >= Offset::ZERO) {
+                let at = TopicPartition::new(topic.topic.clone(), found.partition);
+                ends.insert(at, (found.end_offset, found.leader_epoch));
+            }
+        }
+    }
+    Ok(ends)
+}
+
+fn value<'a>(settings: &'a TopicSettings, topic: &str, key: &str) -> Option<&'a str> {
+    Some(&settings.get(topic)?.as_ref().ok()?.iter().find(|it| it.key == key)?.value)
+}
+
+fn local_failure(error: impl Display) -> String {
+    sentence(format_args!("a broker of this cluster, not of the source, fails: {error}; try again"))
+}
