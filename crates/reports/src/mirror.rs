@@ -196,7 +196,7 @@ pub struct CheckedTopic {
     pub partition_count: usize,
     /// Why it cannot be copied.
     pub problem: Option<String>,
-    /// Its overrides that are unknown or invalid here, as `key=value`.
+    /// Its effective values that the mirror does not get, as `key=value`.
     pub unsupported_settings: Vec<String>,
     /// In a reversal, the evidence for `MirrorCommand::Reverse`, if the topic can be reversed.
     pub reversed: Option<ReversedTopic>,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_client::metadata::{Metadata, Topic};
-use milena_cluster::configs::broker_keys;
+use milena_cluster::configs::{ConfigResolver, broker_keys};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::topic_names::check_name;
 use milena_cluster::mirror::commands::{NewMirror, SourceShape};
@@ -68,9 +68,14 @@ impl Candidate<'_> {
     }
 
     /// The settings that its mirror gets, or why they are unknown.
-    pub(super) fn copied_settings(&self, link: &LinkSettings) -> Result<CopiedSettings, String> {
+    pub(super) fn copied_settings(
+        &self,
+        link: &LinkSettings,
+        here: &ConfigResolver<'_>,
+    ) -> Result<CopiedSettings, String> {
+        let mirror = format!("{}{}", link.prefix, self.topic.name);
         match self.settings.unwrap_or(&Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) {
-            Ok(settings) => Ok(CopiedSettings::of(link, settings)),
+            Ok(settings) => Ok(CopiedSettings::of(link, settings, here, &mirror)),
             Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
                 Err("the source denies DESCRIBE_CONFIGS on it, so its retention is unknown".into())
             }
@@ -106,7 +111,7 @@ impl Candidate<'_> {
         if self.topic.partitions.iter().any(|it| it.leader_epoch > MAX_SOURCE_EPOCH) {
             return Err("its leader epoch is about to overflow".into());
         }
-        let mut overrides = self.copied_settings(link)?.overrides;
+        let mut overrides = self.copied_settings(link, &mirrors.resolver(image))?.overrides;
         if link.keeps_history {
             overrides.extend(RETENTION_SETTINGS.map(|key| (key.to_owned(), "-1".to_owned())));
         }

@@ -113,7 +113,7 @@ impl Mirrors {
             let (settings, linkage) = (settings.get(name), linkage.get(name));
             let candidate =
                 Candidate { source_cluster_id: &check.cluster_id, topic, settings, linkage };
-            let copied = candidate.copied_settings(&request.settings);
+            let copied = candidate.copied_settings(&request.settings, &self.resolver(&image));
             let mut checked = CheckedTopic {
                 mirror: format!("{}{name}", request.settings.prefix),
                 partition_count: topic.partitions.len(),

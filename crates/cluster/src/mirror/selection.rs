@@ -3,29 +3,34 @@
 use milena_base::collections::OrdMap;
 
 use super::settings::LinkSettings;
-use crate::configs;
+use crate::configs::{self, ConfigResolver};
+use crate::metadata::image::ConfigResource;
 
-/// The settings that decide which records a topic keeps and accepts. They are copied even where
-/// the source inherits them, because the defaults here may differ.
-const ALWAYS_COPIED: [&str; 7] = [
-    "cleanup.policy",
-    "delete.retention.ms",
-    "max.message.bytes",
-    "message.timestamp.type",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
+const UNLIMITED: &str = "9223372036854775807";
+const TIMESTAMP_LIMITS: [&str; 2] =
+    ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
+/// Before Apache Kafka 4.0, it applies where those are absent or unlimited.
+const OLD_TIMESTAMP_LIMIT: &str = "message.timestamp.difference.max.ms";
+/// The settings that decide which records a topic keeps and accepts, so they are copied even where
+/// the source inherits them. Each has the value that replaces an unknown one, and deletes nothing.
+const ALWAYS_COPIED: [(&str, &str); 11] = [
+    ("cleanup.policy", ""),
+    ("delete.retention.ms", UNLIMITED),
+    ("max.compaction.lag.ms", UNLIMITED),
+    ("max.decompressed.message.bytes", "2147483639"),
+    ("max.message.bytes", "2147483647"),
+    (TIMESTAMP_LIMITS[0], UNLIMITED),
+    (TIMESTAMP_LIMITS[1], UNLIMITED),
+    ("message.timestamp.type", "CreateTime"),
+    ("min.compaction.lag.ms", UNLIMITED),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "-1"),
 ];
 /// The starts of the settings that depend on a cluster's brokers, disks and bucket.
-const NEVER_COPIED: [&str; 7] = [
-    "follower.replication.",
-    "internal.",
-    "leader.replication.",
-    "local.retention.",
-    "min.insync.replicas",
-    "remote.",
-    "unclean.leader.election.enable",
-];
+const NEVER_COPIED: [&str; 4] =
+    ["local.retention.", "min.insync.replicas", "remote.", "unclean.leader.election.enable"];
+/// The starts of those that mean nothing in another cluster.
+const NEVER_COMPARED: [&str; 3] = ["follower.replication.", "internal.", "leader.replication."];
 /// The settings that a link with [`LinkSettings::keeps_history`] leaves to the operator.
 pub const RETENTION_SETTINGS: [&str; 2] = ["retention.bytes", "retention.ms"];
 
@@ -48,61 +53,144 @@ pub struct SourceSetting {
 pub struct CopiedSettings {
     /// The overrides, in canonical form.
     pub overrides: OrdMap<String, String>,
-    /// The source's overrides that are unknown or invalid here, as `key=value`.
+    /// The source's effective values that the mirror does not get, as `key=value`.
     pub unsupported: Vec<String>,
 }
 
 impl CopiedSettings {
-    pub fn of(link: &LinkSettings, source: &[SourceSetting]) -> Self {
+    /// Compares the source's effective values with those of `mirror`, which may not exist yet.
+    pub fn of(
+        link: &LinkSettings,
+        source: &[SourceSetting],
+        here: &ConfigResolver<'_>,
+        mirror: &str,
+    ) -> Self {
         let mut copied = Self::default();
-        for SourceSetting { key, value, is_override } in source {
-            if !is_copied(link, key) || !(*is_override || ALWAYS_COPIED.contains(&key.as_str())) {
-                continue;
-            }
-            match configs::topic(key).and_then(|it| it.check_value(value).ok()) {
-                Some(value) => drop(copied.overrides.insert(key.clone(), value.into_owned())),
-                None => copied.unsupported.push(format!("{key}={value}")),
+        let mut rest: OrdMap<&str, _> = source.iter().map(|it| (it.key.as_str(), it)).collect();
+        let old_limit = rest.remove(OLD_TIMESTAMP_LIMIT).map(|it| it.value.as_str());
+        for (key, lenient) in ALWAYS_COPIED.into_iter().filter(|it| is_copied(link, it.0)) {
+            let given = match (key, rest.remove(key).map(|it| it.value.as_str())) {
+                (_, None | Some(UNLIMITED)) if TIMESTAMP_LIMITS.contains(&key) => {
+                    old_limit.unwrap_or(lenient)
+                }
+                (_, Some(value)) => value,
+                // A source without these settings has no such limit.
+                ("min.compaction.lag.ms", None) => "0",
+                ("max.compaction.lag.ms" | "max.decompressed.message.bytes", None) => lenient,
+                (_, None) => "(unknown)",
+            };
+            let value = canonical(key, given);
+            copied.unsupported.extend(value.is_none().then(|| format!("{key}={given}")));
+            copied.overrides.insert(key.to_owned(), value.unwrap_or_else(|| lenient.to_owned()));
+        }
+        for (key, setting) in rest.into_iter().filter(|it| is_compared(link, it.0)) {
+            let (value, is_copied) = (canonical(key, &setting.value), is_copied(link, key));
+            let own = here.image.config_entry(ConfigResource::TOPIC, mirror, key);
+            let own = own.filter(|_| !is_copied).and_then(|own| canonical(key, own));
+            let own = own.or_else(|| Some(here.inherited(configs::topic(key)?)?.into_owned()));
+            match value {
+                Some(value) if setting.is_override && is_copied => {
+                    copied.overrides.insert(key.to_owned(), value);
+                }
+                // The defaults of another product's own settings are not worth a report.
+                _ if value == own && (value.is_some() || !setting.is_override) => {}
+                _ => copied.unsupported.push(format!("{key}={}", setting.value)),
             }
         }
         copied
     }
 }
 
-/// Whether a link keeps a setting of its mirrors equal to the source's.
-pub fn is_copied(link: &LinkSettings, key: &str) -> bool {
-    let is_local = NEVER_COPIED.iter().any(|start| key.starts_with(start))
+/// Returns `None` if the key is unknown or the value is invalid.
+fn canonical(key: &str, value: &str) -> Option<String> {
+    Some(configs::topic(key)?.check_value(value).ok()?.into_owned())
+}
+
+fn is_compared(link: &LinkSettings, key: &str) -> bool {
+    let is_local = NEVER_COMPARED.iter().any(|start| key.starts_with(start))
         || link.local_settings.iter().any(|local| local == key)
         || (link.keeps_history && RETENTION_SETTINGS.contains(&key));
     !is_local
 }
 
+/// Whether a link keeps a setting of its mirrors equal to the source's.
+pub fn is_copied(link: &LinkSettings, key: &str) -> bool {
+    is_compared(link, key) && !NEVER_COPIED.iter().any(|start| key.starts_with(start))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use milena_protocol::ids::NodeId;
 
-    fn copy(link: &LinkSettings, source: &[(&str, &str, bool)]) -> CopiedSettings {
+    use super::*;
+    use crate::configs::StaticValues;
+    use crate::metadata::image::MetadataImage;
+
+    fn copy_only(link: &LinkSettings, source: &[(&str, &str, bool)]) -> CopiedSettings {
         let setting = |(key, value, is_override): &(&str, &str, bool)| SourceSetting {
             key: (*key).to_owned(),
             value: (*value).to_owned(),
             is_override: *is_override,
         };
-        CopiedSettings::of(link, &source.iter().map(setting).collect::<Vec<_>>())
+        let (static_values, image) = (&StaticValues::default(), &MetadataImage::default());
+        let here = ConfigResolver { node: NodeId(1), static_values, image };
+        CopiedSettings::of(link, &source.iter().map(setting).collect::<Vec<_>>(), &here, "t")
+    }
+
+    /// Copies from a source that has no limits but these.
+    fn copy(source: &[(&str, &str, bool)]) -> CopiedSettings {
+        let others = ALWAYS_COPIED.into_iter().filter(|it| source.iter().all(|own| own.0 != it.0));
+        let others: Vec<_> = others.map(|(key, value)| (key, value, false)).collect();
+        copy_only(&LinkSettings::default(), &[source, &others].concat())
+    }
+
+    fn value<'a>(copied: &'a CopiedSettings, key: &str) -> Option<&'a str> {
+        copied.overrides.get(key).map(String::as_str)
     }
 
     /// A shorter default here would delete records that the source keeps.
     #[test]
     fn an_inherited_retention_is_copied_unless_the_link_keeps_history() {
-        let source = [("retention.ms", "-1", false), ("segment.ms", "5", false)];
-        let copied = copy(&LinkSettings::default(), &source);
-        assert_eq!(copied.overrides.keys().collect::<Vec<_>>(), ["retention.ms"]);
+        let source = [("retention.ms", "5", false)];
+        assert_eq!(value(&copy(&source), "retention.ms"), Some("5"));
         let archive = LinkSettings { keeps_history: true, ..LinkSettings::default() };
-        assert_eq!(copy(&archive, &source), CopiedSettings::default());
+        assert_eq!(value(&copy_only(&archive, &source), "retention.ms"), None);
     }
 
     #[test]
-    fn an_unknown_override_is_reported_and_a_local_one_is_ignored() {
-        let source = [("vendor.key", "1", true), ("min.insync.replicas", "3", true)];
-        let copied = copy(&LinkSettings::default(), &source);
-        assert_eq!((copied.overrides.len(), copied.unsupported), (0, vec!["vendor.key=1".into()]));
+    fn what_differs_and_is_not_copied_is_reported() {
+        let copied = copy(&[
+            ("leader.replication.throttled.replicas", "*", true),
+            ("min.insync.replicas", "3", true),
+            ("preallocate", "false", false),
+            ("segment.ms", "5", false),
+            ("vendor.default", "1", false),
+            ("vendor.key", "1", true),
+        ]);
+        assert_eq!(copied.overrides.len(), ALWAYS_COPIED.len());
+        assert_eq!(copied.unsupported, ["min.insync.replicas=3", "segment.ms=5", "vendor.key=1"]);
+    }
+
+    #[test]
+    fn an_unknown_or_missing_value_deletes_nothing() {
+        for (key, unknown, expected) in [
+            ("cleanup.policy", "none", ""),
+            ("delete.retention.ms", "-1", UNLIMITED),
+            ("retention.bytes", "18446744073709551615", "-1"),
+            ("retention.ms", "infinite", "-1"),
+        ] {
+            let copied = copy(&[(key, unknown, false)]);
+            assert_eq!(value(&copied, key), Some(expected));
+            assert_eq!(copied.unsupported, [format!("{key}={unknown}")]);
+            assert_eq!(value(&copy_only(&LinkSettings::default(), &[]), key), Some(expected));
+        }
+    }
+
+    #[test]
+    fn the_timestamp_limit_of_an_older_kafka_is_translated() {
+        let ([after, before], old) = (TIMESTAMP_LIMITS, (OLD_TIMESTAMP_LIMIT, "7", false));
+        assert_eq!(value(&copy_only(&LinkSettings::default(), &[old]), after), Some("7"));
+        let both = copy(&[old, (after, "9", false)]);
+        assert_eq!([value(&both, after), value(&both, before)], [Some("9"), Some("7")]);
     }
 }

@@ -8,9 +8,10 @@ use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::mirror::commands::{LinkChange, NewMirror};
 use milena_cluster::mirror::epochs;
-use milena_cluster::mirror::selection::{self, CopiedSettings, SourceSetting};
+use milena_cluster::mirror::selection::{self, CopiedSettings};
 use milena_cluster::request_limits::MAX_CHANGES;
 use milena_protocol::ids::LeaderEpoch;
+use milena_replication::replicas::planted::MirrorBug;
 use milena_reports::mirror::{CheckScope, CoordinatorReport};
 
 use super::super::candidate::{Candidate, select_topics, shape};
@@ -209,24 +210,28 @@ async fn configure(
         view.copying().filter(|it| source::find(metadata, &it.entry.source).is_some()).collect();
     let names: Vec<&str> = topics.iter().map(|topic| topic.entry.source.name.as_str()).collect();
     let connection = client.any().await.map_err(sentence)?;
+    let is_milena = source::is_milena(&connection);
     let (described, mut due) =
         (source::describe_settings(&connection, &names).await.map_err(sentence)?, Vec::new());
     for topic in topics {
         let name = topic.image.name().to_string();
         match described.get(&topic.entry.source.name) {
             Some(Ok(settings)) => {
-                let copied = CopiedSettings::of(&view.link.settings, settings);
+                let here = round.mirrors.resolver(&view.image);
+                let mut copied = CopiedSettings::of(&view.link.settings, settings, &here, &name);
+                if MirrorBug::InheritedSettingDropped.is_planted() {
+                    copied
+                        .overrides
+                        .retain(|key, _| !key.contains("max.") || key.ends_with("bytes"));
+                }
                 if !copied.unsupported.is_empty() {
                     let settings = sentence(copied.unsupported.join(", "));
-                    warnings.insert(
-                        name,
-                        format!("these settings are unknown or invalid here: {settings}"),
-                    );
+                    warnings.insert(name, format!("it is copied without {settings}"));
                 }
-                due.extend(
-                    Some((topic, changes(view, topic, settings, copied)))
-                        .filter(|it| !it.1.is_empty()),
-                );
+                // Milena lists some settings only while they are set.
+                let is_known = |key: &str| is_milena || settings.iter().any(|it| it.key == key);
+                let changes = changes(view, topic, &is_known, &copied);
+                due.extend((!changes.is_empty()).then_some((topic, changes)));
             }
             Some(Err(code)) => drop(
                 warnings.insert(name, format!("the source does not return its settings: {code}")),
@@ -254,22 +259,17 @@ async fn configure(
     Ok(warnings)
 }
 
-/// The overrides to set or remove. One stays if its value at the source is invalid here, or the
-/// source does not return it: the default here might delete records that the source keeps.
+/// The overrides to set or remove. One stays if the source has no such setting.
 fn changes(
     view: &LinkView,
     topic: &LinkedTopic,
-    described: &[SourceSetting],
-    copied: CopiedSettings,
+    is_known: &dyn Fn(&str) -> bool,
+    copied: &CopiedSettings,
 ) -> OrdMap<String, Option<String>> {
     let current = view.image.config(&ConfigResource::topic(topic.image.name().clone()));
-    let is_unsupported =
-        |key: &str| copied.unsupported.iter().any(|it| it.split('=').next() == Some(key));
     let mut changes = OrdMap::new();
     for key in current.iter().flat_map(|overrides| overrides.keys()) {
-        let is_gone = !copied.overrides.contains_key(key.as_str())
-            && !is_unsupported(key)
-            && described.iter().any(|it| it.key == key.as_str());
+        let is_gone = !copied.overrides.contains_key(key.as_str()) && is_known(key);
         if is_gone && selection::is_copied(&view.link.settings, key) {
             changes.insert(key.to_string(), None);
         }
