@@ -158,6 +158,9 @@ pub struct PartitionProgress {
     pub last_timestamp: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop: Option<StopReason>,
+    /// The first and last offset that the source has recently deleted before they were copied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missed: Option<(i64, i64)>,
     /// The leader epoch of the last record.
     pub last_epoch: i32,
     /// Whether the in-sync replicas and the bucket have applied the pending cut.

@@ -93,6 +93,7 @@ impl CopyStep<'_> {
             own_epoch: LeaderEpoch(if is_unbounded { i32::MAX } else { self.mirror.epoch }),
             source_epoch: LeaderEpoch(self.source.epoch),
             accepted_gap: skips.then(|| machine.tip().end_offset),
+            follows_start: false,
             may_lack_tombstones: false,
             has_open_transaction: false,
         };

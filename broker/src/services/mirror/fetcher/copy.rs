@@ -19,6 +19,8 @@ use super::freshness::Freshness;
 
 /// How often a stopped partition checks whether the cause is gone.
 const STOPPED_PAUSE: Duration = Duration::from_secs(2);
+/// How long offsets are reported that the source has deleted before they were copied.
+const MISSED_REPORT: Duration = Duration::from_secs(24 * 3600);
 /// A first copy may take this long, however short `delete.retention.ms` is.
 const FIRST_COPY_MS: i64 = 60_000;
 /// How far a leader may be ahead of its in-sync replicas, which must not fall out of the ISR.
@@ -34,6 +36,7 @@ pub(super) struct TopicPlan {
     pub(super) source: SourceTopic,
     pub(super) source_name: Text,
     pub(super) is_mirror: bool,
+    pub(super) reversed_epoch: Option<i32>,
     /// `delete.retention.ms`, if the topic is compacted.
     pub(super) tombstone_ms: Option<i64>,
     pub(super) created_at: Timestamp,
@@ -45,6 +48,7 @@ pub(super) struct TopicPlan {
 pub(super) struct CopyPlan {
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) is_copying: bool,
+    pub(super) keeps_history: bool,
     pub(super) accepted_gap: Option<Offset>,
     /// The leader epoch that its last cut has begun.
     pub(super) cut_epoch: Option<i32>,
@@ -102,6 +106,7 @@ pub(super) struct CopyState {
     pub(super) source_start: Option<Offset>,
     pub(super) source_end: Option<Offset>,
     pub(super) last_timestamp: Option<Timestamp>,
+    pub(super) missed: Option<((i64, i64), Instant)>,
     freshness: Freshness,
     /// An end offset that is not committed yet, and the bytes appended after it.
     uncommitted: (Offset, usize),
@@ -125,6 +130,7 @@ impl PartitionCopy {
             source_start: None,
             source_end: None,
             last_timestamp: None,
+            missed: None,
             freshness: Freshness::default(),
             uncommitted: (Offset::ZERO, 0),
         };
@@ -162,6 +168,7 @@ impl PartitionCopy {
             source_epoch: machine.and_then(PartitionMirror::confirmed_in).map(|epoch| epoch.0),
             gap_end: machine.and_then(PartitionMirror::gap_end).map(|end| end.0),
             last_timestamp: state.last_timestamp.map(|at| at.0),
+            missed: state.missed.filter(|it| it.1.elapsed() < MISSED_REPORT).map(|it| it.0),
             stop: state.stop.clone().or_else(|| progress.stop.clone()),
             current_at: state.current_at(&self.partition).map(|at| at.0),
             ..progress
@@ -231,7 +238,14 @@ impl CopyState {
         });
         let is_unbounded = MirrorBug::EpochNotRaised.is_planted();
         let may_stop = may_lack_tombstones || !self.is_confirmed();
+        // A former source's own tail must be quarantined, and a topic without an id may be another.
+        let last_epoch = self.machine.as_ref().map(|machine| machine.tip().last_epoch.0);
+        let is_copy = route.topic_id != Uuid::ZERO
+            && (last_epoch >= self.topic.reversed_epoch || last_epoch == Some(LeaderEpoch::NONE.0));
         CopyConditions {
+            follows_start: is_copy
+                && !self.plan.keeps_history
+                && !MirrorBug::PurgeStopsMirror.is_planted(),
             own_epoch: if is_unbounded { LeaderEpoch(i32::MAX) } else { self.plan.leader_epoch },
             source_epoch: route.epoch,
             accepted_gap: self.plan.accepted_gap,

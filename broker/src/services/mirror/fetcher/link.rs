@@ -102,6 +102,7 @@ impl LinkFetcher {
                 let plan = CopyPlan {
                     leader_epoch: placed.leader_epoch,
                     is_copying: is_copying && partition.leader_epoch() == placed.leader_epoch,
+                    keeps_history: view.link.settings.keeps_history,
                     accepted_gap: topic.entry.accepted_gaps.get(&index.0).copied().map(Offset),
                     cut_epoch: topic.entry.cuts.get(&index.0).map(|cut| cut.leader_epoch),
                 };
@@ -225,6 +226,7 @@ fn plan_topic(topic: &LinkedTopic, resolver: &ConfigResolver<'_>) -> Arc<TopicPl
         source: entry.source.clone(),
         source_name: entry.source.name.as_str().into(),
         is_mirror: entry.is_mirror(),
+        reversed_epoch: entry.reversed_epoch,
         tombstone_ms: is_compacted.then(|| resolver.topic(name, topic_keys::DELETE_RETENTION_MS)),
         created_at: Timestamp(entry.created_at),
         current_at: entry.current_at.map(Timestamp),

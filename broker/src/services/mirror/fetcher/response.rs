@@ -184,6 +184,12 @@ impl ResponseStep<'_> {
             Ok((end, last_epoch)) => {
                 self.state.machine.iter_mut().for_each(|it| it.advance(end, last_epoch, last));
                 self.state.note_appended(partition, end, records.len());
+                let from = at.log_end_offset.0;
+                if let Some(start) = at.restart_at.filter(|start| (1..start.0).contains(&from)) {
+                    let last = start.0 - 1;
+                    warn!(%partition, from, last, "the source has deleted uncopied offsets");
+                    self.state.missed = Some(((from, last), Instant::now()));
+                }
                 return true;
             }
             Err(

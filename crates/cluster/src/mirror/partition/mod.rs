@@ -1,12 +1,12 @@
 //! The leader of a mirror as a stepped machine: what it requests from the source, and which
-//! batches it appends. It never truncates; it finds out where the logs differ, and stops.
+//! batches it appends. It never cuts a tail; it finds out where the logs differ, and stops.
 //!
 //! | Invariant | Detail |
 //! | --- | --- |
 //! | it appends only after the source has confirmed its log | by the last batch, and by the last leader epoch in every fetch |
 //! | it appends only committed batches | below the source's high watermark, in ascending order |
 //! | their leader epochs are below its own | so that its followers accept them |
-//! | it skips offsets only on evidence | the source has a gap there, the log is new, or an operator has accepted it |
+//! | it skips offsets only on evidence | the source has a gap there, the log is new or follows the source's start, or an operator has accepted it |
 
 use std::ops::Range;
 
@@ -83,6 +83,8 @@ pub struct CopyConditions {
     pub source_epoch: LeaderEpoch,
     /// The end offset after which an operator has accepted a gap.
     pub accepted_gap: Option<Offset>,
+    /// Whether the records below the source's log start are deleted here too.
+    pub follows_start: bool,
     /// Whether the topic is compacted, and has lagged for longer than `delete.retention.ms`.
     pub may_lack_tombstones: bool,
     pub has_open_transaction: bool,
@@ -120,7 +122,7 @@ pub enum CopyAction {
     /// A batch whose epoch falls is stored with the epoch before it.
     Append {
         batches: Range<usize>,
-        /// The log has no records, and first starts again at this offset.
+        /// The log is first emptied, and starts again at this offset.
         restart_at: Option<Offset>,
     },
     /// The mirror's leader epoch must be raised first.
@@ -151,7 +153,7 @@ pub struct PartitionMirror {
     stage: Stage,
     /// The epoch of the last batch at the source, which is lower than the stored one if it fell.
     source_last_epoch: LeaderEpoch,
-    /// The source's log start, to which a new log or an accepted gap skips.
+    /// The source's log start, if the copy skips to it.
     skips_to: Option<Offset>,
     /// The source has no records between the log end and this offset.
     gap_end: Option<Offset>,
@@ -324,18 +326,20 @@ impl PartitionMirror {
         }
         let has_open_transaction = conditions.has_open_transaction;
         let is_accepted = conditions.accepted_gap == Some(end) && !has_open_transaction;
-        if end > Offset::ZERO && !is_accepted {
+        if end > Offset::ZERO && !is_accepted && !conditions.follows_start {
             let (from, end) = (end.0, source.start.0);
             return CopyAction::Stop(StopReason::Gap { from, end, has_open_transaction });
         }
         if source.start == rejected {
             return invalid("it rejects a fetch at its log start offset");
         }
-        if source.start > MAX_OFFSET || (!self.is_blank() && source.start.0 - end.0 > MAX_GAP) {
+        if source.start > source.end.min(MAX_OFFSET)
+            || (!self.is_blank() && source.start.0 - end.0 > MAX_GAP)
+        {
             return invalid("its log start offset is implausibly far ahead");
         }
         (self.stage, self.skips_to) = (Stage::Copying, Some(source.start));
-        match self.is_blank() && source.is_empty() {
+        match self.starts_empty(conditions) && source.is_empty() {
             true => CopyAction::Append { batches: 0..0, restart_at: Some(source.start) },
             false => CopyAction::Continue,
         }
@@ -353,8 +357,9 @@ impl PartitionMirror {
             return CopyAction::Continue;
         };
         // The source's log can start inside a batch.
-        let restarts = self.is_blank() && (self.skips_to.is_some() || first.base_offset < from);
-        if first.base_offset < self.tip.end_offset && !restarts {
+        let restarts =
+            self.starts_empty(conditions) && (self.skips_to.is_some() || first.base_offset < from);
+        if first.base_offset < self.tip.end_offset && !self.is_blank() {
             return CopyAction::Stop(StopReason::Replaced);
         }
         if first.base_offset < Offset::ZERO || first.end_offset <= from {
@@ -398,11 +403,16 @@ impl PartitionMirror {
             invalid("a batch has a leader epoch above the partition's")
         } else if batch.leader_epoch >= own_epoch {
             CopyAction::AwaitEpoch
-        } else if is_compacted && conditions.may_lack_tombstones && !self.is_blank() {
+        } else if is_compacted && conditions.may_lack_tombstones && !self.starts_empty(conditions) {
             CopyAction::Stop(StopReason::MissedTombstones { has_open_transaction })
         } else {
             return None;
         })
+    }
+
+    /// Whether no record precedes the next batch, so that no transaction or key spans a gap.
+    fn starts_empty(&self, conditions: &CopyConditions) -> bool {
+        self.is_blank() || (conditions.follows_start && self.skips_to.is_some())
     }
 
     /// Whether the log has never had a record.

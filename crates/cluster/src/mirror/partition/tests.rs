@@ -6,6 +6,7 @@ const CONDITIONS: CopyConditions = CopyConditions {
     own_epoch: LeaderEpoch(100),
     source_epoch: LeaderEpoch(9),
     accepted_gap: None,
+    follows_start: false,
     may_lack_tombstones: false,
     has_open_transaction: false,
 };
@@ -225,6 +226,17 @@ fn retention_that_overtakes_it_stops_it() {
     let gap = |from| StopReason::Gap { from, end: 50, has_open_transaction: false };
     assert_eq!(locate(&mut copying(), 50..60, &CONDITIONS), CopyAction::Stop(gap(10)));
     assert_eq!(locate(&mut blank(20), 50..60, &CONDITIONS), CopyAction::Stop(gap(20)));
+}
+
+#[test]
+fn a_log_that_follows_the_start_begins_again_there_even_in_a_transaction() {
+    let follows = CopyConditions { follows_start: true, has_open_transaction: true, ..CONDITIONS };
+    assert_eq!(locate(&mut copying(), 50..50, &follows), append(0, Some(50)));
+    for (base, expected) in [(48, append(1, Some(48))), (9, REPLACED)] {
+        let mut mirror = copying();
+        assert_eq!(locate(&mut mirror, 50..60, &follows), CopyAction::Continue);
+        assert_eq!(mirror.step(sent(&[batch(base..60, 5)], 60), &follows), expected);
+    }
 }
 
 #[test]

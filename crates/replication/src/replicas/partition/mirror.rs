@@ -27,7 +27,7 @@ use crate::replicas::leader::promotion::switch_offset;
 pub struct MirrorAppend {
     pub leader_epoch: LeaderEpoch,
     pub log_end_offset: Offset,
-    /// The log has no records, and first starts again at this offset.
+    /// The log is first emptied, and starts again at this offset.
     pub restart_at: Option<Offset>,
 }
 
