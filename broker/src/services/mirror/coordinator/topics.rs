@@ -211,8 +211,21 @@ async fn configure(
     let names: Vec<&str> = topics.iter().map(|topic| topic.entry.source.name.as_str()).collect();
     let connection = client.any().await.map_err(sentence)?;
     let is_milena = source::is_milena(&connection);
-    let (described, mut due) =
-        (source::describe_settings(&connection, &names).await.map_err(sentence)?, Vec::new());
+    let described = match source::describe_settings(&connection, &names).await {
+        Ok(described) => described,
+        Err(error) if topics.iter().any(|it| it.attempt().is_some()) => {
+            return Err(sentence(error));
+        }
+        // Only a promotion needs the settings. Group offsets and ACLs go on.
+        Err(error) => {
+            let why = sentence(format_args!("the source does not return its settings: {error}"));
+            return Ok(topics
+                .iter()
+                .map(|it| (it.image.name().to_string(), why.clone()))
+                .collect());
+        }
+    };
+    let mut due = Vec::new();
     for topic in topics {
         let name = topic.image.name().to_string();
         match described.get(&topic.entry.source.name) {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::freshness::Freshness;
 
 /// How often a stopped partition checks whether the cause is gone.
-const STOPPED_PAUSE: Duration = Duration::from_secs(2);
+pub(super) const STOPPED_PAUSE: Duration = Duration::from_secs(2);
 /// How long offsets are reported that the source has deleted before they were copied.
 const MISSED_REPORT: Duration = Duration::from_secs(24 * 3600);
 /// A first copy may take this long, however short `delete.retention.ms` is.
@@ -99,6 +99,8 @@ pub(super) struct CopyState {
     pub(super) missing_since: Option<Instant>,
     /// Since when no broker of the source serves the partition as its leader.
     pub(super) leaderless_since: Option<Instant>,
+    /// Since when the source returns UNKNOWN_SERVER_ERROR for the next records.
+    pub(super) failing_since: Option<Instant>,
     /// Whether it is fetched alone, because a shared response cannot show what is wrong.
     pub(super) is_isolated: bool,
     /// The log end at the last sweep of its lane.
@@ -125,6 +127,7 @@ impl PartitionCopy {
             rests_until: None,
             missing_since: None,
             leaderless_since: None,
+            failing_since: None,
             is_isolated: false,
             swept_end: None,
             source_start: None,
@@ -210,7 +213,7 @@ impl CopyState {
         }
         self.current_at(partition);
         self.freshness.observe(end, now);
-        self.source_start = Some(start);
+        (self.source_start, self.failing_since) = (Some(start), None);
     }
 
     /// The time up to which the source's records are committed here.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use milena_base::backoff::Backoff;
 use milena_client::ClientError;
 use milena_client::connection::Connection;
 use milena_cluster::mirror::partition::{PartitionMirror, SourceRequest};
@@ -22,6 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::super::source::{self, EARLIEST, LATEST, MIN_FETCH_VERSION, sentence};
+use super::copy::STOPPED_PAUSE;
 use super::link::LinkFetcher;
 use super::response::{FetchMode, ParsedBatches, ResponseStep};
 use super::session::{Assignment, LanePlan, LaneSession, PROBE_BYTES};
@@ -82,6 +84,7 @@ pub(super) struct Lane {
     channel: Option<Channel>,
     /// Whether a turn has succeeded since the last failure.
     has_worked: bool,
+    backoff: Backoff,
     parsed: ParsedBatches,
     response_bytes: usize,
     swept_at: Instant,
@@ -89,9 +92,18 @@ pub(super) struct Lane {
 
 impl Lane {
     pub(super) fn new(link: Arc<LinkFetcher>, leader: NodeId, inbox: Arc<LaneInbox>) -> Self {
-        let (session, channel, has_worked, parsed) = Default::default();
-        let (response_bytes, swept_at) = (FIRST_RESPONSE_BYTES, Instant::now());
-        Self { link, leader, inbox, session, channel, has_worked, parsed, response_bytes, swept_at }
+        Self {
+            link,
+            leader,
+            inbox,
+            session: LaneSession::default(),
+            channel: None,
+            has_worked: false,
+            backoff: Backoff::new(RECONNECT_PAUSE, STOPPED_PAUSE),
+            parsed: ParsedBatches::default(),
+            response_bytes: FIRST_RESPONSE_BYTES,
+            swept_at: Instant::now(),
+        }
     }
 
     /// Runs until it is dropped.
@@ -224,10 +236,11 @@ impl Lane {
             self.response_bytes = (self.response_bytes * 2).min(MAX_RESPONSE_BYTES);
         }
         if !response.error_code.is_none() {
-            sleep(RECONNECT_PAUSE).await;
+            sleep(self.backoff.next_delay()).await;
         } else if response.throttle_time_ms > 0 {
             await_quota(&response).await;
         } else {
+            self.backoff.reset();
             self.inbox.contact.store(now.0, Ordering::Relaxed);
         }
         Ok(bytes)
@@ -325,10 +338,10 @@ impl Lane {
         if !is_closed {
             self.link.set_error(Some(self.leader), Some(sentence(error)));
         }
+        let pause = if is_closed { Duration::ZERO } else { self.backoff.next_delay() };
         for assignment in std::mem::take(&mut self.session).assignments() {
             with_step(&self.link, assignment, WallClock.now(), |step| {
                 step.state.is_isolated |= is_garbled;
-                let pause = if is_closed { Duration::ZERO } else { RECONNECT_PAUSE };
                 step.state.release(&assignment.copy.partition, pause);
             });
         }

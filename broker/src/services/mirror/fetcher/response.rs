@@ -17,11 +17,14 @@ use milena_storage::{AppendError, StorageError};
 use tokio::time::Instant;
 
 use super::super::source::sentence;
-use super::copy::{CopyState, PartitionCopy, Route};
+use super::copy::{CopyState, PartitionCopy, Route, STOPPED_PAUSE};
 use super::link::LinkFetcher;
 
 /// The pause after an error that newer metadata of either cluster resolves.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Apache Kafka returns UNKNOWN_SERVER_ERROR while its remote tier is overloaded. After this long
+/// the partition counts as stopped, so that it does not hold back the offsets of all groups.
+const OVERLOAD_GRACE: Duration = Duration::from_secs(60);
 
 /// The whole, intact batches at the start of a partition's records. Its lists are reused.
 #[derive(Debug, Default)]
@@ -131,12 +134,23 @@ impl ResponseStep<'_> {
             ErrorCode::CORRUPT_MESSAGE | ErrorCode::KAFKA_STORAGE_ERROR => {
                 self.stop(StopReason::InvalidResponse { detail: code.to_string() });
             }
+            ErrorCode::UNKNOWN_SERVER_ERROR => {
+                match self.state.failing_since.get_or_insert_with(Instant::now).elapsed() {
+                    failing_for if failing_for < OVERLOAD_GRACE => self.back_off(failing_for),
+                    _ => self.stop(StopReason::InvalidResponse { detail: code.to_string() }),
+                }
+            }
             _ if code.is_retriable() => {
-                self.state.leaderless_since.get_or_insert_with(Instant::now);
-                self.state.release(&self.copy.partition, RETRY_PAUSE);
+                let since = *self.state.leaderless_since.get_or_insert_with(Instant::now);
+                self.back_off(since.elapsed());
             }
             _ => self.stop(StopReason::InvalidResponse { detail: code.to_string() }),
         }
+    }
+
+    fn back_off(&mut self, failing_for: Duration) {
+        let pause = (failing_for / 4).clamp(RETRY_PAUSE, STOPPED_PAUSE);
+        self.state.release(&self.copy.partition, pause);
     }
 
     pub(super) fn stop(&mut self, reason: StopReason) {
