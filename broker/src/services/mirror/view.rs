@@ -15,8 +15,8 @@ pub(super) struct LinkView {
     pub(super) image: Arc<MetadataImage>,
     /// The topics that exist, by their id in this cluster.
     pub(super) topics: OrdMap<Uuid, LinkedTopic>,
-    /// The source's names of those, and of promoted topics that were deleted since.
-    pub(super) taken: OrdSet<String>,
+    /// The source's names of the topics that have moved here for good, and were deleted since.
+    pub(super) retired: OrdSet<String>,
 }
 
 #[derive(Debug)]
@@ -52,8 +52,8 @@ impl LinkView {
     ) -> OrdMap<String, Self> {
         let mut views = OrdMap::new();
         for (name, link) in ledger::links(image).into_iter().filter(|(name, _)| is_selected(name)) {
-            let (topics, taken) = Default::default();
-            views.insert(name.clone(), Self { name, link, image: image.clone(), topics, taken });
+            let (topics, retired) = Default::default();
+            views.insert(name.clone(), Self { name, link, image: image.clone(), topics, retired });
         }
         if views.is_empty() {
             return views;
@@ -61,8 +61,8 @@ impl LinkView {
         for (id, entry) in ledger::topics(image) {
             let Some(view) = views.get_mut(&entry.link) else { continue };
             let topic = image.topic_by_id(id).cloned();
-            if topic.is_some() || !entry.is_mirror() {
-                view.taken.insert(entry.source.name.clone());
+            if topic.is_none() && entry.has_left(&view.link) {
+                view.retired.insert(entry.source.name.clone());
             }
             view.topics.extend(topic.map(|image| (id, LinkedTopic { image, entry })));
         }

@@ -186,6 +186,12 @@ impl MirroredTopic {
         failover.map(|it| it.epoch).or(self.source.failover_epoch)
     }
 
+    /// Whether its link must not copy it again once it is deleted. The failover of a single topic
+    /// is a drill, which its deletion ends.
+    pub fn has_left(&self, link: &Link) -> bool {
+        self.phase.promotion().is_some_and(|it| !it.is_failover || link.is_switched)
+    }
+
     pub fn pending_cut(&self, partition: i32) -> Option<TailCut> {
         self.cuts.get(&partition).copied().filter(|cut| cut.is_pending)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::collections::OrdMap;
+use milena_base::collections::{OrdMap, OrdSet};
 use milena_client::client::{Client, Topics};
 use milena_client::metadata::Metadata;
 use milena_cluster::metadata::image::ConfigResource;
@@ -56,8 +56,14 @@ impl TopicKeeper {
     ) -> Result<bool, String> {
         let (view, settings) = (round.view, &round.view.link.settings);
         let mut topics = select_topics(metadata, settings)?;
-        topics.retain(|topic| !view.taken.contains(&*topic.name));
+        let own: OrdSet<&str> = view.topics.values().map(|it| &*it.entry.source.name).collect();
+        topics.retain(|topic| !own.contains(&*topic.name));
         let mut known = std::mem::take(&mut report.skipped_topics);
+        for topic in topics.extract_if(.., |topic| view.retired.contains(&*topic.name)) {
+            let why = "it was promoted and then deleted here; exclude it, or use another link";
+            let skipped = (topic.name.to_string(), why.to_owned());
+            report.skipped_topics.extend((!view.link.is_switched).then_some(skipped));
+        }
         let is_retried = self.retried.is_due(INTERVAL);
         if is_retried {
             self.retried.note_done();

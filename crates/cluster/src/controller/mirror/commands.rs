@@ -222,7 +222,7 @@ impl LedgerEdit<'_> {
         let restorable: OrdSet<Uuid> = DeletedTopic::all(image).map(|it| it.topic.id).collect();
         let is_gone = |id: Uuid| image.topic_by_id(id).is_none() && !restorable.contains(&id);
         for (id, entry) in ledger::topics(image).filter(|(id, _)| is_gone(*id)) {
-            if entry.is_mirror() || ledger::link(image, &entry.link).is_none() {
+            if ledger::link(image, &entry.link).is_none_or(|link| !entry.has_left(&link)) {
                 self.records.push(ledger::topic_record(id, None));
             }
         }
