@@ -50,16 +50,17 @@ pub struct LinkArguments {
     /// in milena.mirror.config.dir on every broker.
     #[arg(long, value_name = "FILE")]
     source_config: Option<String>,
-    /// Copies the topics whose whole name matches. Can be repeated. By default all topics.
+    /// Copies the topics whose whole name matches. Repeat it, or use commas. By default all.
     #[arg(long, value_name = "REGEX")]
     topics: Option<Vec<String>>,
-    /// Leaves out the topics whose whole name matches. Can be repeated.
+    /// Leaves out the topics whose whole name matches. Repeat it, or use commas.
     #[arg(long, value_name = "REGEX")]
     exclude_topics: Option<Vec<String>>,
-    /// Copies the offsets of the groups whose whole id matches. Can be repeated. By default all.
+    /// Copies the offsets of the groups whose whole id matches. Repeat it, or use commas. By
+    /// default all.
     #[arg(long, value_name = "REGEX")]
     groups: Option<Vec<String>>,
-    /// Leaves out the groups whose whole id matches. Can be repeated.
+    /// Leaves out the groups whose whole id matches. Repeat it, or use commas.
     #[arg(long, value_name = "REGEX")]
     exclude_groups: Option<Vec<String>>,
     /// Precedes the source's name in the name of each new mirror.

@@ -1,5 +1,6 @@
 //! A link's settings as commands and the REST API take and show them.
 
+use milena_cluster::mirror::name_selector::split_patterns;
 use milena_cluster::mirror::settings::LinkSettings;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -37,17 +38,16 @@ pub struct LinkOptions {
 impl LinkOptions {
     /// Returns `base` with these options. An empty text in a list is dropped, which clears a list.
     pub fn applied_to(&self, base: LinkSettings) -> LinkSettings {
-        let list = |given: Option<Vec<String>>, known: Vec<String>| {
-            given.map_or(known, |given| given.into_iter().filter(|it| !it.is_empty()).collect())
-        };
+        let list = |given: Option<Vec<String>>, known| given.map_or(known, |it| split(&it, false));
+        let ids = |given: Option<Vec<String>>, known| given.map_or(known, |it| split(&it, true));
         let given = self.clone();
         LinkSettings {
             bootstrap: given.bootstrap.unwrap_or(base.bootstrap),
             config_file: given.config_file.or(base.config_file).filter(|it| !it.is_empty()),
             topics: list(given.topics, base.topics),
             excluded_topics: list(given.excluded_topics, base.excluded_topics),
-            groups: list(given.groups, base.groups),
-            excluded_groups: list(given.excluded_groups, base.excluded_groups),
+            groups: ids(given.groups, base.groups),
+            excluded_groups: ids(given.excluded_groups, base.excluded_groups),
             prefix: given.prefix.unwrap_or(base.prefix),
             copies_acls: given.copies_acls.unwrap_or(base.copies_acls),
             copies_quotas: given.copies_quotas.unwrap_or(base.copies_quotas),
@@ -60,6 +60,19 @@ impl LinkOptions {
             connections: given.connections.unwrap_or(base.connections),
         }
     }
+}
+
+/// Splits lists with commas. A group id can contain commas, so such a list also stands for itself.
+fn split(lists: &[String], is_for_groups: bool) -> Vec<String> {
+    let mut patterns = Vec::new();
+    for parts in lists.iter().map(|list| split_patterns(list)) {
+        if parts.len() > 1 {
+            patterns.extend(parts.iter().map(|part| part.trim().to_owned()));
+        }
+        patterns.extend((parts.len() == 1 || is_for_groups).then(|| parts.join("[,]")));
+    }
+    patterns.retain(|pattern| !pattern.is_empty());
+    patterns
 }
 
 impl From<LinkSettings> for LinkOptions {

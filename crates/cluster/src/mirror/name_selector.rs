@@ -60,9 +60,32 @@ impl NameSelector {
     }
 }
 
+/// Splits a list of expressions at its commas, except those in brackets or after a backslash.
+pub fn split_patterns(list: &str) -> Vec<&str> {
+    let (mut depth, mut is_escaped, mut is_in_class) = (0, false, false);
+    let parts = list.split(|character| {
+        match character {
+            _ if std::mem::take(&mut is_escaped) => {}
+            '\\' => is_escaped = true,
+            '[' | ']' => is_in_class = character == '[',
+            _ if is_in_class => {}
+            '(' | '{' => depth += 1,
+            ')' | '}' => depth -= 1,
+            _ => return character == ',' && depth == 0,
+        }
+        false
+    });
+    parts.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_comma_between_expressions_separates_them() {
+        assert_eq!(split_patterns(r"a{1,2},[(,],(b,c),d\,e"), ["a{1,2}", "[(,]", "(b,c)", r"d\,e"]);
+    }
 
     #[test]
     fn an_exclusion_wins_and_patterns_match_whole_names() {
