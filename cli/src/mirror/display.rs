@@ -42,6 +42,14 @@ pub fn warn(text: &str) {
     print_stderr(format_args!("warning: {}", printable(text.to_owned())));
 }
 
+/// Prints the coverage report on standard error, before a switch.
+pub fn warn_of_coverage(status: &LinkStatus) {
+    status.omissions.iter().take(MAX_LINES).for_each(|line| warn(line));
+    if let more @ 1.. = status.omissions.len().saturating_sub(MAX_LINES) {
+        warn(&format!("and {more} more; `milena mirror status {} --json` shows all", status.name));
+    }
+}
+
 /// Prints a title and the first of its lines, or nothing if there are none.
 pub fn write_section(
     title: &str,

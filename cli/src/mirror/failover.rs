@@ -11,7 +11,7 @@ use milena_admin::mirror::torn::AbortedTransaction;
 use milena_reports::format::duration::format_duration;
 
 use super::arguments::{LinkTarget, TopicSelection};
-use super::display::{failover_loss, losses, some_names, warn, write_section};
+use super::display::{failover_loss, losses, some_names, warn, warn_of_coverage, write_section};
 use crate::confirmation::Confirmation;
 use crate::outage::await_controller;
 use crate::output::{CliResult, counted, write_json};
@@ -49,6 +49,7 @@ fn warn_of_loss(status: &LinkStatus) {
     if status.topics.iter().any(|topic| topic.switch.is_none()) {
         warn(&format!("a failover loses {}", failover_loss(&status.lag)));
     }
+    warn_of_coverage(status);
     if let Some(warning) = status.truncation_warning() {
         warn(&warning);
     }

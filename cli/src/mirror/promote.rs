@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 use super::arguments::{LinkTarget, TopicSelection};
-use super::display::{ProgressNotice, losses, some_names, warn, write_section};
+use super::display::{ProgressNotice, losses, some_names, warn, warn_of_coverage, write_section};
 use crate::confirmation::Confirmation;
 use crate::outage::await_controller;
 use crate::output::{CliError, CliResult, counted, print_stderr, write_json};
@@ -81,7 +81,7 @@ pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
     let (promotion, before) = link.connect.run(async |admin| {
         let before = read::link_status(&admin, name, &selection.topics).await?;
         if before.topics.iter().any(|topic| topic.switch.is_none()) {
-            warn_of_omissions(&before, selection);
+            warn_of_omissions(&before);
             let question = format!("Promote {}", selection.describe(name));
             confirmation.confirm(&link.connect, &question)?;
         }
@@ -118,7 +118,7 @@ pub fn run(arguments: &Promote, out: &mut impl Write) -> CliResult {
     Ok(writeln!(out, "`milena mirror status {name}` shows any later writes at the source.")?)
 }
 
-fn warn_of_omissions(status: &LinkStatus, selection: &TopicSelection) {
+fn warn_of_omissions(status: &LinkStatus) {
     let offsets = &status.group_offsets;
     if !offsets.active_groups.is_empty() {
         warn(&format!(
@@ -127,14 +127,7 @@ fn warn_of_omissions(status: &LinkStatus, selection: &TopicSelection) {
             some_names(&offsets.active_groups)
         ));
     }
-    let groups: Vec<String> = offsets.skipped_groups.keys().cloned().collect();
-    if !groups.is_empty() {
-        warn(&format!("the offsets of these groups are not copied: {}", some_names(&groups)));
-    }
-    let topics: Vec<String> = status.skipped_topics.keys().cloned().collect();
-    if !topics.is_empty() && selection.topics.is_empty() {
-        warn(&format!("these topics are not copied: {}", some_names(&topics)));
-    }
+    warn_of_coverage(status);
 }
 
 /// Begins the promotion and waits for it. Cancels it if it does not complete.

@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use super::arguments::{LinkTarget, TopicSelection};
 use super::display::{
-    ProgressNotice, failover_loss, lag_cells, losses, offset_cell, reasons, records,
-    require_all_brokers, seconds, some_names, time, write_section, write_stops,
+    ProgressNotice, failover_loss, lag_cells, losses, offset_cell, records, require_all_brokers,
+    seconds, some_names, time, write_section, write_stops,
 };
 use crate::output::{CliError, CliResult, counted, format_bytes, write_json};
 use crate::table::{Table, printable};
@@ -84,16 +84,11 @@ fn write_status(status: &LinkStatus, has_partitions: bool, out: &mut impl Write)
     }
     let unreported =
         status.coordinator.is_none().then(|| "its coordinator has not reported".into());
-    let access = status.access_error.iter().map(|error| format!("ACLs and quotas: {error}"));
-    let errors = unreported.into_iter().chain(status.errors.iter().cloned()).chain(access);
-    write_section("Errors", errors, out)?;
+    write_section("Errors", unreported.into_iter().chain(status.errors.iter().cloned()), out)?;
     write_stops(status, out)?;
     write_section("Only at the source", losses(&status.topics), out)?;
-    write_section("Not copied", reasons(&status.skipped_topics), out)?;
-    write_section("Groups not copied", reasons(&status.group_offsets.skipped_groups), out)?;
-    let warning = |it: &MirrorTopicStatus| Some(format!("{}: {}", it.name, it.warning.as_ref()?));
-    let warnings = status.topics.iter().filter_map(warning);
-    write_section("Warnings", status.truncation_warning().into_iter().chain(warnings), out)?;
+    write_section("Not copied", status.omissions.iter().cloned(), out)?;
+    write_section("Warnings", status.truncation_warning(), out)?;
     let tails = status.partitions().filter_map(|(topic, partition)| {
         let tail = describe_tail(partition.kept_tail.as_ref()?);
         Some(format!("{}-{}: {tail}", topic.name, partition.partition))

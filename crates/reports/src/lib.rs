@@ -12,6 +12,7 @@ pub mod health;
 pub mod history;
 pub mod lag;
 pub mod mirror;
+mod mirror_coverage;
 pub mod status;
 pub mod tier;
 pub mod zookeeper_status;

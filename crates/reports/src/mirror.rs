@@ -2,6 +2,8 @@
 //!
 //! Times are in milliseconds since 1970, on the reporting broker's clock.
 
+use std::fmt;
+
 use milena_base::collections::OrdMap;
 use milena_cluster::mirror::commands::ReversedTopic;
 use milena_cluster::mirror::ledger::{Link, MirroredTopic, ReadOnlyFence};
@@ -51,6 +53,8 @@ pub struct NodeLink {
     pub fetch_error: Option<String>,
     /// Only from the link's coordinator, which is the live broker with the lowest id.
     pub coordinator: Option<CoordinatorReport>,
+    /// From the coordinator too: what the source has and the link leaves out.
+    pub left_out: Vec<Omission>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -98,6 +102,31 @@ pub struct CoordinatorReport {
     /// The source's high watermarks, by local topic and partition, read every few seconds. They
     /// include paused, stopped and promoted topics, but none that has been reversed.
     pub source_ends: OrdMap<String, Vec<Option<i64>>>,
+}
+
+/// One line of the coverage report. Names are apart from the text, so that ACLs can hide them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Omission {
+    pub topic: Option<String>,
+    pub group: Option<String>,
+    pub detail: String,
+}
+
+impl Omission {
+    pub fn new(topic: Option<&str>, group: Option<&str>, detail: &str) -> Self {
+        let (topic, group) = (topic.map(str::to_owned), group.map(str::to_owned));
+        Self { topic, group, detail: detail.to_owned() }
+    }
+}
+
+impl fmt::Display for Omission {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (kind, name) in [("topic", &self.topic), ("group", &self.group)] {
+            name.iter().try_for_each(|name| write!(out, "{kind} {name}: "))?;
+        }
+        out.write_str(&self.detail)
+    }
 }
 
 /// Requests the partitions of a link that a broker leads, by topic id.

@@ -19,7 +19,8 @@ use milena_reports::mirror::{CheckRequest, CheckScope, CheckedTopic, ReversalChe
 use tokio::time::timeout;
 
 use super::candidate::{Candidate, select_topics};
-use super::coordinator::{find_denied, read_groups};
+use super::coverage::{SourceAccess, survey};
+use super::product;
 use super::source::{self, EARLIEST, MIN_FETCH_VERSION, sentence};
 use super::state::Mirrors;
 use super::view::LinkView;
@@ -29,8 +30,6 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the first batches of partitions are read. A partition that is left out stops later if
 /// its format is old.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A group that only an ACL for all groups covers.
-const ANY_GROUP: &str = "milena-mirror-check";
 
 impl Mirrors {
     /// Connects to a source as a link would, and reports what can be copied. Changes nothing.
@@ -39,6 +38,10 @@ impl Mirrors {
         let checked = timeout(CHECK_TIMEOUT, Box::pin(self.fill_check(request, &mut check))).await;
         check.error =
             checked.unwrap_or_else(|_| Err("the source responds too slowly".into())).err();
+        let limits = product::limits_at(&check.cluster_id, &request.settings.bootstrap);
+        if let Some((error, limits)) = check.error.as_mut().zip(limits) {
+            *error = format!("{error} ({limits})");
+        }
         check
     }
 
@@ -148,6 +151,9 @@ impl Mirrors {
                 checked.problem.get_or_insert_with(|| "the source denies READ on it".to_owned());
             }
         }
+        let admin = Admin::new(client.clone());
+        let omissions = survey(&admin, &metadata, &request.settings, view.as_ref()).await?;
+        check.warnings.extend(omissions.iter().map(sentence));
         if topics.iter().any(|topic| topic.id == Uuid::ZERO) {
             check.warnings.push(
                 "The source has no topic ids, so a recreated topic is recognized only by its \
@@ -173,23 +179,6 @@ impl Mirrors {
         let mut warn = |what: &str, why: String| {
             check.warnings.push(format!("{what} cannot be copied: {why}."));
         };
-        if let Ok(selector) = request.settings.group_selector() {
-            let groups = read_groups(admin, &|ids| selector.retain(ids, |id| id), false).await;
-            if let Some((group, why)) = groups.skipped.first_key_value() {
-                let count = groups.skipped.len();
-                warn(
-                    &sentence(format_args!("The offsets of {count} groups, such as {group},")),
-                    why.clone(),
-                );
-            } else if let Some(why) = groups.failure {
-                warn("Some group offsets", why);
-            } else if groups.is_empty()
-                && find_denied(admin, &[ANY_GROUP.to_owned()]).await.is_ok_and(|it| !it.is_empty())
-            {
-                let why = "the source shows no group to this user; allow DESCRIBE on the groups";
-                warn("Group offsets", why.to_owned());
-            }
-        }
         if request.settings.copies_acls
             && let Err(error) = admin.describe_acls(&AclFilter::default()).await
         {
@@ -200,11 +189,9 @@ impl Mirrors {
         {
             warn("Quotas", sentence(error));
         }
-        // Only a user who may describe the source's cluster sees its users.
-        let (users, image) =
-            (admin.users(&[]).await.unwrap_or_default(), self.metadata.image_owned());
-        let missing = users.iter().filter(|(user, _)| image.credentials_of(user).next().is_none());
-        check.users_without_password = missing.map(|(user, _)| sentence(user)).collect();
+        let (access, image) = (SourceAccess::read(admin).await, self.metadata.image_owned());
+        check.warnings.extend(access.omissions(&request.settings).map(sentence));
+        check.users_without_password = access.users_without_password(&image).cloned().collect();
     }
 }
 
@@ -214,7 +201,10 @@ async fn check_broker(client: &Client, id: NodeId) -> Result<(), String> {
     })?;
     match connection.version_of::<FetchRequest>() {
         Ok(MIN_FETCH_VERSION..) => Ok(()),
-        _ => Err(format!("broker {id} of the source is too old; upgrade it to Apache Kafka 2.8")),
+        _ => Err(format!(
+            "broker {id} of the source lacks Fetch version {MIN_FETCH_VERSION}; upgrade it to \
+             Apache Kafka 2.8, or copy with MirrorMaker 2, which changes the offsets"
+        )),
     }
 }
 

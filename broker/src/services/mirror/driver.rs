@@ -9,10 +9,10 @@ use milena_runtime::system::tasks;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::coordinator;
 use super::fetcher::{self, LinkFetcher};
 use super::state::{LinkState, Mirrors};
 use super::view::LinkView;
+use super::{coordinator, coverage};
 
 /// A task that ends when this is dropped.
 struct OwnedTask(JoinHandle<()>);
@@ -27,7 +27,7 @@ struct RunningLink {
     source_cluster_id: String,
     state: Arc<LinkState>,
     _fetcher: OwnedTask,
-    coordinator: Option<OwnedTask>,
+    coordinator: Option<[OwnedTask; 2]>,
 }
 
 /// Runs until the runtime shuts down. Without a link it only waits for one.
@@ -70,7 +70,8 @@ fn apply(
         } else if link.coordinator.is_none() {
             *link.state.coordination.lock() = Some(CoordinatorReport::default());
             let task = coordinator::run(mirrors.clone(), link.state.clone(), name.clone());
-            link.coordinator = Some(OwnedTask(tasks::spawn(task)));
+            let survey = coverage::run(mirrors.clone(), link.state.clone(), name.clone());
+            link.coordinator = Some([tasks::spawn(task), tasks::spawn(survey)].map(OwnedTask));
         }
     }
 }
@@ -78,7 +79,8 @@ fn apply(
 fn start(mirrors: &Mirrors, view: &LinkView) -> RunningLink {
     let fetcher = Arc::new(LinkFetcher::new(view));
     let task = tasks::spawn(fetcher::run(fetcher.clone(), mirrors.sources.clone()));
-    let state = Arc::new(LinkState { fetcher, coordination: Default::default() });
+    let (coordination, left_out) = Default::default();
+    let state = Arc::new(LinkState { fetcher, coordination, left_out });
     mirrors.links.lock().insert(view.name.clone(), state.clone());
     let source_cluster_id = view.link.source_cluster_id.clone();
     RunningLink { source_cluster_id, state, _fetcher: OwnedTask(task), coordinator: None }

@@ -6,6 +6,7 @@
 //! | `fetcher` | Copies the partitions that this broker leads |
 //! | `coordinator` | On one broker: topics, settings, group offsets, ACLs and switches |
 //! | `check`, `reversal` | What can be copied from a source, and what can follow it again |
+//! | `coverage`, `product` | What a link leaves out, and what other products do not offer |
 //! | `source`, `candidate` | Requests to a source, and which of its topics can be mirrored |
 //! | `commands`, `rejection` | Commands on the controller, and the error for a write |
 //! | `state`, `view`, `report`, `metrics` | What the tasks share, and what operators see of it |
@@ -14,9 +15,11 @@ mod candidate;
 mod check;
 mod commands;
 mod coordinator;
+mod coverage;
 mod driver;
 mod fetcher;
 mod metrics;
+mod product;
 mod rejection;
 mod report;
 mod reversal;

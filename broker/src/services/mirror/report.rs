@@ -30,6 +30,9 @@ impl Mirrors {
                 (link.copied_bytes, link.copied_records) = state.fetcher.copied();
                 link.fetch_error = state.fetcher.error();
                 link.coordinator.clone_from(&state.coordination.lock());
+                if link.coordinator.is_some() {
+                    link.left_out.clone_from(&state.left_out.lock());
+                }
             }
             for topic in view.topics.into_values() {
                 let topic_id = topic.image.id().to_string();
@@ -76,6 +79,10 @@ pub fn hide_in_report(view: &Visibility<'_>, report: &mut NodeMirrors) {
         let count = link.topics.len();
         view.retain_topics(&mut link.topics);
         link.hidden_topics = count - link.topics.len();
+        link.left_out.retain(|it| {
+            it.topic.iter().all(|topic| view.sees(AclResource::Topic(topic)))
+                && it.group.iter().all(|group| view.sees(AclResource::Group(group)))
+        });
         if let Some(coordinator) = &mut link.coordinator {
             hide_in_coordination(view, coordinator, link.hidden_topics > 0);
         }

@@ -10,7 +10,7 @@ use milena_replication::peers::{
     BrokerConnectionPool, BrokerConnector, PeerPurpose, SourceConnector,
 };
 use milena_replication::replicas::ReplicaManager;
-use milena_reports::mirror::CoordinatorReport;
+use milena_reports::mirror::{CoordinatorReport, Omission};
 use milena_runtime::config::Config;
 use milena_runtime::metadata::MetadataCache;
 use parking_lot::Mutex;
@@ -36,6 +36,7 @@ pub(super) struct LinkState {
     pub(super) fetcher: Arc<LinkFetcher>,
     /// `None` unless this broker is the link's coordinator.
     pub(super) coordination: Mutex<Option<CoordinatorReport>>,
+    pub(super) left_out: Mutex<Vec<Omission>>,
 }
 
 impl Mirrors {

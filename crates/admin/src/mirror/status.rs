@@ -105,6 +105,8 @@ pub struct LinkStatus {
     pub has_listed_topics: bool,
     /// The selected topics that are not mirrored, by their name at the source, with the reason.
     pub skipped_topics: BTreeMap<String, String>,
+    /// What the applications would lack after a failover, apart from the lag; one line each.
+    pub omissions: Vec<String>,
     /// What a promotion waits for.
     pub promotion_wait: Option<String>,
     /// Why ACLs or quotas are not copied.

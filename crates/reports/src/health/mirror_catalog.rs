@@ -65,6 +65,14 @@ pub(super) const DIFFERENT_SETTINGS: FindingKind = FindingKind {
     command: None,
 };
 
+pub(super) const OMISSIONS: FindingKind = FindingKind {
+    id: "omissions of links",
+    one: "1 omission of a link may affect applications",
+    many: "omissions of links may affect applications",
+    advice: "Check that they are intended before you rely on a failover.",
+    command: STATUS,
+};
+
 pub(super) const WAITING_PROMOTIONS: FindingKind = FindingKind {
     id: "waiting promotions",
     one: "1 promotion is waiting",

@@ -6,13 +6,14 @@ use super::catalog::FindingKind;
 use super::finding::{AffectedItems, Finding};
 use super::mirror_catalog::{
     DIFFERENT_SETTINGS, FAILING_ACCESS, FAILING_SOURCES, FENCED_TOPICS, LAGGING_MIRRORS,
-    LATE_WRITES, PAUSED_MIRRORS, SKIPPED_TOPICS, STALE_OFFSETS, STOPPED_MIRRORS,
+    LATE_WRITES, OMISSIONS, PAUSED_MIRRORS, SKIPPED_TOPICS, STALE_OFFSETS, STOPPED_MIRRORS,
     WAITING_PROMOTIONS,
 };
 use super::mirror_problems::{MirrorProblem, MirrorProblemKind, MirrorProblems, SwitchedEnds};
 
-/// The kind, the link and the topic of a problem, which several brokers may report.
-type ProblemKey = (MirrorProblemKind, String, Option<String>);
+/// The kind, the link and the topic of a problem, which several brokers may report. Omissions also
+/// differ by their text.
+type ProblemKey = (MirrorProblemKind, String, Option<String>, Option<String>);
 
 #[derive(Debug, Default)]
 pub(super) struct MirrorCheck {
@@ -25,13 +26,14 @@ pub(super) struct MirrorCheck {
 pub(super) struct MirrorFindings {
     pub failure: Finding,
     pub warnings: [Finding; 7],
-    pub hints: [Finding; 3],
+    pub hints: [Finding; 4],
 }
 
 impl MirrorCheck {
     pub(super) fn add(&mut self, reported: &MirrorProblems, may_see_topic: &dyn Fn(&str) -> bool) {
         for MirrorProblem { kind, link, topic, detail } in &reported.problems {
-            self.problems.entry((*kind, link.clone(), topic.clone())).or_insert_with(|| {
+            let text = (*kind == MirrorProblemKind::Omitted).then(|| detail.clone());
+            self.problems.entry((*kind, link.clone(), topic.clone(), text)).or_insert_with(|| {
                 let is_seen = topic.as_deref().is_none_or(may_see_topic);
                 is_seen.then(|| describe(link, topic.as_deref(), detail))
             });
@@ -65,6 +67,7 @@ impl MirrorCheck {
                 self.finding(Kind::Paused, &PAUSED_MIRRORS),
                 self.finding(Kind::Fenced, &FENCED_TOPICS),
                 self.finding(Kind::SettingsDiffer, &DIFFERENT_SETTINGS),
+                self.finding(Kind::Omitted, &OMISSIONS),
             ],
         }
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::format::counts::{counted, format_count};
 use crate::format::duration::format_seconds;
-use crate::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic};
+use crate::mirror::{CoordinatorReport, NodeLink, NodeMirrors, NodeTopic, Omission};
 
 /// Records, group offsets and responses of the source are late once they are this old.
 const LATE_AFTER_MS: i64 = 60_000;
@@ -25,6 +25,7 @@ pub enum MirrorProblemKind {
     Promoting,
     Paused,
     Fenced,
+    Omitted,
     /// A kind of a later release.
     #[serde(other)]
     Unknown,
@@ -65,6 +66,10 @@ impl MirrorProblems {
         for (name, link) in &report.links {
             let mut check = LinkCheck { name, link, now: report.now, found: &mut found };
             check.check_source();
+            for Omission { topic, group, detail } in link.minor_omissions() {
+                let detail = if group.is_some() { format!("a group: {detail}") } else { detail };
+                check.add(MirrorProblemKind::Omitted, topic.as_deref(), detail);
+            }
             for (topic_name, topic) in &link.topics {
                 check.check_topic(topic_name, topic);
             }

@@ -87,7 +87,7 @@ pub(super) struct NodeFindings {
     pub warnings: Vec<Finding>,
     pub balance_hint: Finding,
     pub quarantine_hint: Finding,
-    pub mirror_hints: [Finding; 3],
+    pub mirror_hints: [Finding; 4],
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
     pub faults: OrdMap<NodeId, &'static str>,
 }

@@ -39,14 +39,14 @@ pub(super) type Offsets = OrdMap<TopicPartition, CommittedOffset>;
 pub struct ListedGroup {
     pub(super) is_share: bool,
     pub(super) has_members: bool,
-    pub(super) offsets: Offsets,
+    pub offsets: Offsets,
     /// The topics for which a transaction has pending offsets.
     pub(super) unstable: Vec<Text>,
 }
 
 #[derive(Debug, Default)]
 pub struct GroupListing {
-    pub(super) groups: OrdMap<String, ListedGroup>,
+    pub groups: OrdMap<String, ListedGroup>,
     /// The groups that cannot be read, with the reason.
     pub skipped: OrdMap<String, String>,
     /// Why groups may be missing until a later attempt.

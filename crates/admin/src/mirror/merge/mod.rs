@@ -8,6 +8,7 @@ mod tails;
 use std::collections::BTreeMap;
 
 use milena_base::collect::CollectBTree;
+use milena_base::collections::OrdSet;
 use milena_cluster::mirror::ledger::{MirrorPhase, MirroredTopic, Promotion, ReadOnlyFence};
 use milena_cluster::mirror::progress::{PartitionProgress, StopReason};
 use milena_protocol::ids::NodeId;
@@ -164,11 +165,22 @@ impl<'a> LinkReports<'a> {
             group_offsets: self.coordinator.as_ref().map(group_offsets).unwrap_or_default(),
             has_listed_topics: coordinator.has_listed_topics,
             skipped_topics: coordinator.skipped_topics.clone().into_iter().collect_btree(),
+            omissions: self.omissions(names),
             promotion_wait: coordinator.promotion_wait.clone(),
             access_error: coordinator.access_error.clone(),
             topics,
             unresponsive_brokers: by_node_id(self.failures),
         }
+    }
+
+    /// The coverage report, without the lines about the link's other topics.
+    fn omissions(&self, names: &[String]) -> Vec<String> {
+        let is_other = |topic: &String| {
+            !(names.is_empty() || names.contains(topic))
+                && self.ledger.value.topics.contains_key(topic)
+        };
+        let all: OrdSet<_> = self.parts.iter().flat_map(|part| part.value.omissions()).collect();
+        all.iter().filter(|it| !it.topic.iter().any(is_other)).map(ToString::to_string).collect()
     }
 
     fn state(&self, topics: &[MirrorTopicStatus]) -> MirrorState {

@@ -1,7 +1,5 @@
 //! One link: what a failover would lose, its topics, its stopped partitions and its kept tails.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
 use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::status::{LinkStatus, MirrorTopicStatus};
@@ -22,7 +20,6 @@ use crate::context::request_context::HttpRequestContext;
 pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery) -> PageResult {
     let link = context.link_status(&name, Urgency::Prompt).await?;
     let titled = |title: &str, table: Markup| section(title, &html! {}, &table);
-    let skipped_groups = &link.group_offsets.skipped_groups;
     let content = html! {
         (alerts(&link))
         (summary(&link))
@@ -30,11 +27,8 @@ pub async fn show(context: HttpRequestContext, name: PathName, query: TableQuery
             (titled("Stopped partitions", stopped(&query.prefixed("stopped."), &link)))
         }
         (titled("Topics", topics(&query, &link)))
-        @if !link.skipped_topics.is_empty() {
-            (skipped("Skipped topics", &query.prefixed("skipped."), &link.skipped_topics))
-        }
-        @if !skipped_groups.is_empty() {
-            (skipped("Skipped groups", &query.prefixed("groups."), skipped_groups))
+        @if !link.omissions.is_empty() {
+            (titled("Not copied", omissions(&query.prefixed("omitted."), &link)))
         }
         @if link.partitions().any(|(_, partition)| partition.kept_tail.is_some()) {
             (titled("Kept tails", tails(&query.prefixed("tails."), &link)))
@@ -123,7 +117,6 @@ fn topic_cell(topic: &MirrorTopicStatus) -> Markup {
     let late = topic.switch.map_or(0, |switch| switch.records_only_at_source);
     html! {
         (user_link(&topic_path(&topic.name), &topic.name))
-        @if let Some(warning) = &topic.warning { div.sub { (sentence(warning)) } }
         @if late > 0 { div.sub { (count(late, "record")) " only at the source" } }
     }
 }
@@ -140,12 +133,10 @@ fn stopped(query: &TableQuery, link: &LinkStatus) -> Markup {
         })
 }
 
-fn skipped(title: &'static str, query: &TableQuery, reasons: &BTreeMap<String, String>) -> Markup {
-    let table = Table::new(title, query, reasons.iter().collect())
-        .text("Name")
-        .wide("Reason")
-        .render(|(name, reason)| vec![user_text(name), sentence(reason)]);
-    section(title, &html! {}, &table)
+fn omissions(query: &TableQuery, link: &LinkStatus) -> Markup {
+    Table::new("Not copied", query, link.omissions.iter().collect())
+        .wide("What applications would lack after a failover")
+        .render(|line| vec![user_text(line)])
 }
 
 fn tails(query: &TableQuery, link: &LinkStatus) -> Markup {
