@@ -15,6 +15,7 @@ use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_reports::lag::OffsetRange;
 use serde_json::{Value, json};
 
+use super::mirrors::find_links;
 use crate::connect::Connect;
 use crate::output::{CliResult, format_bytes, format_count, write_json};
 use crate::setting::display_value;
@@ -59,6 +60,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> CliResult {
 
 struct TopicDescription {
     topic: Arc<Topic>,
+    mirror_link: Option<String>,
     configs: Vec<ConfigEntry>,
     /// The first and end offset of each partition, if its leader responds.
     ends: OrdMap<PartitionIndex, Result<OffsetRange, ClientError>>,
@@ -70,13 +72,14 @@ impl TopicDescription {
     async fn fetch(admin: &Admin, name: &str, all: bool) -> CliResult<Self> {
         let topic = admin.describe_topic(name).await?;
         let mut configs = admin.describe_configs(&Resource::Topic(name.to_owned()), false).await?;
+        let mirror_link = find_links(admin, &[name]).await?.remove(name);
         configs.retain(|entry| all || entry.source == ConfigSource::Topic);
         let partitions: Vec<_> =
             topic.partitions.iter().map(|it| (name.to_owned(), it.index)).collect();
         let ranges = offset_ranges(admin, &partitions, Isolation::ReadUncommitted).await?;
         let ends = ranges.into_iter().map(|((_, index), range)| (index, range)).collect();
         let sizes = sizes(admin, &topic).await?;
-        Ok(Self { topic, configs, ends, sizes })
+        Ok(Self { topic, mirror_link, configs, ends, sizes })
     }
 
     fn ends(&self, partition: &Partition) -> Option<OffsetRange> {
@@ -88,6 +91,9 @@ impl TopicDescription {
         let total = known.map(|ends| ends.end.0 - ends.first.0).sum();
         writeln!(out, "topic     {}", self.topic.name)?;
         writeln!(out, "id        {}", self.topic.id)?;
+        if let Some(link) = &self.mirror_link {
+            writeln!(out, "mirror    read-only; see `milena mirror status {link}`")?;
+        }
         writeln!(out, "offsets   {} between first and end", format_count(total))?;
         writeln!(out, "size      {}", format_bytes(self.sizes.values().sum()))?;
         for (index, entry) in self.configs.iter().enumerate() {
@@ -183,6 +189,7 @@ impl TopicDescription {
             "name": *self.topic.name,
             "id": self.topic.id.to_string(),
             "is_internal": self.topic.is_internal,
+            "mirror_link": self.mirror_link,
             "configs": configs.collect::<Vec<_>>(),
             "partitions": partitions.collect::<Vec<_>>(),
         })

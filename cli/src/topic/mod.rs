@@ -17,6 +17,7 @@ pub mod json_record;
 mod last_records;
 pub mod lines;
 mod list;
+mod mirrors;
 mod position;
 mod produce;
 mod record_kinds;

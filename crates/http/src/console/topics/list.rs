@@ -5,6 +5,7 @@ use milena_base::sort::StableSort;
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::TopicRate;
 use milena_cluster::metadata::image::TopicImage;
+use milena_cluster::mirror::ledger;
 
 use super::create;
 use super::header::topic_path;
@@ -20,6 +21,7 @@ use crate::context::request_context::HttpRequestContext;
 struct TopicRow<'a> {
     topic: &'a TopicImage,
     replication: TopicReplication,
+    is_mirror: bool,
     bytes: Option<u64>,
     rate: TopicRate,
 }
@@ -34,6 +36,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         .map(|topic| TopicRow {
             topic,
             replication: TopicReplication::of(topic, &resolver),
+            is_mirror: ledger::topic(&image, topic.id()).is_some_and(|it| it.is_mirror()),
             bytes: sizes
                 .as_ref()
                 .map(|sizes| sizes.get(topic.name().as_str()).copied().unwrap_or(0)),
@@ -94,6 +97,7 @@ fn table(query: &TableQuery, rows: Vec<TopicRow<'_>>) -> Markup {
                 html! {
                     (user_link(&path, row.topic.name()))
                     @if row.topic.is_internal() { " " (badge(Tone::Neutral, "Internal")) }
+                    @if row.is_mirror { " " (badge(Tone::Info, "Mirror")) }
                 },
                 row.replication.badge(),
                 html! { (number(row.topic.partition_count())) },
