@@ -104,8 +104,11 @@ pub fn router() -> Router<Arc<Broker>> {
             "/console/cluster/balance",
             get(erased!(cluster::balance::show)).post(erased!(cluster::balance::submit)),
         )
-        .route("/console/cluster/mirroring", get(erased!(mirroring::list::show)))
         .route(mirroring::reverse::PATH, post(erased!(mirroring::reverse::submit)))
+        .route(
+            "/console/cluster/mirroring",
+            get(erased!(mirroring::list::show)).post(erased!(mirroring::create::submit)),
+        )
         .route(
             "/console/cluster/mirroring/{link}",
             get(erased!(mirroring::link::show)).post(erased!(mirroring::actions::submit)),

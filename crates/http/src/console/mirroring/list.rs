@@ -5,12 +5,15 @@ use milena_admin::mirror::read::Urgency;
 use milena_admin::mirror::status::{FencedTopic, LinkStatus};
 use milena_protocol::ids::NodeId;
 
+use super::create;
 use super::display::{format_age, lag_cells, link_path, state_badge};
 use super::reverse;
 use crate::console::cluster::header::{MIRRORING, cluster_page, unresponsive_alert};
 use crate::console::topics::header::topic_path;
 use crate::console::ui::format::number;
-use crate::console::ui::{PageResult, Table, TableQuery, prose, section, user_link, user_text};
+use crate::console::ui::{
+    ButtonStyle, FormInput, PageResult, Table, TableQuery, prose, section, user_link, user_text,
+};
 use crate::context::request_context::HttpRequestContext;
 
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
@@ -24,11 +27,10 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
             (section("Topics that another cluster has taken over", &html! {}, &fenced))
         }
     };
-    Ok(cluster_page(MIRRORING)
-        .action(reverse::dialog(&context))
-        .command("milena mirror list")
-        .live()
-        .render(&context, &content))
+    let input = FormInput::default();
+    let create = create::form(&context, &input).dialog("Create link", ButtonStyle::Primary);
+    let page = cluster_page(MIRRORING).action(reverse::dialog(&context)).action(create);
+    Ok(page.command("milena mirror list").live().render(&context, &content))
 }
 
 fn links(query: &TableQuery, links: &[LinkStatus]) -> Markup {
@@ -40,11 +42,7 @@ fn links(query: &TableQuery, links: &[LinkStatus]) -> Markup {
         .number("Lag in records")
         .number("Lag in time")
         .number("Age of group offsets")
-        .empty(
-            "No links",
-            "Run `milena mirror create NAME --from HOST:PORT` to copy the topics and group offsets \
-             of another cluster.",
-        )
+        .empty("No links", "A link copies the topics and group offsets of another cluster.")
         .render(|link| {
             let [records, time] = lag_cells(link.state, link.lag);
             vec![

@@ -1,0 +1,63 @@
+//! The form that creates a link.
+
+use milena_admin::mirror::options::LinkOptions;
+use milena_admin::mirror::setup;
+
+use super::display::link_path;
+use crate::console::cluster::header::{MIRRORING, cluster_page};
+use crate::console::ui::{Field, Form, FormInput, PageResult, redirect};
+use crate::context::permissions::ALTER_CLUSTER;
+use crate::context::request_context::HttpRequestContext;
+
+pub fn form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> {
+    let choice = |name, label| Field::select(name, label, &[("", "No"), ("true", "Yes")]);
+    let file = "For TLS or SASL: a file in `milena.mirror.config.dir` on every broker.";
+    Form::new("create-link", "Create link", MIRRORING, input)
+        .row(&[
+            Field::text("name", "Name").required(),
+            Field::text("from", "Source brokers").placeholder("HOST:PORT").required(),
+        ])
+        .field(Field::text("file", "Client properties").help(file))
+        .row(&[
+            Field::text("topics", "Topics").placeholder("All").help("Patterns, with commas."),
+            Field::text("excluded", "Excluded topics").placeholder("None"),
+        ])
+        .row(&[choice("acls", "Copy ACLs"), choice("quotas", "Copy quotas")])
+        .row(&[Field::text("prefix", "Prefix of mirrors"), choice("history", "Keep history")])
+        .command(&[
+            "milena mirror create",
+            "--from={from}",
+            "--source-config={file}",
+            "--topics={topics}",
+            "--exclude-topics={excluded}",
+            "--acls={acls}",
+            "--quotas={quotas}",
+            "--prefix={prefix}",
+            "--keep-history={history}",
+            "{name}",
+        ])
+        .done("Link created.")
+        .requires(context, ALTER_CLUSTER)
+}
+
+pub async fn submit(context: HttpRequestContext, input: FormInput) -> PageResult {
+    let (admin, name) = (context.link_admin()?, input.text("name"));
+    let text = |field| Some(input.text(field).to_owned()).filter(|text| !text.is_empty());
+    let options = LinkOptions {
+        bootstrap: text("from"),
+        config_file: text("file"),
+        topics: text("topics").map(|list| vec![list]),
+        excluded_topics: text("excluded").map(|list| vec![list]),
+        prefix: text("prefix"),
+        copies_acls: Some(input.text("acls") == "true"),
+        copies_quotas: Some(input.text("quotas") == "true"),
+        keeps_history: Some(input.text("history") == "true"),
+        ..LinkOptions::default()
+    };
+    let created = setup::create(&admin, name, &options, false, &mut |_| ()).await;
+    Ok(match created {
+        Ok(created) => redirect(&link_path(&created.link)),
+        Err(error) => form(&context, &input.rejected(context.link_failure(error).into()))
+            .respond(&context, cluster_page(MIRRORING)),
+    })
+}
