@@ -1,18 +1,15 @@
 //! A proxy in front of the source damages the responses that contain one record.
 
-use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::thread::spawn;
 
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_harness::process::broker::in_parallel;
-use milena_harness::process::cluster::Cluster;
 use milena_protocol::record::batch::LENGTH_POSITION;
 use parking_lot::Mutex;
 
 use super::fixture::{log, start, texts, until_equal, write};
 use super::link::Link;
+use super::proxy::start_behind_proxy;
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -29,45 +26,17 @@ enum Damage {
 /// The batch to damage, and how.
 type Target = Arc<Mutex<Option<(Vec<u8>, Damage)>>>;
 
-fn forward_responses(mut broker: TcpStream, mut client: &TcpStream, it: &Target) -> io::Result<()> {
-    loop {
-        let mut frame = vec![0; 4];
-        broker.read_exact(&mut frame)?;
-        frame.resize(4 + u32::from_be_bytes(frame[..].try_into().unwrap()) as usize, 0);
-        broker.read_exact(&mut frame[4..])?;
-        if let Some((batch, damage)) = &*it.lock()
-            && let Some(at) = frame.windows(batch.len()).position(|bytes| bytes == batch)
-        {
-            match damage {
-                Damage::Record => frame[at + batch.len() - 2] ^= 1,
-                Damage::Offset => frame[at + 4] ^= 1,
-                Damage::BatchLength => frame[at + LENGTH_POSITION] = 0x7f,
-                Damage::FrameLength => frame[0] = 0x7f,
-            }
+fn apply(it: &Target, frame: &mut [u8]) {
+    if let Some((batch, damage)) = &*it.lock()
+        && let Some(at) = frame.windows(batch.len()).position(|bytes| bytes == batch)
+    {
+        match damage {
+            Damage::Record => frame[at + batch.len() - 2] ^= 1,
+            Damage::Offset => frame[at + 4] ^= 1,
+            Damage::BatchLength => frame[at + LENGTH_POSITION] = 0x7f,
+            Damage::FrameLength => frame[0] = 0x7f,
         }
-        client.write_all(&frame)?;
     }
-}
-
-/// Starts a source that advertises a proxy. Returns it with the proxy's address.
-fn start_behind_proxy(target: Target) -> (Cluster, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let proxy = listener.local_addr().unwrap().to_string();
-    let source = start(1, &[&format!("advertised.listeners=PLAINTEXT://{proxy}")]);
-    let address = source.address().to_owned();
-    spawn(move || {
-        for client in listener.incoming().flatten() {
-            let Ok(broker) = TcpStream::connect(&address) else { return };
-            let [mut from, mut to] = [&client, &broker].map(|it| it.try_clone().unwrap());
-            spawn(move || (io::copy(&mut from, &mut to).ok(), to.shutdown(Shutdown::Both).ok()));
-            let target = Arc::clone(&target);
-            spawn(move || {
-                let _closed = forward_responses(broker, &client, &target);
-                client.shutdown(Shutdown::Both).ok()
-            });
-        }
-    });
-    (source, proxy)
 }
 
 #[test]
@@ -75,8 +44,9 @@ fn a_damaged_response_stops_its_partition_and_the_others_go_on() {
     let damages = [Damage::Record, Damage::Offset, Damage::BatchLength, Damage::FrameLength];
     in_parallel(damages, |damage| {
         let target = Target::default();
+        let shared = Arc::clone(&target);
         let ((source, bootstrap), destination) =
-            (start_behind_proxy(Arc::clone(&target)), start(1, &[]));
+            (start_behind_proxy(Arc::new(move |frame| apply(&shared, frame))), start(1, &[]));
         for topic in ["t", "other"] {
             source.create(topic, 1, 1, &[]);
             write(&source, topic, &format!("{topic}=1"));

@@ -7,6 +7,7 @@ mod damage;
 mod failover;
 mod fixture;
 mod link;
+mod proxy;
 mod reversal;
 mod reversed_groups;
 mod source_changes;

@@ -1,0 +1,45 @@
+//! A source behind a proxy that edits its responses.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::thread::spawn;
+
+use milena_harness::process::cluster::Cluster;
+
+use super::fixture::start;
+
+/// Changes a response, which begins with its length.
+type Edit = Arc<dyn Fn(&mut Vec<u8>) + Send + Sync>;
+
+fn forward_responses(mut broker: TcpStream, mut client: &TcpStream, edit: &Edit) -> io::Result<()> {
+    loop {
+        let mut frame = vec![0; 4];
+        broker.read_exact(&mut frame)?;
+        frame.resize(4 + u32::from_be_bytes(frame[..].try_into().unwrap()) as usize, 0);
+        broker.read_exact(&mut frame[4..])?;
+        edit(&mut frame);
+        client.write_all(&frame)?;
+    }
+}
+
+/// Starts a source that advertises a proxy. Returns it with the proxy's address.
+pub fn start_behind_proxy(edit: Edit) -> (Cluster, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let proxy = listener.local_addr().unwrap().to_string();
+    let source = start(1, &[&format!("advertised.listeners=PLAINTEXT://{proxy}")]);
+    let address = source.address().to_owned();
+    spawn(move || {
+        for client in listener.incoming().flatten() {
+            let Ok(broker) = TcpStream::connect(&address) else { return };
+            let [mut from, mut to] = [&client, &broker].map(|it| it.try_clone().unwrap());
+            spawn(move || (io::copy(&mut from, &mut to).ok(), to.shutdown(Shutdown::Both).ok()));
+            let edit = Arc::clone(&edit);
+            spawn(move || {
+                let _closed = forward_responses(broker, &client, &edit);
+                client.shutdown(Shutdown::Both).ok()
+            });
+        }
+    });
+    (source, proxy)
+}
