@@ -87,7 +87,6 @@ class BadDays:
         self.wait_until_equal("recreated")
 
     def retention(self) -> None:
-        copy = self.destination.read_log("overtaken")
         self.destination.run(f"mirror pause {LINK} --topic overtaken")
         self.write("overtaken", "missed")
         self.source.run("topic alter overtaken --set retention.ms=1 --yes")
@@ -95,10 +94,9 @@ class BadDays:
         self.source.run("topic alter overtaken --unset retention.ms --yes")
         self.write("overtaken", "later")
         self.destination.run(f"mirror resume {LINK} --topic overtaken")
-        self.wait_for_stop("overtaken", "gap", "--skip")
-        check("the mirror ends before the gap", copy[1], self.destination.read_log("overtaken")[1])
-        self.destination.run(f"mirror resume {LINK} --topic overtaken --skip --yes")
         self.wait_until_equal("overtaken")
+        status = self.destination.attempt(f"mirror status {LINK}").stdout
+        check("the gap is reported", True, "deleted offsets 100 to 199" in status)
 
     def revoked_permission(self) -> None:
         # Without DESCRIBE, the topic is also missing from the list of all topics.

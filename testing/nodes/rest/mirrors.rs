@@ -182,3 +182,13 @@ fn a_user_sees_and_deletes_only_the_topics_that_it_may() {
     assert_contains(&health, &kinds);
     assert!(!health.contains("orders"), "{health}");
 }
+
+#[test]
+fn the_console_creates_a_link_and_marks_its_mirrors() {
+    let (east, west, links) = (start("orders", 1), Rest::start(), "/console/cluster/mirroring");
+    assert_response(&west.submit(links, "name=east&from=nowhere"), 400, "must be HOST:PORT");
+    let form = format!("name=east&from={}&topics=orders,typo", east.process.address);
+    assert_response(&west.submit(links, &form), 303, "");
+    assert_contains(&west.page("/console/topics"), &[">Mirror<"]);
+    until("the pattern is reported", || west.page(PAGE).contains("matches nothing"));
+}

@@ -46,7 +46,7 @@ fn a_damaged_response_stops_its_partition_and_the_others_go_on() {
         let target = Target::default();
         let shared = Arc::clone(&target);
         let ((source, bootstrap), destination) =
-            (start_behind_proxy(Arc::new(move |frame| apply(&shared, frame))), start(1, &[]));
+            (start_behind_proxy(&[], Arc::new(move |frame| apply(&shared, frame))), start(1, &[]));
         for topic in ["t", "other"] {
             source.create(topic, 1, 1, &[]);
             write(&source, topic, &format!("{topic}=1"));

@@ -50,7 +50,11 @@ fn a_local_producer_with_a_mirrored_id_is_not_taken_for_a_duplicate() {
     assert_eq!(texts(&log(&destination, "t")), ["mirrored=1", "local=1"]);
 }
 
-fn write_in_transaction(cluster: &Cluster, (id, epoch): (ProducerId, ProducerEpoch), text: &str) {
+pub(super) fn write_in_transaction(
+    cluster: &Cluster,
+    (id, epoch): (ProducerId, ProducerEpoch),
+    text: &str,
+) {
     let batch = record(transactional_options(id.0, epoch.0, 0), text);
     until("an acknowledgement", || {
         produce_in_transaction(&mut cluster.connect(), ("tx", "t"), batch.clone(), 12).is_none()

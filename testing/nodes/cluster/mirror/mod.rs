@@ -3,10 +3,12 @@
 mod access;
 mod bad_responses;
 mod copying;
+mod coverage;
 mod damage;
 mod failover;
 mod fixture;
 mod link;
+mod other_sources;
 mod proxy;
 mod reversal;
 mod reversed_groups;

@@ -24,10 +24,11 @@ fn forward_responses(mut broker: TcpStream, mut client: &TcpStream, edit: &Edit)
 }
 
 /// Starts a source that advertises a proxy. Returns it with the proxy's address.
-pub fn start_behind_proxy(edit: Edit) -> (Cluster, String) {
+pub fn start_behind_proxy(settings: &[&str], edit: Edit) -> (Cluster, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let proxy = listener.local_addr().unwrap().to_string();
-    let source = start(1, &[&format!("advertised.listeners=PLAINTEXT://{proxy}")]);
+    let advertised = format!("advertised.listeners=PLAINTEXT://{proxy}");
+    let source = start(1, &[settings, &[advertised.as_str()]].concat());
     let address = source.address().to_owned();
     spawn(move || {
         for client in listener.incoming().flatten() {

@@ -1,10 +1,12 @@
-//! A source that loses or removes records. None of it deletes the mirror's.
+//! A source that loses or removes records. Only its log start deletes the mirror's.
 
 use milena_cluster::mirror::progress::StopReason;
 use milena_harness::command::CommandLine;
+use milena_harness::group_client::init_producer;
 use milena_harness::process::broker::{delete_records, list, until};
 use milena_harness::process::cluster::{Cluster, FindBy};
 
+use super::failover::write_in_transaction;
 use super::fixture::{
     COMPACTED, SETTINGS, has, log, mirrored, quarantined, start, texts, until_equal, write,
     write_until,
@@ -52,8 +54,33 @@ fn a_recreated_source_is_copied_only_once_its_mirror_is_deleted() {
 }
 
 #[test]
-fn a_source_that_overtakes_the_mirror_stops_it_until_the_gap_is_accepted() {
+fn a_purge_during_an_open_transaction_restarts_every_replica() {
+    let (source, mut destination) = (start(1, &[]), start(3, &[]));
+    source.create("t", 1, 1, &[]);
+    let link = Link::create(&destination, from(&source));
+    let mut end = 0;
+    for later in [None, Some("b=1")] {
+        write_in_transaction(&source, init_producer(&mut source.connect(), "tx"), "open=1");
+        link.until_copied("t", end + 1);
+        link.pause("t");
+        init_producer(&mut source.connect(), "tx");
+        end = write(&source, "t", "missed=1") + 1;
+        assert!(delete_records(&mut source.connect(), "t", end).error_code.is_none());
+        end = later.map_or(end, |text| write(&source, "t", text) + 1);
+        link.resume();
+        link.until_progress("t", "a stable end", |it| it.stable_offset == end);
+    }
+    destination.assert_prints("mirror status dr", &["deleted offsets 4 to 5 before they were"]);
+    let leader = destination.leader("t").id;
+    destination.node(leader).stop();
+    link.until_progress("t", "a stable end at the next leader", |it| it.stable_offset == end);
+    assert_eq!(texts(&log(&destination, "t")), ["b=1"]);
+}
+
+#[test]
+fn a_source_that_overtakes_an_archive_stops_it_until_the_gap_is_accepted() {
     let (source, destination, link) = mirrored(&[]);
+    destination.run("mirror alter dr --keep-history");
     link.pause("t");
     for text in ["missed=1", "missed=2", "b=1"] {
         write(&source, "t", text);
@@ -65,6 +92,8 @@ fn a_source_that_overtakes_the_mirror_stops_it_until_the_gap_is_accepted() {
     assert_eq!(texts(&log(&destination, "t")), ["a=1"]);
     link.skip("t");
     link.until_copied("t", 4);
+    assert_eq!(texts(&log(&destination, "t")), ["a=1", "b=1"]);
+    destination.run("mirror alter dr --keep-history=false --yes");
     until("the log start follows", || list(&mut destination.connect(), "t", -2, 11).offset.0 == 3);
     until_equal(&source, &destination, "t");
 }

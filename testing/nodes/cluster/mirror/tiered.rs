@@ -99,3 +99,23 @@ fn a_mirror_uploads_its_records_and_is_restored_with_a_paused_link() {
     link.resume();
     until_equal(&source, &destination, "t");
 }
+
+#[test]
+fn a_tiered_mirror_continues_after_a_purge() {
+    let (source, (mut destination, bucket)) = (start(1, &[]), start_tiered(1));
+    source.create("t", 1, 1, &[]);
+    write(&source, "t", "a=1");
+    let link = Link::create(&destination, from(&source));
+    link.until_copied("t", 1);
+    until_offloaded(&destination, 1);
+    link.pause("t");
+    write(&source, "t", "missed=1");
+    source.run("topic trim t --all --yes");
+    write(&source, "t", "b=1");
+    link.resume();
+    link.until_copied("t", 3);
+    until_offloaded(&destination, 3);
+    destination.node(1).restart();
+    assert_eq!(texts(&log(&destination, "t")), ["b=1"]);
+    stdout_of(&mut milena_line(&format!("tier verify {}", url(&bucket))));
+}

@@ -1,0 +1,96 @@
+//! What a link copies besides records, and how it reports the rest.
+
+use milena_harness::command::{CommandLine, assert_contains, assert_exit, stdout};
+use milena_harness::process::broker::{keyed_with, now_ms, until, until_produced};
+use milena_harness::process::cluster::Cluster;
+use milena_protocol::record::BatchOptions;
+
+use super::fixture::{mirrored, start, until_equal, write};
+
+fn create(source: &Cluster, destination: &Cluster, options: &str) -> String {
+    destination.run(format!("mirror create dr --from {} {options}", source.address()).trim())
+}
+
+fn until_prints(cluster: &Cluster, line: &str, text: &str) {
+    until(&format!("`{line}` prints {text}"), || stdout(&cluster.output(line)).contains(text));
+}
+
+#[test]
+fn inherited_limits_are_copied_and_other_defaults_are_reported() {
+    let defaults = [
+        "log.message.timestamp.after.max.ms=9223372036854775807",
+        "log.cleaner.max.compaction.lag.ms=77",
+        "log.roll.ms=99000",
+    ];
+    let (source, destination) = (start(1, &defaults), start(1, &[]));
+    source.create("t", 1, 1, &[]);
+    assert_contains(&create(&source, &destination, ""), &["without segment.ms=99000."]);
+    destination.assert_prints("topic describe t", &["max.compaction.lag.ms = 77"]);
+    destination.run("mirror promote dr");
+    let tomorrow = keyed_with(BatchOptions::default(), now_ms() + 86_400_000, &["a=1"]);
+    assert_eq!(until_produced(&mut destination.connect(), "t", tomorrow).0, 0);
+}
+
+#[test]
+fn an_unlisted_setting_is_removed_with_the_sources() {
+    let (source, destination, _link) = mirrored(&[("milena.conditional.append", "optional")]);
+    destination.assert_prints("topic describe t", &["conditional"]);
+    source.run("topic alter t --unset milena.conditional.append");
+    destination.run("mirror promote dr");
+    assert!(!destination.run("topic describe t").contains("conditional"));
+}
+
+#[test]
+fn a_topic_that_is_deleted_after_a_drill_is_copied_again() {
+    let (source, destination, link) = mirrored(&[]);
+    destination.run("mirror failover dr --topic t");
+    write(&destination, "t", "drill=1");
+    destination.assert_prints("mirror status dr", &["topic t: it is failed over"]);
+    destination.run("topic delete t");
+    link.until_copied("t", 1);
+    until_equal(&source, &destination, "t");
+}
+
+#[test]
+fn a_promoted_topic_that_is_deleted_is_reported() {
+    let (source, destination) = (start(1, &[]), start(1, &[]));
+    source.run("topic create a b");
+    create(&source, &destination, "");
+    destination.run("mirror promote dr --topic a");
+    destination.run("topic delete a");
+    for line in ["mirror status dr", "mirror verify dr", "cluster health"] {
+        until_prints(&destination, line, "it was promoted and then deleted here");
+    }
+}
+
+#[test]
+fn patterns_can_be_listed_with_commas_and_one_without_a_match_is_named() {
+    let (source, destination) = (start(1, &[]), start(1, &[]));
+    source.run("topic create a bb c");
+    let created = create(&source, &destination, "--exclude-topics a,b{1,2},typo");
+    assert_contains(&created, &["created: 1 topic", "--exclude-topics 'typo' matches nothing"]);
+}
+
+#[test]
+fn create_status_health_and_promote_name_what_an_application_lacks() {
+    let (source, destination) = (start(1, &[]), start(1, &[]));
+    source.run("topic create in app-store-changelog unrelated --partitions 1");
+    write(&source, "in", "a=1");
+    source.run("topic consume in --group app --exit");
+    let line = "topic app-store-changelog: group app: it uses this topic";
+    let created = create(&source, &destination, "--topics in");
+    assert!(created.contains(line) && !created.contains("unrelated"), "{created}");
+    until_prints(&destination, "mirror status dr", line);
+    until_prints(&destination, "cluster health", "app-store-changelog of link dr");
+    assert_exit(&destination.output("mirror promote dr"), 0, &[line]);
+}
+
+#[test]
+fn a_mirror_is_marked_until_it_is_promoted() {
+    let (_source, destination, _link) = mirrored(&[]);
+    destination.assert_prints("topic list", &["MIRROR OF LINK", "dr"]);
+    destination.assert_prints("topic describe t", &["read-only; see `milena mirror status dr`"]);
+    assert_eq!(destination.json("topic list")[0]["mirror_link"], "dr");
+    destination.run("mirror promote dr");
+    assert!(!destination.run("topic list").contains("MIRROR"));
+}
