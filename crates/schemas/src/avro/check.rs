@@ -45,7 +45,7 @@ impl AvroChecker<'_> {
         match kind {
             Type::Union(branches) => {
                 let branch = choose(branches, &mut self.input, "a union has no such type")?;
-                self.value(*branch, depth)
+                self.value(branch.kind, depth)
             }
             Type::Array(_) | Type::Map(_) | Type::Record(_) if depth == MAX_DEPTH => {
                 Err(format!("it is nested more than {MAX_DEPTH} levels deep").into())

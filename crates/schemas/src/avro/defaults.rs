@@ -46,7 +46,7 @@ impl DefaultWriter<'_> {
                 return (0..).zip(branches).find_map(|(position, branch)| {
                     self.out.truncate(start);
                     put_long(&mut self.out, position);
-                    self.value(*branch, value, depth + 1)
+                    self.value(branch.kind, value, depth + 1)
                 });
             }
             Type::Record(fields) => {

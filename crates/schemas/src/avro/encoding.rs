@@ -1,38 +1,83 @@
-//! Converts JSON in the form that [`super::schema`] writes back to binary Avro. A union gets the
-//! first of its types that accepts the value, preferably without rounding it. A missing field gets
-//! its default.
+//! Converts JSON to binary Avro: the form that [`super::schema`] writes, Avro's own form of unions,
+//! times with an offset, and times and decimals as numbers. A missing field gets its default.
+//!
+//! A value without the name of its branch must fit only one branch of a union. The exception is a
+//! number, which means the same in every numeric type: it gets the first that does not round it.
 
 use milena_base::sort::StableSort;
 
-use super::schema::{AvroSchema, Field, Type, TypeIndex};
+use super::schema::{AvroSchema, Branch, Field, Naming, Type, TypeIndex};
 use crate::decode_failure::DecodeFailure;
+use crate::json::Document;
 use crate::json::input::{Json, WorkBudget, expected, parse_input};
 use crate::scalars::calendar;
 use crate::scalars::decimal::Decimal;
 use crate::scalars::output::{put_long, put_sized};
 
-const DECIMAL: &str = "a decimal such as \"12.34\"";
 /// The work for a decimal, which has a bounded number of digits.
 const DECIMAL_WORK: usize = 1_000;
 
+/// How a string stands for a type that is stored as `bytes` or `fixed`. The text does not reveal
+/// it: `"1250"` is valid in both forms.
+#[derive(Clone, Copy, PartialEq)]
+enum ByteForm {
+    /// Base64, or the text of a logical type.
+    Readable,
+    /// One character for each byte, as in Avro's JSON encoding.
+    Latin1,
+}
+
+/// How well a branch suits a value, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    ExactNumber,
+    IntegerAsFloat,
+    RoundedNumber,
+    Other,
+}
+
 struct AvroWriter<'a> {
     schema: &'a AvroSchema,
+    form: ByteForm,
     out: Vec<u8>,
-    budget: WorkBudget,
+    budget: &'a mut WorkBudget,
+    /// Whether a value has two readings. The unions around it must not try other branches then.
+    has_tie: bool,
 }
 
 impl AvroSchema {
     pub fn encode(&self, json: &str) -> Result<Vec<u8>, DecodeFailure> {
+        self.encode_form(json, ByteForm::Readable)
+    }
+
+    /// Like [`Self::encode`], but reads bytes as Avro's JSON encoding has them.
+    pub fn encode_avro_json(&self, json: &str) -> Result<Vec<u8>, DecodeFailure> {
+        self.encode_form(json, ByteForm::Latin1)
+    }
+
+    fn encode_form(&self, json: &str, form: ByteForm) -> Result<Vec<u8>, DecodeFailure> {
         let document = parse_input(json)?;
         let value = &Json::of(document.root());
-        if let Some(bytes) = self.types.get(self.root).and_then(|root| bytes_of(root, value)) {
+        if let Some(bytes) = self.types.get(self.root).and_then(|it| bytes_of(it, value, form)) {
             // For a schema that is just `bytes`, Confluent's serializers write no length.
             return bytes;
         }
-        let (out, budget) = (Vec::new(), WorkBudget::default());
-        let mut writer = AvroWriter { schema: self, out, budget };
+        let budget = &mut WorkBudget::default();
+        let mut writer = AvroWriter { schema: self, form, out: Vec::new(), budget, has_tie: false };
         writer.write(self.root, value)?;
         Ok(writer.out)
+    }
+
+    /// Returns the position of the branch that a value without a name is encoded with.
+    pub(super) fn select_branch(
+        &self,
+        branches: &[Branch],
+        json: &Document<'_>,
+        budget: &mut WorkBudget,
+    ) -> Option<usize> {
+        let form = ByteForm::Readable;
+        let mut writer = AvroWriter { schema: self, form, out: Vec::new(), budget, has_tie: false };
+        writer.write_unnamed(branches, &Json::of(json.root())).ok()
     }
 }
 
@@ -43,7 +88,7 @@ impl AvroWriter<'_> {
         let steps = match kind {
             Type::Enum(symbols) => symbols.len(),
             Type::Record(fields) => fields.len(),
-            Type::Union(branches) => branches.len() * value.number_length().max(1),
+            Type::Union(branches) => branches.len(),
             Type::Decimal { .. } | Type::BigDecimal => DECIMAL_WORK,
             _ => 0,
         };
@@ -64,7 +109,7 @@ impl AvroWriter<'_> {
                     self.write(*value_type, &Json::of(value)).map_err(|error| error.within(key))?;
                 }
             }
-            _ => return write_scalar(kind, value, &mut self.out),
+            _ => return write_scalar(kind, value, self.form, &mut self.out),
         }
         // An empty block ends an array or a map.
         self.out.push(0);
@@ -81,6 +126,12 @@ impl AvroWriter<'_> {
         let mut given = value.fields()?;
         let values: Vec<_> = fields.iter().map(|field| given.take(&field.name)).collect();
         given.finish()?;
+        let missing = |name: &str| Err(format!("the field {name:?} is missing").into());
+        // The names rule out a branch of a union before any value can cause a tie.
+        let mut pairs = fields.iter().zip(&values);
+        if let Some((field, _)) = pairs.find(|(it, value)| value.is_none() && !it.has_default()) {
+            return missing(&field.name);
+        }
         for (field @ Field { name, kind, .. }, value) in fields.iter().zip(values) {
             if let Some(value) = value {
                 self.write(*kind, &value).map_err(|error| error.within(name))?;
@@ -90,59 +141,141 @@ impl AvroWriter<'_> {
             let has_default = self.schema.put_default(field, &mut self.out, &mut work);
             self.budget.spend(&Json::Null, work)?;
             if !has_default {
-                return Err(format!("the field {name:?} is missing").into());
+                return missing(name);
             }
         }
         Ok(())
     }
 
-    fn write_union(
+    /// A full name takes precedence over a field or a key, so that every value has a spelling. A
+    /// name without its namespace comes last.
+    fn write_union(&mut self, branches: &[Branch], value: &Json<'_>) -> Result<(), DecodeFailure> {
+        let only = if let Json::Object(it) = value {
+            it.members().next().filter(|_| it.count() == 1)
+        } else {
+            None
+        };
+        let Some((name, inner)) = only else {
+            return self.write_unnamed(branches, value).map(drop);
+        };
+        let inner = &Json::of(inner);
+        if let Some(position) = branches.iter().position(|it| *it.name == *name) {
+            return match self.write_named(branches, position, inner) {
+                Err(error) if !self.must_stop() => {
+                    self.write_unnamed(branches, value).map(drop).map_err(|_| error)
+                }
+                result => result,
+            };
+        }
+        let Err(error) = self.write_unnamed(branches, value) else { return Ok(()) };
+        let is_short_for =
+            |it: &Branch| it.name.strip_suffix(name).is_some_and(|it| it.ends_with('.'));
+        let mut positions = (0..branches.len()).filter(|it| is_short_for(&branches[*it]));
+        match (positions.next(), positions.next()) {
+            _ if self.must_stop() => Err(error),
+            (Some(position), None) => self.write_named(branches, position, inner),
+            (Some(one), Some(other)) => Err(self.tie(&branches[one], &branches[other])),
+            (None, _) => Err(error),
+        }
+    }
+
+    fn write_named(
         &mut self,
-        branches: &[TypeIndex],
+        branches: &[Branch],
+        position: usize,
         value: &Json<'_>,
     ) -> Result<(), DecodeFailure> {
-        let (start, mut errors) = (self.out.len(), Vec::new());
-        let mut ranked = Vec::with_capacity(branches.len());
-        for (position, branch) in (0..).zip(branches) {
-            ranked.push((rounding(self.schema.types.get(*branch), value), position, *branch));
+        let Branch { name, naming, .. } = &branches[position];
+        // Only Avro's own encoders name such a branch, and they do not write base64.
+        if (&**name, *naming, self.form) == ("bytes", Naming::Never, ByteForm::Readable)
+            && matches!(value, Json::Text(text) if !text.is_empty())
+        {
+            return Err(expected(r#"the value without {"bytes": …} around it"#));
         }
-        ranked.stable_sort_by_key(|(rank, ..)| *rank);
-        for (_, position, branch) in ranked {
-            put_long(&mut self.out, position);
-            match self.write(branch, value) {
-                Err(error) if !self.budget.is_exhausted() => {
-                    errors.extend(
-                        (!matches!(self.schema.types[branch], Type::Null)).then_some(error),
-                    );
+        self.write_branch(branches, position, value)
+    }
+
+    /// Returns the position of the branch. Writes nothing if no branch accepts the value.
+    fn write_unnamed(
+        &mut self,
+        branches: &[Branch],
+        value: &Json<'_>,
+    ) -> Result<usize, DecodeFailure> {
+        self.budget.spend(&Json::Null, branches.len() * value.number_length())?;
+        let kinds = branches.iter().map(|it| &self.schema.types[it.kind]).enumerate();
+        let kinds = kinds.filter(|it| matches!(it.1, Type::Null) == matches!(value, Json::Null));
+        let mut ranked: Vec<_> = kinds.map(|(position, it)| (fit(it, value), position)).collect();
+        ranked.stable_sort_by_key(|(fit, _)| *fit);
+        let mut selected: Option<usize> = None;
+        for &(fit, position) in &ranked {
+            match (self.write_branch(branches, position, value), selected) {
+                (Ok(()), Some(first)) => {
+                    return Err(self.tie(&branches[first], &branches[position]));
                 }
-                result => return result,
+                (Ok(()), None) if fit != Fit::Other => return Ok(position),
+                (Ok(()), None) => selected = Some(position),
+                // An optional field gets the error of its only other type.
+                (Err(error), _) if self.must_stop() || ranked.len() == 1 => return Err(error),
+                (Err(_), _) => {}
             }
-            self.out.truncate(start);
         }
-        // An optional field gets the error of its only other type.
-        let only = errors.pop().filter(|_| errors.is_empty());
-        Err(only.unwrap_or_else(|| "no type of the union accepts the value".into()))
+        selected.ok_or_else(|| {
+            let hint = ranked.first().map(|(_, position)| {
+                format!("; for the reason, name one, as in {{{:?}: …}}", branches[*position].name)
+            });
+            format!("no type of the union accepts the value{}", hint.unwrap_or_default()).into()
+        })
+    }
+
+    /// Writes nothing if it fails.
+    fn write_branch(
+        &mut self,
+        branches: &[Branch],
+        position: usize,
+        value: &Json<'_>,
+    ) -> Result<(), DecodeFailure> {
+        let start = self.out.len();
+        put_long(&mut self.out, position as i64);
+        self.write(branches[position].kind, value).inspect_err(|_| self.out.truncate(start))
+    }
+
+    fn tie(&mut self, one: &Branch, other: &Branch) -> DecodeFailure {
+        self.has_tie = true;
+        let (one, other) = (&one.name, &other.name);
+        format!("the value fits both {one} and {other}; name its type, as in {{{one:?}: …}}").into()
+    }
+
+    fn must_stop(&self) -> bool {
+        self.has_tie || self.budget.is_exhausted()
     }
 }
 
-/// Ranks how much a type may change a value: integers belong in an integer type, and a `float` has
-/// fewer digits than a `double`.
-fn rounding(kind: Option<&Type>, value: &Json<'_>) -> u8 {
-    let (Some(kind @ (Type::Float | Type::Double)), Json::Number(text)) = (kind, value) else {
-        return 0;
-    };
+fn fit(kind: &Type, value: &Json<'_>) -> Fit {
+    let Json::Number(text) = value else { return Fit::Other };
     let as_float = || text.parse::<f32>().ok()?.to_string().parse::<f64>().ok();
-    if matches!(kind, Type::Float) && as_float() != text.parse::<f64>().ok() {
-        return 2;
+    match kind {
+        Type::Float if as_float() != text.parse::<f64>().ok() => Fit::RoundedNumber,
+        Type::Float | Type::Double if !text.contains(['.', 'e', 'E']) => Fit::IntegerAsFloat,
+        Type::Int | Type::Long | Type::Float | Type::Double => Fit::ExactNumber,
+        _ => Fit::Other,
     }
-    u8::from(!text.contains(['.', 'e', 'E']))
 }
 
-fn write_scalar(kind: &Type, value: &Json<'_>, out: &mut Vec<u8>) -> Result<(), DecodeFailure> {
-    if let Some(bytes) = bytes_of(kind, value) {
+fn write_scalar(
+    kind: &Type,
+    value: &Json<'_>,
+    form: ByteForm,
+    out: &mut Vec<u8>,
+) -> Result<(), DecodeFailure> {
+    if let Some(bytes) = bytes_of(kind, value, form) {
         put_sized(out, &bytes?);
         return Ok(());
     }
+    let is_latin1 = form == ByteForm::Latin1 && matches!(value, Json::Text(_));
+    let fixed = |size: u64| match if is_latin1 { latin1(value) } else { value.bytes() }? {
+        bytes if bytes.len() as u64 == size => Ok(bytes),
+        _ => Err(expected(&format!("exactly {size} bytes"))),
+    };
     match *kind {
         Type::Null if matches!(value, Json::Null) => {}
         Type::Null => return Err(expected("null")),
@@ -150,6 +283,9 @@ fn write_scalar(kind: &Type, value: &Json<'_>, out: &mut Vec<u8>) -> Result<(), 
         Type::Float => out.extend(value.float::<f32>()?.to_le_bytes()),
         Type::Double => out.extend(value.float::<f64>()?.to_le_bytes()),
         Type::String => put_sized(out, value.text()?.as_bytes()),
+        Type::Decimal { size: Some(size), .. } if is_latin1 => out.extend(fixed(size)?),
+        Type::Uuid if is_latin1 => out.extend(fixed(16)?),
+        Type::Duration if is_latin1 => out.extend(fixed(12)?),
         Type::Decimal { scale, precision, size: Some(size) } => {
             let bytes = scaled_decimal(value, scale, precision)?.fixed_bytes(size);
             out.extend(bytes.ok_or_else(|| expected(&format!("a decimal of {size} bytes")))?);
@@ -159,10 +295,7 @@ fn write_scalar(kind: &Type, value: &Json<'_>, out: &mut Vec<u8>) -> Result<(), 
             let parts = value.parsed("a duration such as \"P1M2DT3.004S\"", parse_duration)?;
             out.extend(parts.into_iter().flat_map(u32::to_le_bytes));
         }
-        Type::Fixed(size) => match value.bytes()? {
-            bytes if bytes.len() as u64 == size => out.extend(bytes),
-            _ => return Err(expected(&format!("exactly {size} bytes"))),
-        },
+        Type::Fixed(size) => out.extend(fixed(size)?),
         _ => put_long(out, long_of(kind, value)?),
     }
     Ok(())
@@ -170,20 +303,32 @@ fn write_scalar(kind: &Type, value: &Json<'_>, out: &mut Vec<u8>) -> Result<(), 
 
 /// Converts a value whose type is stored as an int or a long.
 fn long_of(kind: &Type, value: &Json<'_>) -> Result<i64, DecodeFailure> {
+    let is_number = matches!(value, Json::Number(_));
+    let int = || value.integer::<i32>("int").map(i64::from);
     match *kind {
-        Type::Int => value.integer::<i32>("int").map(i64::from),
+        Type::Int => int(),
+        Type::Date | Type::Time { units_a_second: 1_000 } if is_number => int(),
         Type::Date => value.parsed("a date such as \"2026-05-04\"", |text| {
             calendar::parse_date(text).filter(|days| i32::try_from(*days).is_ok())
         }),
-        // A time outside of a day is displayed as its number.
-        Type::Time { units_a_second } if !matches!(value, Json::Number(_)) => {
+        Type::Time { units_a_second } if !is_number => {
             let parse = |text: &str| calendar::parse_time(text, units_a_second);
             value.parsed("a time such as \"13:30:00\"", parse)
         }
-        Type::Timestamp { units_a_second, zone } => {
-            let parse =
-                |text: &str| calendar::parse_timestamp(text.strip_suffix(zone)?, units_a_second);
-            value.parsed(&format!("a time such as \"2026-05-04T13:30:00{zone}\""), parse)
+        Type::Timestamp { units_a_second, zone } if !is_number => {
+            let parse = |text: &str| {
+                let (local, offset) =
+                    if zone.is_empty() { (text, 0) } else { calendar::split_offset(text)? };
+                let units = calendar::parse_timestamp(local, units_a_second)?;
+                i64::try_from(units - i128::from(offset * units_a_second)).ok()
+            };
+            let (digits, offset) =
+                (units_a_second.ilog10(), if zone.is_empty() { "no" } else { "an" });
+            let form = format!(
+                "a time such as \"2026-05-04T13:30:00{zone}\", with {offset} offset and at most \
+                 {digits} decimal places"
+            );
+            value.parsed(&form, parse)
         }
         Type::Enum(ref symbols) => value.parsed("a symbol of the enum", |text| {
             (0..).zip(symbols).find_map(|(index, symbol)| (**symbol == *text).then_some(index))
@@ -193,13 +338,22 @@ fn long_of(kind: &Type, value: &Json<'_>) -> Result<i64, DecodeFailure> {
 }
 
 /// Converts a value whose type is stored as `bytes`; `None` for any other type.
-fn bytes_of(kind: &Type, value: &Json<'_>) -> Option<Result<Vec<u8>, DecodeFailure>> {
+fn bytes_of(
+    kind: &Type,
+    value: &Json<'_>,
+    form: ByteForm,
+) -> Option<Result<Vec<u8>, DecodeFailure>> {
     Some(match *kind {
+        Type::Bytes | Type::Decimal { size: None, .. } | Type::BigDecimal
+            if form == ByteForm::Latin1 && matches!(value, Json::Text(_)) =>
+        {
+            latin1(value)
+        }
         Type::Bytes => value.bytes(),
         Type::Decimal { scale, precision, size: None } => {
             scaled_decimal(value, scale, precision).map(|decimal| decimal.bytes())
         }
-        Type::BigDecimal => value.parsed(DECIMAL, Decimal::parse).map(|decimal| {
+        Type::BigDecimal => value.decimal().map(|decimal| {
             let mut bytes = Vec::new();
             put_sized(&mut bytes, &decimal.bytes());
             put_long(&mut bytes, decimal.scale.into());
@@ -209,8 +363,14 @@ fn bytes_of(kind: &Type, value: &Json<'_>) -> Option<Result<Vec<u8>, DecodeFailu
     })
 }
 
+fn latin1(value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
+    value.parsed("bytes as characters up to \\u00ff", |text| {
+        text.chars().map(|it| u8::try_from(it).ok()).collect()
+    })
+}
+
 fn scaled_decimal(value: &Json<'_>, scale: i64, precision: u64) -> Result<Decimal, DecodeFailure> {
-    let decimal = value.parsed(DECIMAL, Decimal::parse)?.with_scale(scale);
+    let decimal = value.decimal()?.with_scale(scale);
     decimal.filter(|decimal| decimal.precision() <= precision).ok_or_else(|| {
         expected(&format!("at most {precision} digits, {scale} of them after the point"))
     })

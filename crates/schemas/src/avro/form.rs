@@ -2,7 +2,7 @@
 
 use milena_base::protobuf::Input;
 
-use super::schema::{AvroSchema, Field, Type, TypeIndex};
+use super::schema::{AvroSchema, Branch, Field, Naming, Type, TypeIndex};
 use crate::decode_failure::DecodeFailure;
 use crate::form::{self, FieldKind, FormField, MAX_PART_BYTES, RecordForm};
 use crate::json::JsonWriter;
@@ -39,8 +39,8 @@ impl AvroSchema {
     /// Returns the types that a value may have besides null, and whether it may be null.
     fn branches(&self, index: &TypeIndex) -> (Vec<TypeIndex>, bool) {
         let all = match &self.types[*index] {
-            Type::Union(branches) => branches.as_slice(),
-            _ => std::slice::from_ref(index),
+            Type::Union(branches) => branches.iter().map(|it| it.kind).collect(),
+            _ => vec![*index],
         };
         let others: Vec<_> =
             all.iter().copied().filter(|it| !matches!(self.types[*it], Type::Null)).collect();
@@ -71,8 +71,15 @@ impl AvroSchema {
             Type::Union(all) => {
                 out.spend(all.len())?;
                 let (others, is_nullable) = self.branches(&index);
-                match others.first().filter(|_| levels > 0 || !is_nullable) {
-                    Some(branch) => self.example(*branch, out, levels),
+                let first = all.iter().find(|it| others.first() == Some(&it.kind));
+                match first.filter(|_| levels > 0 || !is_nullable) {
+                    Some(Branch { kind, naming: Naming::Never | Naming::ByKey, .. }) => {
+                        self.example(*kind, out, levels)
+                    }
+                    Some(Branch { kind, name, .. }) => out.nested(["{", "}"], |out| {
+                        out.name(name)?;
+                        self.example(*kind, out, levels)
+                    }),
                     None => out.raw("null"),
                 }
             }

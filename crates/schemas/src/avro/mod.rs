@@ -9,5 +9,6 @@ mod encoding;
 mod form;
 mod schema;
 mod syntax;
+mod union;
 
 pub use schema::AvroSchema;

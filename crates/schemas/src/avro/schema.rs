@@ -4,11 +4,14 @@
 //! | --- | --- |
 //! | int, long, float, double | number; NaN and infinity are strings |
 //! | bytes, fixed | base64 string |
-//! | union | the value alone |
+//! | union | the value alone, or `{"TYPE": VALUE}` if that is ambiguous |
 //! | date, time, timestamp | `2026-05-04`, `13:30:00`, `2026-05-04T13:30:00Z` |
 //! | decimal | string like `12.34` |
 //! | uuid | string |
 //! | duration | string like `P1M2DT3.004S` |
+
+use std::collections::HashSet;
+use std::sync::Arc;
 
 use milena_base::protobuf::Input;
 
@@ -23,7 +26,7 @@ use crate::payload::format_uuid;
 use crate::scalars::{calendar, decimal};
 
 /// The maximum scale of a decimal. With a larger one, the value is treated as plain bytes.
-const MAX_SCALE: u64 = 1_000;
+pub const MAX_SCALE: u64 = 1_000;
 /// The approximate memory use of a JSON value of a schema once it is parsed, in bytes.
 const VALUE_BYTES: usize = 50;
 
@@ -60,7 +63,7 @@ pub enum Type {
     Enum(Vec<Box<str>>),
     Array(TypeIndex),
     Map(TypeIndex),
-    Union(Vec<TypeIndex>),
+    Union(Vec<Branch>),
     Record(Box<[Field]>),
 }
 
@@ -77,6 +80,33 @@ pub struct Field {
     pub name: Box<str>,
     pub kind: TypeIndex,
     pub notes: Option<Box<FieldNotes>>,
+}
+
+impl Field {
+    pub fn has_default(&self) -> bool {
+        self.notes.as_ref().is_some_and(|notes| notes.default.is_some())
+    }
+}
+
+/// One of the types of a union.
+#[derive(Debug)]
+pub struct Branch {
+    pub kind: TypeIndex,
+    /// The full name or the keyword of the type. Some registries allow a union to repeat one, and
+    /// such a branch is named by its position.
+    pub name: Arc<str>,
+    pub naming: Naming,
+}
+
+/// When the value of a branch is printed with the name of the branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Naming {
+    Never,
+    Always,
+    /// If the only key of this map is the name of a branch.
+    ByKey,
+    /// If this scalar alone does not select the branch.
+    ByValue,
 }
 
 /// What is only needed to write a field.
@@ -100,9 +130,14 @@ impl AvroSchema {
         let fields = types.iter().flat_map(|kind| kind.shape.fields());
         let notes = fields.filter(|field| field.default.is_some() || field.doc.is_some()).count();
         let bytes = values * VALUE_BYTES + texts.iter().map(|text| text.len()).sum::<usize>();
-        let mut types: Vec<Type> = types.into_iter().map(record_type).collect();
+        let names: Vec<Arc<str>> = types.iter().map(|kind| kind.full_name().into()).collect();
+        let mut types: Vec<Type> = types.into_iter().map(|it| record_type(it, &names)).collect();
         types.shrink_to_fit();
-        Ok(Self { types, root, bytes: bytes + notes * size_of::<FieldNotes>() })
+        let kept_names = names.iter().filter(|name| Arc::strong_count(name) > 1);
+        let bytes = bytes + kept_names.map(|name| VALUE_BYTES + name.len()).sum::<usize>();
+        let mut schema = Self { types, root, bytes: bytes + notes * size_of::<FieldNotes>() };
+        schema.mark_ambiguous_branches();
+        Ok(schema)
     }
 
     /// Returns the approximate memory use, in bytes.
@@ -190,13 +225,7 @@ impl AvroSchema {
                 let symbol = usize::try_from(place).ok().and_then(|place| symbols.get(place));
                 out.string(symbol.ok_or_else(|| format!("an enum has no symbol {place}"))?)
             }
-            Type::Union(branches) => {
-                let place = input.zigzag()?;
-                let branch = usize::try_from(place).ok().and_then(|place| branches.get(place));
-                let branch = *branch.ok_or_else(|| format!("a union has no type {place}"))?;
-                // A union adds no brackets and cannot directly contain another union.
-                self.write_type(branch, input, out)
-            }
+            Type::Union(branches) => self.write_union(branches, input, out),
             Type::Array(items) => out.nested(["[", "]"], |out| {
                 blocks(input, out, |input, out| self.write_type(*items, input, out))
             }),
@@ -253,7 +282,7 @@ fn blocks<'a>(
 }
 
 /// Keeps only what records need of a parsed type.
-fn record_type(kind: tree::Type) -> Type {
+fn record_type(kind: tree::Type, names: &[Arc<str>]) -> Type {
     logical_type(&kind).unwrap_or_else(|| match kind.shape {
         Shape::Primitive(Primitive::Null) | Shape::Unresolved(_) => Type::Null,
         Shape::Primitive(Primitive::Boolean) => Type::Boolean,
@@ -265,11 +294,21 @@ fn record_type(kind: tree::Type) -> Type {
         Shape::Primitive(Primitive::String) => Type::String,
         Shape::Array(items) => Type::Array(items),
         Shape::Map(values) => Type::Map(values),
-        Shape::Union(branches) => Type::Union(branches),
+        Shape::Union(branches) => Type::Union(branches_of(&branches, names)),
         Shape::Fixed(size) => Type::Fixed(size),
         Shape::Enum(it) => Type::Enum(it.symbols.iter().map(|it| it.as_str().into()).collect()),
         Shape::Record(record) => Type::Record(record.fields.into_iter().map(field_of).collect()),
     })
+}
+
+fn branches_of(kinds: &[TypeIndex], names: &[Arc<str>]) -> Vec<Branch> {
+    let mut taken: HashSet<&str> = HashSet::new();
+    let branches = kinds.iter().enumerate().map(|(position, &kind)| {
+        let is_first = taken.insert(&names[kind]);
+        let name = if is_first { Arc::clone(&names[kind]) } else { position.to_string().into() };
+        Branch { kind, name, naming: Naming::Always }
+    });
+    branches.collect()
 }
 
 fn field_of(tree::Field { name, kind, mut default, doc, .. }: tree::Field) -> Field {
@@ -413,7 +452,7 @@ mod tests {
             (r#""int","order":"any"},{"name":"f","type":"int""#, &[2, 4], r#"1,"f":2"#),
             (r#""float","default":"none""#, &[0; 4], "0.0"),
             (r#"{"type":"enum","name":"int","symbols":["A","A"],"default":"B"}"#, &[2], r#""A""#),
-            (twice, &[4, 0], r#""AA==""#),
+            (twice, &[4, 0], r#"{"2":"AA=="}"#),
         ] {
             assert_eq!(field(kind, bytes), format!(r#"{{"f":{expected}}}"#), "{kind}");
         }

@@ -75,9 +75,10 @@ impl RecordCodec {
 
     /// Encodes a new key or value, prefixed with the schema id, that passes [`Self::check`].
     ///
-    /// `json` has the form that [`crate::decoder::Decoder::decode`] returns, and may leave out Avro
-    /// fields with a default. `message` is one of [`Self::message_names`], or its end after a dot
-    /// if that is unique. The default is the first.
+    /// `json` has the form that [`crate::decoder::Decoder::decode`] returns, or is ProtoJSON. With
+    /// Avro, it may name the branch of any union, and leave out fields with a default. `message` is
+    /// one of [`Self::message_names`], or its end after a dot if that is unique. The default is the
+    /// first.
     ///
     /// # Errors
     /// If the JSON does not match, or there is no such message. The reason may quote the JSON.
@@ -100,6 +101,25 @@ impl RecordCodec {
         }
         self.check_framed(&bytes, None, Names::All)?;
         Ok(bytes)
+    }
+
+    /// Like [`Self::encode`], but with an Avro schema, a string for `bytes` or `fixed` has one
+    /// character for each byte, as in Avro's JSON encoding. That includes decimals.
+    ///
+    /// # Errors
+    /// As for [`Self::encode`].
+    pub fn encode_avro_json(
+        &self,
+        id: u32,
+        message: Option<&str>,
+        json: &str,
+    ) -> Result<Vec<u8>, CodecError> {
+        let (Language::Avro(schema), None) = (&self.0, message) else {
+            return self.encode(id, message, json);
+        };
+        let data = schema.encode_avro_json(json.trim_start_matches('\u{feff}'))?;
+        schema.check(&data)?;
+        Ok([payload::prefix(id, None), data].concat())
     }
 
     /// Returns the full names of the messages of a Protobuf schema, each before its nested ones.

@@ -8,7 +8,9 @@ use milena_base::collections::OrdMap;
 
 use super::document::{Document, Kind, Value};
 use crate::decode_failure::DecodeFailure;
+use crate::scalars::decimal::Decimal;
 
+const DECIMAL: &str = "a decimal such as \"12.34\"";
 const MAX_DEPTH: usize = 64;
 /// The maximum number of values in a document.
 pub const MAX_VALUES: usize = 200_000;
@@ -100,6 +102,12 @@ impl<'a> Json<'a> {
         self.parsed("bytes in base64", |text| BASE64.decode(text).ok())
     }
 
+    /// Returns a decimal that is a string or a number.
+    pub fn decimal(&self) -> Result<Decimal, DecodeFailure> {
+        let (Self::Number(text) | Self::Text(text)) = self else { return Err(expected(DECIMAL)) };
+        Decimal::parse(text).ok_or_else(|| expected(DECIMAL))
+    }
+
     pub fn array(&self) -> Result<Value<'a>, DecodeFailure> {
         if let Self::Array(array) = self { Ok(*array) } else { Err(expected("an array")) }
     }
@@ -151,6 +159,10 @@ impl WorkBudget {
             Json::Null | Json::Bool(_) | Json::Array(_) => 0,
         };
         if self.is_exhausted() { Err("it has too many parts".into()) } else { Ok(()) }
+    }
+
+    pub fn spent(&self) -> usize {
+        self.0
     }
 
     pub fn is_exhausted(&self) -> bool {

@@ -70,11 +70,23 @@ pub fn parse_time(text: &str, units_a_second: i64) -> Option<i64> {
     is_valid.then(|| (hours * 3600 + minutes * 60 + seconds) * units_a_second + fraction)
 }
 
-/// Parses the result of [`timestamp`].
-pub fn parse_timestamp(text: &str, units_a_second: i64) -> Option<i64> {
-    let (date, time) = text.split_once('T')?;
+/// Parses the result of [`timestamp`], with any separator of RFC 3339.
+pub fn parse_timestamp(text: &str, units_a_second: i64) -> Option<i128> {
+    let (date, time) = text.split_once(['T', 't', ' '])?;
     let midnight = i128::from(parse_date(date)?) * i128::from(SECONDS_A_DAY * units_a_second);
-    i64::try_from(midnight + i128::from(parse_time(time, units_a_second)?)).ok()
+    Some(midnight + i128::from(parse_time(time, units_a_second)?))
+}
+
+/// Splits off a final `Z`, `+02:00`, `+0200` or `+02`, and returns it as seconds ahead of UTC.
+pub fn split_offset(text: &str) -> Option<(&str, i64)> {
+    if let Some(local) = text.strip_suffix(['Z', 'z']) {
+        return Some((local, 0));
+    }
+    let (local, offset) = text.split_at(text.rfind(['+', '-'])?);
+    let (hours, rest) = offset[1..].split_at_checked(2)?;
+    let minutes = if rest.is_empty() { "00" } else { rest.strip_prefix(':').unwrap_or(rest) };
+    let seconds = parse_time(&format!("{hours}:{minutes}:00"), 1).filter(|_| minutes.len() == 2)?;
+    Some((local, if offset.starts_with('-') { -seconds } else { seconds }))
 }
 
 #[cfg(test)]
@@ -99,7 +111,7 @@ mod tests {
         assert_eq!(timestamp(-1, 1_000_000), "1969-12-31T23:59:59.999999");
         assert_eq!(time(45_296_007, 1_000), "12:34:56.007");
         for extreme in [i64::MIN, i64::MAX] {
-            assert_eq!(parse_timestamp(&timestamp(extreme, 1_000), 1_000), Some(extreme));
+            assert_eq!(parse_timestamp(&timestamp(extreme, 1_000), 1_000), Some(extreme.into()));
         }
     }
 }

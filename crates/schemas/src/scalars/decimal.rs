@@ -74,15 +74,16 @@ pub struct Decimal {
 }
 
 impl Decimal {
-    /// Parses the result of [`text`].
+    /// Parses the result of [`text`], or a JSON number.
     pub fn parse(text: &str) -> Option<Self> {
-        let (number, exponent) = text.split_once('e').unwrap_or((text, "0"));
+        let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let magnitude = number.strip_prefix('-');
         let is_negative = magnitude.is_some();
         let magnitude = magnitude.unwrap_or(number);
         let (whole, fraction) = magnitude.split_once('.').unwrap_or((magnitude, ""));
         let digits = format!("{whole}{fraction}");
-        let is_valid = (1..=MAX_DIGITS).contains(&digits.len())
+        let is_valid = !digits.is_empty()
+            && digits.trim_start_matches('0').len() <= MAX_DIGITS
             && digits.bytes().all(|byte| byte.is_ascii_digit());
         let scale = i32::try_from(fraction.len()).ok()?.checked_sub(exponent.parse().ok()?)?;
         is_valid.then(|| Self { is_negative, digits: digits.trim_start_matches('0').into(), scale })

@@ -273,6 +273,8 @@ impl Parser {
             }
         };
         self.types[index].properties = members;
+        let declaration = Declaration { name, doc: None, aliases: Vec::new(), is_imported: false };
+        self.types[index].declaration = Some(Box::new(declaration));
         Ok(index)
     }
 
