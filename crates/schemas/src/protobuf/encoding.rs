@@ -1,24 +1,33 @@
-//! Converts JSON in the form that [`super::message`] writes back to a binary message. As in the
+//! Converts ProtoJSON, and the form that [`super::message`] writes, to a binary message. As in the
 //! official libraries, fields are written in the order of their numbers.
 
+use std::str::FromStr;
+
+use base64::Engine;
+use base64::alphabet::{STANDARD, URL_SAFE};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use milena_base::protobuf::zigzag;
 use milena_base::sort::StableSort;
 
 use super::scalar::Scalar;
 use super::types::{Field, Kind, MessageType, ProtobufSchema};
-use super::well_known::{Shape, TextShape};
+use super::well_known::{MAX_DURATION_SECONDS, Shape, TIMESTAMP_SECONDS, TextShape};
 use super::wire::{WireValue, put_tag};
 use crate::decode_failure::DecodeFailure;
-use crate::json::Document;
 use crate::json::input::{Json, JsonFields, WorkBudget, expected, parse_input};
+use crate::json::{Document, Number};
 use crate::scalars::calendar;
-use crate::scalars::decimal::Decimal;
 
 /// The maximum nesting depth of messages. A level of a `Struct` takes two.
 const MAX_DEPTH: usize = 130;
 const NANOS_A_SECOND: i64 = 1_000_000_000;
 /// The work for a message that is written as a string.
 const TEXT_WORK: usize = 1_000;
+const ANY_PADDING: GeneralPurposeConfig = GeneralPurposeConfig::new()
+    .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+    .with_decode_allow_trailing_bits(true);
+static BASE64_FORMS: [GeneralPurpose; 2] =
+    [GeneralPurpose::new(&STANDARD, ANY_PADDING), GeneralPurpose::new(&URL_SAFE, ANY_PADDING)];
 
 /// Returns a message whose fields have the numbers from 1 on, and no presence.
 fn plain_message(values: &[WireValue]) -> Vec<u8> {
@@ -34,14 +43,16 @@ impl ProtobufSchema {
     pub fn encode(&self, path: &[i64], json: &str) -> Result<Vec<u8>, DecodeFailure> {
         let document = parse_input(json)?;
         // Clients number nested messages differently, so only the fields can decide.
-        let mut result = Err(format!("the schema has no message {path:?}").into());
-        for index in [true, false].into_iter().filter_map(|maps| self.message_at(path, maps)) {
-            result = self.encode_message(index, &document);
-            if result.is_ok() {
-                break;
+        let [one, other] = [false, true].map(|maps| self.message_at(path, maps));
+        let first = one.or(other).ok_or_else(|| format!("the schema has no message {path:?}"))?;
+        let encode = |index| self.encode_message(index, &document);
+        match (encode(first), other.filter(|other| *other != first).map(encode)) {
+            (Ok(one), Some(Ok(other))) if one != other => {
+                Err(format!("the message index {path:?} is ambiguous after a map field").into())
             }
+            (_, Some(Ok(bytes))) => Ok(bytes),
+            (result, _) => result,
         }
-        result
     }
 
     /// Encodes the message with this index.
@@ -50,9 +61,6 @@ impl ProtobufSchema {
         index: usize,
         json: &Document<'_>,
     ) -> Result<Vec<u8>, DecodeFailure> {
-        if self.has_message_encoding {
-            return Err("the schema sets the feature message_encoding".into());
-        }
         let budget = WorkBudget::default();
         MessageWriter { schema: self, depth: 0, budget }.message(index, &Json::of(json.root()))
     }
@@ -78,7 +86,7 @@ impl MessageWriter<'_> {
         self.budget.spend(value, message.fields.len())?;
         let bytes = match (message.shape, value) {
             (Shape::Wrapper, _) => self.unwrapped(message, 1, value)?,
-            (Shape::Value, _) => self.unwrapped(message, value_field(value), value)?,
+            (Shape::Value, _) => self.unwrapped(message, value_field(value)?, value)?,
             (Shape::Any, _) => self.any(message, value.fields()?)?,
             (Shape::Object, _) | (Shape::Text(_), Json::Object(_)) => {
                 self.fields(message, value.fields()?)?
@@ -115,6 +123,12 @@ impl MessageWriter<'_> {
         let index = *index.ok_or_else(|| format!("the schema has no type {url:?}"))?;
         let held = &schema.messages[index];
         let bytes = if held.shape == Shape::Object {
+            // Some libraries treat `Empty` like the well-known types that have a form of their own.
+            if url.ends_with("/google.protobuf.Empty")
+                && let Some(value) = given.take("value")
+            {
+                value.fields()?.finish()?;
+            }
             self.budget.spend(&Json::Null, held.fields.len())?;
             self.fields(held, given)?
         } else {
@@ -131,9 +145,15 @@ impl MessageWriter<'_> {
         mut given: JsonFields<'_>,
     ) -> Result<Vec<u8>, DecodeFailure> {
         let (mut present, mut missing) = (Vec::new(), None);
-        for field in &message.fields {
+        // These are the names that are printed, so they take precedence over another's JSON name.
+        let values: Vec<_> = message.fields.iter().map(|field| given.take(&field.name)).collect();
+        for (field, value) in message.fields.iter().zip(values) {
+            let by_json_name = field.json_name.as_ref().and_then(|name| given.take(name));
+            if value.is_some() && by_json_name.is_some() {
+                return Err(format!("the field {:?} appears twice", field.name).into());
+            }
             let is_set = |value: &Json<'_>| !matches!(value, Json::Null) || self.has_null(field);
-            match given.take(&field.name).filter(is_set) {
+            match value.or(by_json_name).filter(is_set) {
                 Some(value) => present.push((field, value)),
                 None if field.is_required => missing = Some(&field.name),
                 None => {}
@@ -217,9 +237,8 @@ impl MessageWriter<'_> {
         let value_type = self.schema.messages[entry].field(2).ok_or("a map has no values")?.kind;
         for (name, value) in map.object()?.members() {
             let key = match (key_type, name) {
-                (Scalar::String, _) => Json::Text(name),
-                (_, "true" | "false") => Json::Bool(name == "true"),
-                (_, digits) => Json::Number(digits),
+                (Scalar::Bool, "true" | "false") => Json::Bool(name == "true"),
+                _ => Json::Text(name),
             };
             let within = |error: DecodeFailure| error.within(name);
             let mut entry = Vec::new();
@@ -234,50 +253,77 @@ impl MessageWriter<'_> {
         match (kind, value) {
             (Kind::Scalar(kind), _) => scalar(kind, value),
             (Kind::Message(index), _) => self.message(index, value).map(WireValue::Bytes),
-            (Kind::Null, Json::Null) => Ok(WireValue::Varint(0)),
+            (Kind::Null, Json::Null | Json::Text("NULL_VALUE")) => Ok(WireValue::Varint(0)),
             (Kind::Enum(_) | Kind::Null, Json::Number(_)) => scalar(Scalar::Int32, value),
-            (Kind::Enum(index), _) => {
-                let names = &self.schema.enums[index];
-                self.budget.spend(value, names.len())?;
-                value.parsed("a value of the enum", |text| {
-                    let (number, _) = names.iter().find(|(_, name)| ***name == *text)?;
-                    Some(WireValue::signed(i64::from(*number)))
-                })
-            }
+            (Kind::Enum(index), _) => value.parsed("a value of the enum", |text| {
+                let named = self.schema.enum_numbers[index].get(text).copied();
+                Some(WireValue::signed(named.or_else(|| text.parse().ok())?.into()))
+            }),
             (Kind::Null | Kind::Map(..), _) => Err(expected("null")),
         }
     }
 }
 
 /// Returns the number of the field of `google.protobuf.Value` that holds this kind of value.
-fn value_field(value: &Json<'_>) -> u32 {
-    match value {
+fn value_field(value: &Json<'_>) -> Result<u32, DecodeFailure> {
+    // This is how a number that JSON lacks is printed. It must not become a `Struct`.
+    if let Json::Object(object) = value
+        && object.count() == 1
+        && let Some(number @ ("NaN" | "Infinity" | "-Infinity")) =
+            object.member("number_value").and_then(|it| it.string())
+    {
+        return Err(format!("ProtoJSON has no form for a Value that is {number}").into());
+    }
+    Ok(match value {
         Json::Null => 1,
         Json::Number(_) => 2,
         Json::Text(_) => 3,
         Json::Bool(_) => 4,
         Json::Object(_) => 5,
         Json::Array(_) => 6,
+    })
+}
+
+/// Returns the number in a string that holds one, and any other value as it is.
+fn unquote<'a>(value: &Json<'a>) -> Json<'a> {
+    let Json::Text(text) = *value else { return *value };
+    let is_number = text.starts_with(|it: char| it == '-' || it.is_ascii_digit())
+        && Document::parse(text).is_ok_and(|it| it.root().text() == text);
+    if is_number { Json::Number(text) } else { *value }
+}
+
+/// Reads an integer in any notation, such as `100`, `"100"`, `100.0` or `1e2`, without rounding.
+fn integer<T: FromStr>(value: &Json<'_>, name: &str) -> Result<T, DecodeFailure> {
+    if let Json::Number(text) | Json::Text(text) = value
+        && let Ok(plain) = text.parse()
+    {
+        return Ok(plain);
+    }
+    match unquote(value) {
+        Json::Number(text) => Json::Number(&Number::parse(text).to_string()).integer(name),
+        other => other.integer(name),
     }
 }
 
 fn scalar(kind: Scalar, value: &Json<'_>) -> Result<WireValue, DecodeFailure> {
     Ok(match kind {
-        Scalar::Double => WireValue::Bits64(value.float::<f64>()?.to_bits()),
-        Scalar::Float => WireValue::Bits32(value.float::<f32>()?.to_bits()),
-        Scalar::Int32 => WireValue::signed(value.integer::<i32>("int32")?.into()),
-        Scalar::Int64 => WireValue::signed(value.integer("int64")?),
-        Scalar::Uint32 => WireValue::Varint(value.integer::<u32>("uint32")?.into()),
-        Scalar::Uint64 => WireValue::Varint(value.integer("uint64")?),
-        Scalar::Sint32 => WireValue::Varint(zigzag(value.integer::<i32>("sint32")?.into())),
-        Scalar::Sint64 => WireValue::Varint(zigzag(value.integer("sint64")?)),
-        Scalar::Fixed32 => WireValue::Bits32(value.integer("fixed32")?),
-        Scalar::Fixed64 => WireValue::Bits64(value.integer("fixed64")?),
-        Scalar::Sfixed32 => WireValue::Bits32(value.integer::<i32>("sfixed32")?.cast_unsigned()),
-        Scalar::Sfixed64 => WireValue::Bits64(value.integer::<i64>("sfixed64")?.cast_unsigned()),
+        Scalar::Double => WireValue::Bits64(unquote(value).float::<f64>()?.to_bits()),
+        Scalar::Float => WireValue::Bits32(unquote(value).float::<f32>()?.to_bits()),
+        Scalar::Int32 => WireValue::signed(integer::<i32>(value, "int32")?.into()),
+        Scalar::Int64 => WireValue::signed(integer(value, "int64")?),
+        Scalar::Uint32 => WireValue::Varint(integer::<u32>(value, "uint32")?.into()),
+        Scalar::Uint64 => WireValue::Varint(integer(value, "uint64")?),
+        Scalar::Sint32 => WireValue::Varint(zigzag(integer::<i32>(value, "sint32")?.into())),
+        Scalar::Sint64 => WireValue::Varint(zigzag(integer(value, "sint64")?)),
+        Scalar::Fixed32 => WireValue::Bits32(integer(value, "fixed32")?),
+        Scalar::Fixed64 => WireValue::Bits64(integer(value, "fixed64")?),
+        Scalar::Sfixed32 => WireValue::Bits32(integer::<i32>(value, "sfixed32")?.cast_unsigned()),
+        Scalar::Sfixed64 => WireValue::Bits64(integer::<i64>(value, "sfixed64")?.cast_unsigned()),
         Scalar::Bool => WireValue::Varint(value.boolean()?.into()),
         Scalar::String => WireValue::Bytes(value.text()?.into()),
-        Scalar::Bytes => WireValue::Bytes(value.bytes()?),
+        Scalar::Bytes => WireValue::Bytes(value.parsed("bytes in base64", |text| {
+            BASE64_FORMS.iter().find_map(|form| form.decode(text).ok())
+        })?),
     })
 }
 
@@ -294,7 +340,7 @@ fn parse_text(shape: TextShape, value: &Json<'_>) -> Result<Vec<u8>, DecodeFailu
         }
         TextShape::FieldMask => value.text().map(field_mask),
         TextShape::Decimal => {
-            let decimal = value.parsed("a decimal such as \"12.34\"", Decimal::parse)?;
+            let decimal = value.decimal()?;
             Ok(plain_message(&[
                 WireValue::Bytes(decimal.bytes()),
                 WireValue::Varint(decimal.precision()),
@@ -306,16 +352,17 @@ fn parse_text(shape: TextShape, value: &Json<'_>) -> Result<Vec<u8>, DecodeFailu
 
 /// Returns the seconds and nanoseconds. Together they may exceed 64 bits.
 fn parse_timestamp(text: &str) -> Option<(i64, i64)> {
-    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
-    let nanos = calendar::parse_time(time, NANOS_A_SECOND)?;
-    let seconds = calendar::parse_date(date)? * calendar::SECONDS_A_DAY + nanos / NANOS_A_SECOND;
-    Some((seconds, nanos % NANOS_A_SECOND))
+    let (local, offset) = calendar::split_offset(text)?;
+    let (nanos, second) =
+        (calendar::parse_timestamp(local, NANOS_A_SECOND)?, NANOS_A_SECOND.into());
+    let seconds = i64::try_from(nanos.div_euclid(second)).ok()? - offset;
+    TIMESTAMP_SECONDS.contains(&seconds).then_some((seconds, nanos.rem_euclid(second) as i64))
 }
 
 fn parse_duration(text: &str) -> Option<(i64, i64)> {
     let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
     let (seconds, nanos) = calendar::parse_seconds(magnitude.strip_suffix('s')?, NANOS_A_SECOND)?;
-    Some((sign * seconds, sign * nanos))
+    (seconds.unsigned_abs() <= MAX_DURATION_SECONDS).then_some((sign * seconds, sign * nanos))
 }
 
 fn field_mask(text: &str) -> Vec<u8> {

@@ -1,12 +1,14 @@
 //! Builds the types for decoding from the declarations of a schema. A fault in a message affects
 //! only the records that contain it.
 
+use std::collections::HashMap;
+
 use milena_base::collections::OrdMap;
 
-use super::features::Presence;
+use super::features::{Features, Presence};
 use super::files;
 use super::pool::{Origin, Pool, PooledEnum, PooledMessage, Type};
-use super::syntax::tree::{self, FieldForm, Label, MessageForm, entry_name};
+use super::syntax::tree::{self, Label, MessageForm, entry_name};
 use super::syntax::{Fault, is_descriptor};
 use super::types::{Field, Kind, MessageType, ProtobufSchema};
 use super::well_known::Shape;
@@ -28,7 +30,7 @@ impl ProtobufSchema {
         let pool = Pool::new(&files).map_err(explain)?;
         let mut schema = Self {
             enums: pool.enums.iter().map(value_names).collect(),
-            has_message_encoding: sources.iter().any(|it| it.text.contains("message_encoding")),
+            enum_numbers: pool.enums.iter().map(value_numbers).collect(),
             ..Self::default()
         };
         for (index, message) in pool.messages.iter().enumerate() {
@@ -52,7 +54,9 @@ impl ProtobufSchema {
             let extended = pool.find_message(&extension.extendee.text, origin);
             if let (Some(index), Ok(kind)) = (extended, kind(pool, field, origin)) {
                 let name = format!("[{}]", pool.scopes.full_name(extension.scope));
-                add_field(&mut self.messages[index], field, (&name, kind), false);
+                let linked = link_field(field, kind, pool.field_features(field, origin));
+                let linked = Field { name: name.into(), json_name: None, ..linked };
+                add_field(&mut self.messages[index], linked, false);
             }
         }
     }
@@ -67,6 +71,10 @@ fn value_names(declared: &PooledEnum<'_>) -> OrdMap<i32, Box<str>> {
     names
 }
 
+fn value_numbers(declared: &PooledEnum<'_>) -> HashMap<String, i32> {
+    declared.tree.values.iter().map(|value| (value.name.text.clone(), value.number)).collect()
+}
+
 fn message_type(pool: &Pool<'_>, index: usize) -> MessageType {
     let PooledMessage { tree, origin, is_map_entry, .. } = pool.messages[index];
     let mut message = MessageType {
@@ -78,11 +86,12 @@ fn message_type(pool: &Pool<'_>, index: usize) -> MessageType {
     for field in &tree.fields {
         match kind(pool, field, origin) {
             Ok(kind) => {
-                let is_implicit = pool.field_features(field, origin).presence == Presence::Implicit;
+                let features = pool.field_features(field, origin);
+                let is_implicit = features.presence == Presence::Implicit;
                 let has_default = is_implicit && !matches!(kind, Kind::Message(_))
                     || field.label == Label::Repeated;
                 let kind = map_kind(pool, index, field, kind).unwrap_or(kind);
-                add_field(&mut message, field, (&field.name.text, kind), has_default);
+                add_field(&mut message, link_field(field, kind, features), has_default);
             }
             Err(problem) => _ = message.problem.get_or_insert(problem),
         }
@@ -112,14 +121,23 @@ fn map_kind(pool: &Pool<'_>, owner: usize, field: &tree::Field, kind: Kind) -> O
     (entry.is_map_entry || is_named_so()).then_some(Kind::Map(key.scalar()?, index))
 }
 
-fn add_field(
-    message: &mut MessageType,
-    field: &tree::Field,
-    (name, kind): (&str, Kind),
-    has_default: bool,
-) {
+fn link_field(field: &tree::Field, kind: Kind, features: Features) -> Field {
+    let json_name = field.json_name.clone().unwrap_or_else(|| field.default_json_name());
+    Field {
+        name: field.name.text.as_str().into(),
+        json_name: (json_name != field.name.text).then(|| json_name.into()),
+        number: field.number.cast_unsigned(),
+        kind,
+        is_repeated: field.label == Label::Repeated,
+        is_required: features.presence == Presence::Required,
+        is_group: features.is_delimited && matches!(kind, Kind::Message(_)),
+        oneof: field.oneof,
+    }
+}
+
+fn add_field(message: &mut MessageType, field: Field, has_default: bool) {
     let index = u32::try_from(message.fields.len()).unwrap_or(u32::MAX);
-    if message.indexes.insert(field.number.cast_unsigned(), index).is_some() {
+    if message.indexes.insert(field.number, index).is_some() {
         let problem = format!("the schema has two fields with the number {}", field.number);
         message.problem.get_or_insert(problem.into());
         return;
@@ -127,16 +145,8 @@ fn add_field(
     if has_default {
         message.defaults.push(index);
     }
-    if field.label == Label::Required {
+    if field.is_required {
         message.required.push(index);
     }
-    message.fields.push(Field {
-        name: name.into(),
-        number: field.number.cast_unsigned(),
-        kind,
-        is_repeated: field.label == Label::Repeated,
-        is_required: field.label == Label::Required,
-        is_group: matches!(field.form, FieldForm::Group(_)),
-        oneof: field.oneof,
-    });
+    message.fields.push(field);
 }

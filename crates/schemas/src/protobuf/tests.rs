@@ -245,10 +245,38 @@ fn a_group_is_encoded_between_its_tags() {
 }
 
 #[test]
-fn a_schema_that_sets_message_encoding_is_not_encoded() {
-    let schema = r#"edition = "2023";
-        message M { M inner = 1 [features.message_encoding = DELIMITED]; }"#;
-    assert_eq!(encode(schema, "{}").unwrap_err(), "the schema sets the feature message_encoding");
+fn the_feature_message_encoding_delimits_only_messages() {
+    let schema = r#"edition = "2023"; option features.message_encoding = DELIMITED;
+        message M { M inner = 1; string text = 2; map<bool, M> map = 3; }"#;
+    let bytes = encode(schema, r#"{"inner":{},"text":"","map":{"true":{}}}"#);
+    assert_eq!(bytes, Ok(vec![0x0b, 0x0c, 0x12, 0, 0x1a, 4, 0x08, 1, 0x12, 0]));
+}
+
+#[test]
+fn a_field_may_have_the_name_of_a_feature() {
+    let schema = "message M { optional int32 message_encoding = 1; }";
+    assert_eq!(encode(schema, r#"{"messageEncoding":1}"#), Ok(vec![0x08, 1]));
+}
+
+#[test]
+fn every_spelling_of_protojson_is_accepted() {
+    for (json, printed) in [
+        (r#"{"number":"9007199254740993"}"#, r#"{"id":9007199254740993}"#),
+        (r#"{"steps":[1e2,"-1.5E1",2.0,-0]}"#, r#"{"steps":[100,-15,2,0]}"#),
+        (r#"{"cash":"-_"}"#, r#"{"cash":"+w=="}"#),
+        (r#"{"status":"OVER","items":null}"#, r#"{"status":"DONE"}"#),
+        (r#"{"at":"1970-01-01T01:00:00.5+02:30"}"#, r#"{"at":"1969-12-31T22:30:00.500Z"}"#),
+    ] {
+        assert_eq!(encode(ORDER, json), Ok(encode(ORDER, printed).unwrap()), "{json}");
+    }
+}
+
+#[test]
+fn a_value_that_is_not_finite_does_not_become_a_struct() {
+    let schema = r#"import "google/protobuf/struct.proto";
+        message M { optional google.protobuf.Value f = 1; }"#;
+    let error = encode(schema, r#"{"f":{"number_value":"NaN"}}"#).unwrap_err();
+    assert_eq!(error, r#"ProtoJSON has no form for a Value that is NaN, in "f""#);
 }
 
 #[test]
@@ -256,6 +284,8 @@ fn json_that_does_not_match_is_not_encoded() {
     for (json, reason) in [
         (r#"{"card":"x","cash":""}"#, r#"only one of "card" and "cash" may be set"#),
         (r#"{"items":[{"skew":"a"}]}"#, r#"the schema has no field "skew", in "items""#),
+        (r#"{"id":1,"number":2}"#, r#"the field "id" appears twice"#),
+        (r#"{"id":"1.5"}"#, r#"expected an integer of the type int64, in "id""#),
         (r#"{"status":"LOST"}"#, r#"expected a value of the enum, in "status""#),
         (r#"{"steps":[2147483648]}"#, r#"expected an integer of the type sint32, in "steps""#),
     ] {

@@ -17,12 +17,12 @@ pub struct ProtobufSchema {
     pub(super) messages: Vec<MessageType>,
     /// The value names of each enum, by number.
     pub(super) enums: Vec<OrdMap<i32, Box<str>>>,
+    /// The numbers of each enum, by name or alias.
+    pub(super) enum_numbers: Vec<HashMap<String, i32>>,
     /// The index of each message, by full name.
     pub(super) names: HashMap<String, usize>,
     /// The top-level messages of the schema itself.
     pub(super) top: Vec<usize>,
-    /// Whether a file may choose how nested messages are delimited, which the encoder ignores.
-    pub(super) has_message_encoding: bool,
 }
 
 #[derive(Debug, Default)]
@@ -49,6 +49,8 @@ pub struct MessageType {
 #[derive(Debug)]
 pub struct Field {
     pub name: Box<str>,
+    /// Its name in ProtoJSON, if that differs.
+    pub json_name: Option<Box<str>>,
     pub number: u32,
     pub kind: Kind,
     pub is_repeated: bool,
@@ -82,9 +84,10 @@ impl ProtobufSchema {
     /// Returns the approximate memory use, in bytes.
     pub fn bytes(&self) -> usize {
         let fields = self.messages.iter().flat_map(|message| &message.fields);
-        let values = self.enums.iter().flat_map(OrdMap::values);
-        let names = fields.map(|field| &field.name).chain(values).map(|name| name.len());
-        names.chain(self.names.keys().map(String::len)).map(|bytes| bytes + ITEM_BYTES).sum()
+        let fields = fields.map(|it| it.name.len() + it.json_name.as_deref().map_or(0, str::len));
+        let values = self.enum_numbers.iter().flat_map(HashMap::keys).map(|name| 2 * name.len());
+        let names = fields.chain(values).chain(self.names.keys().map(String::len));
+        names.map(|bytes| bytes + ITEM_BYTES).sum()
     }
 
     /// Resolves a path of indexes: the first among the top-level messages, each further one among

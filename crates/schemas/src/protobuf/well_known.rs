@@ -7,9 +7,9 @@ use crate::decode_failure::DecodeFailure;
 use crate::scalars::{calendar, decimal};
 
 /// The years 1 to 9999, in seconds since 1970.
-const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+pub const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 /// 10,000 years.
-const MAX_DURATION_SECONDS: u64 = 315_576_000_000;
+pub const MAX_DURATION_SECONDS: u64 = 315_576_000_000;
 const NANOS_A_SECOND: u32 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
