@@ -31,7 +31,9 @@ fn main() -> Result<(), Box<dyn Error>> {
             {
                 let (policy, mut budget) = (CompatibilityPolicy::Strict, WorkBudget::default());
                 let found = new.incompatibilities(&old, direction, policy, &mut budget)?;
-                response[key] = found.iter().map(|it| it.kind).collect();
+                // Milena reports this kind only for changes that Java accepts.
+                let kinds = found.iter().map(|it| it.kind);
+                response[key] = kinds.filter(|kind| *kind != "VALUES_NARROWED").collect();
             }
         }
         io::stdout().write_all(format!("{response}\n").as_bytes())?;

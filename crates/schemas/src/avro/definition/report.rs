@@ -7,6 +7,8 @@
 use std::collections::HashSet;
 
 use super::resolution::{Cause, Fault, Mismatch, Pair, Step, resolve};
+use crate::avro::schema::Type::{BigDecimal, Decimal};
+use crate::avro::schema::logical_type;
 use crate::avro::syntax::tree::{Shape, Tree, Type};
 use crate::language::{Direction, Incompatibility, MAX_INCOMPATIBILITIES, TooComplex, WorkBudget};
 
@@ -119,7 +121,8 @@ impl<'a> Reporter<'a> {
         } else {
             explain_forward(fault, writer, reader, field_name)
         };
-        let kind = if visit.is_in_union { Fault::Branch } else { fault };
+        let is_branch = visit.is_in_union && !matches!(fault, Fault::Values);
+        let kind = if is_branch { Fault::Branch } else { fault };
         Incompatibility { kind: self.kind_name(kind, reader), path, problem, remedy }
     }
 
@@ -137,7 +140,8 @@ impl<'a> Reporter<'a> {
                     _ => "READER_FIELD_MISSING_DEFAULT_VALUE",
                 }
             }
-            // Java has no name for this.
+            // Java has no name for these.
+            Fault::Values => "VALUES_NARROWED",
             Fault::AmbiguousField(_) => "AMBIGUOUS_FIELD_ALIAS",
         }
     }
@@ -158,6 +162,7 @@ fn explain_backward(fault: Fault, new: &Type, old: &Type, field: &str) -> (Strin
             advise_on_name(new, old),
         ),
         Fault::Size => explain_size(new, old),
+        Fault::Values => explain_values(("new", new), ("old", old)),
         Fault::Symbols => (
             format!("The new schema's {new_type} lacks {}.", list_missing_symbols(new, old)),
             "Keep all symbols, or give the enum a default.".to_owned(),
@@ -192,6 +197,7 @@ fn explain_forward(fault: Fault, new: &Type, old: &Type, field: &str) -> (String
             "Keep the old name, since only the reader's aliases apply.".to_owned(),
         ),
         Fault::Size => explain_size(new, old),
+        Fault::Values => explain_values(("old", old), ("new", new)),
         Fault::Symbols => (
             format!("The old schema's {old_type} lacks {}.", list_missing_symbols(old, new)),
             "Remove the new symbols, or first register a version that gives the enum a default."
@@ -218,6 +224,20 @@ fn advise_on_name(new: &Type, old: &Type) -> String {
         return "Keep the old name, since an alias cannot refer to it from a namespace.".to_owned();
     }
     format!("Keep the old name, or add {:?} to the type's aliases.", old.full_name())
+}
+
+fn explain_values(reader: (&str, &Type), writer: (&str, &Type)) -> (String, String) {
+    let [reader, writer] = [reader, writer].map(|(age, kind)| match logical_type(kind) {
+        Some(Decimal { precision, scale, .. }) => {
+            format!("{age} schema's decimal({precision}, {scale})")
+        }
+        Some(BigDecimal) => format!("{age} schema's big-decimal"),
+        _ => format!("{age} schema's {}", kind.describe()),
+    });
+    (
+        format!("The {reader} rejects or misreads values of the {writer}."),
+        "Keep the old type, and put other values into a new field.".to_owned(),
+    )
 }
 
 fn explain_size(new: &Type, old: &Type) -> (String, String) {

@@ -3,9 +3,14 @@
 //! A pair of types that is being compared counts as compatible, which ends recursion. Java keeps
 //! the results that rest on this assumption even if it turns out to be wrong, so the order of the
 //! comparisons matters, and is the same here.
+//!
+//! Java accepts some changes after which old values are invalid, such as `bytes` to `string`. A
+//! second pass rejects those, so that the reasons for all other changes remain Java's.
 
 use std::collections::HashMap;
 
+use crate::avro::schema::Type::{BigDecimal, Decimal};
+use crate::avro::schema::logical_type;
 use crate::avro::syntax::tree::{Enum, Field, Primitive, Record, Shape, Tree, Type, TypeIndex};
 use crate::language::{TooComplex, WorkBudget};
 
@@ -42,6 +47,8 @@ pub enum Fault {
     Name,
     Size,
     Symbols,
+    /// The reader's type has the same encoding, but does not hold all values of the writer's.
+    Values,
     /// The reader is a union without a branch like the writer's type.
     Branch,
     /// The reader's field at this index has neither a counterpart nor a default.
@@ -78,8 +85,17 @@ pub fn resolve(
         outcomes: HashMap::new(),
         mismatches: Vec::new(),
         depth: 0,
+        is_second_pass: false,
+        needs_second_pass: false,
     };
-    match resolver.compare(Pair { reader: reader.root, writer: writer.root }) {
+    let roots = Pair { reader: reader.root, writer: writer.root };
+    let mut outcome = resolver.compare(roots);
+    if matches!(outcome, Ok(None)) && resolver.needs_second_pass {
+        resolver.outcomes.clear();
+        resolver.is_second_pass = true;
+        outcome = resolver.compare(roots);
+    }
+    match outcome {
         Ok(None) => Ok(Vec::new()),
         Ok(Some(_)) => Ok(resolver.mismatches),
         Err(Abort::TooComplex) => Err(TooComplex),
@@ -110,12 +126,16 @@ struct Resolver<'a> {
     outcomes: HashMap<Pair, Option<MismatchIndex>>,
     mismatches: Vec<Mismatch>,
     depth: usize,
+    is_second_pass: bool,
+    needs_second_pass: bool,
 }
 
 impl Resolver<'_> {
     fn compare(&mut self, pair: Pair) -> Result<Option<MismatchIndex>, Abort> {
         self.budget.spend(1)?;
-        if is_promotable(&self.reader[pair.reader], &self.writer[pair.writer]) {
+        if is_promotable(&self.reader[pair.reader], &self.writer[pair.writer])
+            && !self.rejects_values(pair)?
+        {
             return Ok(None);
         }
         if let Some(outcome) = self.outcomes.get(&pair) {
@@ -139,6 +159,14 @@ impl Resolver<'_> {
         self.mismatches.push(Mismatch { pair, causes });
         self.outcomes.insert(pair, outcome);
         Ok(outcome)
+    }
+
+    fn rejects_values(&mut self, pair: Pair) -> Result<bool, TooComplex> {
+        let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
+        self.budget.spend(reader.properties.0.len() + writer.properties.0.len())?;
+        let is_narrower = is_narrower(reader, writer);
+        self.needs_second_pass |= is_narrower;
+        Ok(is_narrower && self.is_second_pass)
     }
 
     fn compare_parts(&mut self, step: Step, pair: Pair) -> Result<Option<Cause>, Abort> {
@@ -167,14 +195,22 @@ impl Resolver<'_> {
             (Shape::Record(_), Shape::Record(writer)) => {
                 return self.compare_fields(pair, writer, causes);
             }
+            _ => self.compare_scalars(pair)?,
+        };
+        causes.extend(cause);
+        Ok(())
+    }
+
+    /// This is separate to keep the stack frames of the recursion small.
+    fn compare_scalars(&mut self, pair: Pair) -> Result<Option<Cause>, Abort> {
+        Ok(match (&self.reader[pair.reader].shape, &self.writer[pair.writer].shape) {
             (Shape::Enum(reader), Shape::Enum(writer)) => self.compare_symbols(reader, writer)?,
+            _ if self.rejects_values(pair)? => Some(Cause::Fault(Fault::Values)),
             (Shape::Fixed(reader), Shape::Fixed(writer)) => {
                 (reader != writer).then_some(Cause::Fault(Fault::Size))
             }
             _ => Some(Cause::Fault(Fault::Type)),
-        };
-        causes.extend(cause);
-        Ok(())
+        })
     }
 
     /// Namespaces may differ, but an alias must match the full name.
@@ -197,10 +233,8 @@ impl Resolver<'_> {
         for &reader in branches {
             self.budget.spend(1)?;
             let branch = &self.reader[reader];
-            if is_promotable(branch, written) {
-                return Ok(None);
-            }
-            if branch.shape.keyword() != written.shape.keyword() {
+            if branch.shape.keyword() != written.shape.keyword() && !is_promotable(branch, written)
+            {
                 continue;
             }
             // Java also compares the fields of records with different names. Unless the record is
@@ -254,6 +288,19 @@ fn find_counterparts(field: &Field, writer: &Record) -> (Option<usize>, Option<u
     let names = [&field.name].into_iter().chain(&field.aliases);
     let mut positions = names.filter_map(|name| writer.positions.get(name).copied());
     (positions.next(), positions.next())
+}
+
+/// Returns whether bytes of the writer may be invalid for the reader, or another decimal.
+fn is_narrower(reader: &Type, writer: &Type) -> bool {
+    match (logical_type(reader), logical_type(writer)) {
+        (
+            Some(Decimal { scale, precision, .. }),
+            Some(Decimal { scale: written_scale, precision: written_precision, .. }),
+        ) => scale != written_scale || precision < written_precision,
+        (Some(BigDecimal), Some(BigDecimal)) => false,
+        (Some(BigDecimal), _) | (Some(Decimal { .. }), Some(BigDecimal)) => true,
+        _ => (writer.shape.keyword(), reader.shape.keyword()) == ("bytes", "string"),
+    }
 }
 
 /// Returns whether both types are primitive, and the reader's can hold the writer's values.

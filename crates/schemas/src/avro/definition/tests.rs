@@ -204,6 +204,24 @@ fn the_rules_of_compatibility_are_those_of_java() {
     assert_eq!(backward("'int'", "'long'"), "TYPE_MISMATCH /");
 }
 
+fn decimal(precision: &str, scale: u8) -> String {
+    format!("{{'type':'bytes','logicalType':'decimal','precision':{precision},'scale':{scale}}}")
+}
+
+#[test]
+fn unlike_in_java_the_reader_must_hold_every_value() {
+    for (new, old, expected) in [
+        ("['null','string']", "'bytes'", "VALUES_NARROWED /"),
+        ("['string','bytes']", "'bytes'", ""),
+        (&decimal("9", 3), &decimal("9", 2), "VALUES_NARROWED /"),
+        (&decimal("8", 2), &decimal("9", 2), "VALUES_NARROWED /"),
+        (&decimal("9", 2), &decimal("8", 2), ""),
+        (&decimal("9", 2), &decimal("'9'", 2), ""),
+    ] {
+        assert_eq!(backward(new, old), expected, "{new} reads {old}");
+    }
+}
+
 #[test]
 fn a_message_names_the_field_within_a_union_and_suits_the_direction() {
     let optional = |fields| with_field(&format!("['null',{}]", record("Address", fields)));

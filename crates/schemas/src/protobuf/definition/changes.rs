@@ -25,6 +25,8 @@ pub enum Change<'a> {
     /// With the number of the field, and its types.
     Type(TypeChange, i32, Sides<String>),
     NumericLabel(i32, Sides<&'a str>),
+    /// Both have the field, and only the reader requires it.
+    RequiredByReader(i32),
     /// Only the reader has this required field.
     RequiredUnwritten(i32),
     /// Only the writer has this required field.
@@ -58,7 +60,7 @@ impl Change<'_> {
             Self::Type(TypeChange::Scalar, ..) => "FIELD_SCALAR_KIND_CHANGED",
             Self::Type(TypeChange::MessageName, ..) => "FIELD_NAMED_TYPE_CHANGED",
             Self::NumericLabel(..) => "FIELD_NUMERIC_LABEL_CHANGED",
-            Self::RequiredUnwritten(_) => "REQUIRED_FIELD_ADDED",
+            Self::RequiredUnwritten(_) | Self::RequiredByReader(_) => "REQUIRED_FIELD_ADDED",
             Self::RequiredUnread(_) => "REQUIRED_FIELD_REMOVED",
             Self::OneofFieldMissing { .. } => "ONEOF_FIELD_REMOVED",
             Self::OneofJoined { has_writer_oneof: true, .. } => "FIELD_MOVED_TO_EXISTING_ONEOF",
@@ -88,6 +90,10 @@ impl Change<'_> {
             Self::NumericLabel(number, labels) => {
                 differs(format!("Field {number} is"), labels.old_and_new(is_backward))
             }
+            Self::RequiredByReader(number) => format!(
+                "The {reader} schema requires field {number}, which records of the {writer} schema \
+                 may lack."
+            ),
             Self::RequiredUnwritten(number) => requires(number, reader, writer),
             Self::RequiredUnread(number) => requires(number, writer, reader),
             Self::OneofFieldMissing { number, oneof } => format!(
@@ -118,7 +124,9 @@ impl Change<'_> {
             (Self::NumericLabel(_, labels), _) => {
                 format!("Keep the field {}, {OR_ADD}.", labels.old_and_new(is_backward).0)
             }
-            (Self::RequiredUnwritten(_), true) | (Self::RequiredUnread(_), false) => {
+            (Self::RequiredByReader(_), false) => "Keep the field required.".to_owned(),
+            (Self::RequiredUnwritten(_) | Self::RequiredByReader(_), true)
+            | (Self::RequiredUnread(_), false) => {
                 "Make the field optional in the new schema.".to_owned()
             }
             (Self::RequiredUnwritten(_), false) | (Self::RequiredUnread(_), true) => {

@@ -1,14 +1,16 @@
 //! Decides whether one Protobuf schema can read the data of another.
 //!
 //! Messages are matched by name and fields by number. The messages of references are compared where
-//! a field uses them. Enums, services, options and extensions can change freely.
+//! a field uses them. An extension counts as a field. Enums, services and options can change
+//! freely. Every valid message of the writer must be valid for the reader, which is stricter than
+//! other registries are.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::changes::{Change, Sides, TypeChange};
 use crate::language::{Direction, Incompatibility, MAX_INCOMPATIBILITIES, TooComplex, WorkBudget};
 use crate::protobuf::features::Presence;
-use crate::protobuf::pool::{Origin, Pool, Type};
+use crate::protobuf::pool::{Origin, Pool, PooledExtension, Type};
 use crate::protobuf::scalar::Scalar;
 use crate::protobuf::scopes::Symbol;
 use crate::protobuf::syntax::tree::{Field, Label, Message, MessageForm};
@@ -30,6 +32,7 @@ pub fn compare(
         writer,
         reader,
         direction,
+        extensions: Sides { writer: extensions_of(writer), reader: extensions_of(reader) },
         counterparts: Vec::new(),
         pending: VecDeque::new(),
         queued: HashSet::new(),
@@ -46,6 +49,7 @@ struct Comparison<'a> {
     writer: &'a Pool<'a>,
     reader: &'a Pool<'a>,
     direction: Direction,
+    extensions: Sides<Extensions<'a>>,
     /// For each message in the writer's own file, the one at the same place in the reader's.
     counterparts: Vec<Option<usize>>,
     /// The pairs of a writer's and a reader's message that are still to be compared.
@@ -53,6 +57,9 @@ struct Comparison<'a> {
     queued: HashSet<(usize, usize)>,
     found: Vec<Incompatibility>,
 }
+
+/// The extensions of a pool, by the message that they extend.
+type Extensions<'a> = HashMap<usize, Vec<Located<'a>>>;
 
 /// A field, and where it is declared.
 #[derive(Clone, Copy)]
@@ -113,8 +120,8 @@ impl<'a> Comparison<'a> {
         indexes: &Sides<usize>,
         budget: &mut WorkBudget,
     ) -> Result<(), TooComplex> {
-        let written = fields_of(self.writer, indexes.writer, budget)?;
-        let read = fields_of(self.reader, indexes.reader, budget)?;
+        let written = fields_of(self.writer, indexes.writer, &self.extensions.writer, budget)?;
+        let read = fields_of(self.reader, indexes.reader, &self.extensions.reader, budget)?;
         let by_number = |fields: &[Located<'a>]| -> HashMap<i32, Located<'a>> {
             fields.iter().map(|it| (it.field.number, *it)).collect()
         };
@@ -182,15 +189,19 @@ impl<'a> Comparison<'a> {
     fn compare_fields(&mut self, writer: Located<'a>, reader: Located<'a>) {
         let new = if self.direction == Direction::Backward { reader } else { writer };
         let number = new.field.number;
+        // A field without a label cannot read packed numbers either.
+        let singular = (writer.field.label == Label::Repeated).then_some("singular");
         if let Some(change) = self.type_change(writer, reader) {
             let types = Sides { writer: writer.type_name(), reader: reader.type_name() };
             self.report(&Change::Type(change, number, types), || new.path());
-        } else if let (Some(written), Some(read)) = (writer.label(), reader.label())
+        } else if let (Some(written), Some(read)) = (writer.label(), reader.label().or(singular))
             && written != read
             && matches!(new.shape(), Shape::Scalar(scalar) if scalar.is_numeric())
         {
             let labels = Sides { writer: written, reader: read };
             self.report(&Change::NumericLabel(number, labels), || new.path());
+        } else if reader.is_required() && !writer.is_required() {
+            self.report(&Change::RequiredByReader(number), || new.path());
         }
     }
 
@@ -198,6 +209,10 @@ impl<'a> Comparison<'a> {
     fn type_change(&mut self, writer: Located<'a>, reader: Located<'a>) -> Option<TypeChange> {
         match (writer.shape(), reader.shape()) {
             (Shape::Unknown, _) | (_, Shape::Unknown) => None,
+            // A string must be UTF-8.
+            (Shape::Scalar(Scalar::Bytes), Shape::Scalar(Scalar::String)) => {
+                Some(TypeChange::Scalar)
+            }
             (Shape::Scalar(written), Shape::Scalar(read)) => {
                 (family(written) != family(read)).then_some(TypeChange::Scalar)
             }
@@ -235,14 +250,27 @@ fn own_message(pool: &Pool<'_>, outer: Origin, name: &str) -> Option<usize> {
     }
 }
 
+fn extensions_of<'a>(pool: &'a Pool<'a>) -> Extensions<'a> {
+    let mut found = Extensions::new();
+    for &PooledExtension { field, extendee, origin, .. } in &pool.extensions {
+        if let Some(message) = pool.find_message(&extendee.text, origin) {
+            found.entry(message).or_default().push(Located { pool, origin, field });
+        }
+    }
+    found
+}
+
 fn fields_of<'a>(
     pool: &'a Pool<'a>,
     message: usize,
+    extensions: &Extensions<'a>,
     budget: &mut WorkBudget,
 ) -> Result<Vec<Located<'a>>, TooComplex> {
     let (tree, origin) = (pool.messages[message].tree, pool.messages[message].origin);
     budget.spend(1 + tree.oneofs.len())?;
-    let fields: Vec<_> = tree.fields.iter().map(|field| Located { pool, origin, field }).collect();
+    let mut fields: Vec<_> =
+        tree.fields.iter().map(|field| Located { pool, origin, field }).collect();
+    fields.extend(extensions.get(&message).into_iter().flatten().copied());
     for field in &fields {
         budget.spend(field.steps())?;
         if let Shape::Map([_, value]) = field.shape() {

@@ -37,6 +37,8 @@ fn types_can_change_within_their_family() {
         ("map<int32, N> a = 1;", "map<int64, N> renamed = 1;", ""),
         ("map<int32, N> a = 1;", "", ""),
         ("int32 a = 1;", "sint32 a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
+        ("bytes a = 1;", "string a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
+        ("repeated int32 a = 1;", "int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
         ("float a = 1;", "double a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
         ("map<int32, bool> a = 1;", "map<int32, bytes> a = 1;", "FIELD_SCALAR_KIND_CHANGED"),
         ("bytes a = 1;", "N a = 1;", "FIELD_KIND_CHANGED"),
@@ -78,6 +80,13 @@ fn fields_that_were_apart_cannot_join_a_oneof() {
 fn required_fields_and_delimiters_stay() {
     let changes = [
         ("", "required M a = 1;", "REQUIRED_FIELD_ADDED"),
+        ("optional string a = 1;", "required string a = 1;", "REQUIRED_FIELD_ADDED"),
+        ("required string a = 1;", "optional string a = 1;", ""),
+        (
+            "extensions 1; extend M { optional M a = 1; }",
+            "optional bool a = 1;",
+            "FIELD_KIND_CHANGED",
+        ),
         ("required M a = 1;", "", "REQUIRED_FIELD_REMOVED"),
         ("optional group G = 1 {}", "", ""),
         ("optional group G = 1 {}", "optional G g = 1; message G {}", "FIELD_KIND_CHANGED"),
